@@ -10,16 +10,25 @@ import socket
 import struct
 import sys
 from collections.abc import AsyncIterator, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from io import BytesIO
 from pathlib import Path
 
 import psutil
 import pytest
-from aiohttp import ClientError, ClientSession, TCPConnector, WSMsgType, WSServerHandshakeError, web
+from aiohttp import (
+    ClientConnectorError,
+    ClientError,
+    ClientSession,
+    TCPConnector,
+    WSMsgType,
+    WSServerHandshakeError,
+    web,
+)
 from yarl import URL
 
 from agentscaler.gate.address import Address
+from agentscaler.gate.agent import PATIENCE_SECONDS as AGENT_PATIENCE_SECONDS
 from agentscaler.gate.serve import Options, serve
 from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, wait_until
 from tests.component.agent_stage import until as until_true
@@ -480,6 +489,40 @@ async def test_a_pod_that_ends_loses_no_run(gate: Gate, server: Server, caller: 
     gate.process.signal(signal.SIGTERM)
     wait_until(lambda: not gate.process.alive, PATIENCE_SECONDS, "the gate ends")
     assert gate.process.returncode == 0
+
+
+async def test_nobody_gets_in_once_the_agent_may_go_until_the_drain_is_taken_back(
+    gate: Gate, caller: ClientSession
+) -> None:
+    """A run that came later would find no agent, and a refused connection is tried at another pod."""
+    kept, writer = await asyncio.open_connection("127.0.0.1", gate.door)
+    with closing(writer):
+        writer.write(b"POST /plain HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
+        await kept.readuntil(b"POST 1")
+        await until(caller, f"{gate.admin_url}/drain", 200)
+        for _ in range(2):  # a hook may run more than once
+            assert await until(caller, f"{gate.admin_url}/drained", 200) == "drained\n"
+        with pytest.raises(ClientConnectorError):
+            await caller.post(f"{gate.url}/plain")
+        assert await asyncio.wait_for(kept.read(), PATIENCE_SECONDS) == b""
+    await until(caller, f"{gate.admin_url}/resume", 200)
+    async with caller.post(f"{gate.url}/plain", data=b"2") as answer:
+        assert await answer.text() == "POST 2"
+
+
+@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+async def test_a_gate_that_is_told_to_end_has_no_run_wait_for_an_agent_that_is_gone(
+    gate: Gate, server: Server, caller: ClientSession
+) -> None:
+    """They would be cut at the end of the grace period, and their callers not know that nothing was started."""
+    await server.stop()
+    runs = [asyncio.create_task(caller.post(f"{gate.url}/plain")) for _ in range(3)]
+    await metric(caller, gate, "agent_queue_depth", 2)
+    gate.process.signal(signal.SIGTERM)
+    async with asyncio.timeout(AGENT_PATIENCE_SECONDS / 2):
+        for run in runs:
+            async with await run as answer:
+                assert (answer.status, "Retry-After" in answer.headers) == (503, True)
 
 
 async def test_runs_wait_while_the_agent_is_restarted(gate: Gate, server: Server, caller: ClientSession) -> None:

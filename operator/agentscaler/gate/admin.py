@@ -8,6 +8,7 @@ from typing import Final
 from aiohttp import web
 
 from agentscaler.gate.agent import Agent
+from agentscaler.gate.port import Port
 from agentscaler_runtime import CONTENT_TYPE, Runtime
 
 _DRAIN_BEGINS_WITHIN_SECONDS: Final = 5.0
@@ -24,9 +25,10 @@ class Admin:
     That hook runs also when a liveness probe restarts the agent alone: then no drain begins, and it answers at once.
     """
 
-    def __init__(self, runtime: Runtime, agent: Agent) -> None:
+    def __init__(self, runtime: Runtime, agent: Agent, door: Port) -> None:
         self._runtime = runtime
         self._agent = agent
+        self._door = door
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one of the paths."""
@@ -38,18 +40,19 @@ class Admin:
             case "/readyz":
                 return self._ready()
             case "/drain" | "/resume":
-                return self._drain(request, begins=request.path == "/drain")
+                return await self._drain(request, begins=request.path == "/drain")
             case "/drained":
                 return await self._drained()
         return web.Response(status=404, text="there are /metrics, /readyz, /livez, /drain, /resume and /drained\n")
 
-    def _drain(self, request: web.BaseRequest, *, begins: bool) -> web.Response:
+    async def _drain(self, request: web.BaseRequest, *, begins: bool) -> web.Response:
         if request.remote not in _OF_THE_POD:
             return web.Response(status=403, text="only a process of the pod may begin its drain, or end it\n")
         if begins:
             self._runtime.drain()
         else:
             self._runtime.resume()
+            await self._door.open()
         return web.Response(text="draining\n" if begins else "serving\n")
 
     def _ready(self) -> web.Response:
@@ -60,7 +63,7 @@ class Admin:
         return web.Response(text="ok\n")
 
     async def _drained(self) -> web.Response:
-        drained = asyncio.create_task(self._runtime.wait_drained())
+        drained = asyncio.create_task(self._let_the_agent_go())
         try:
             await asyncio.wait([drained], timeout=_DRAIN_BEGINS_WITHIN_SECONDS)
             if not self._runtime.ready:
@@ -68,3 +71,9 @@ class Admin:
         finally:
             drained.cancel()
         return web.Response(text="drained\n" if not self._runtime.ready else "no drain has begun\n")
+
+    async def _let_the_agent_go(self) -> None:
+        """The door shuts first: a run that got in later would find no agent, and who is refused tries another pod."""
+        await self._runtime.wait_drained()
+        await self._door.shut()
+        await self._runtime.wait_drained()

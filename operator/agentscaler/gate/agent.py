@@ -39,19 +39,24 @@ class Agent:
             url: `http://host:port`.
         """
         self._url = url
-        self._listening = asyncio.Event()
+        self._listens = False
+        self._patience_seconds = PATIENCE_SECONDS
         self._away_since = time.monotonic()
         self._lookout: asyncio.Task[None] | None = None
 
     @property
     def listens(self) -> bool:
         """Whether it did when it was last tried; False until then."""
-        return self._listening.is_set()
+        return self._listens
 
     @property
     def worth_waiting(self) -> bool:
         """Whether runs are to wait for it: not if it listens, nor if it has been away for `PATIENCE_SECONDS`."""
-        return not self.listens and self._patience_left() > 0
+        return not self.listens and time.monotonic() < self._away_since + self._patience_seconds
+
+    def give_up(self) -> None:
+        """From now on no run waits for it to listen."""
+        self._patience_seconds = 0.0
 
     async def __aenter__(self) -> Self:
         self._session = session(kept_seconds=KEPT_SECONDS, connect_seconds=_CONNECT_SECONDS)
@@ -94,20 +99,20 @@ class Agent:
             except (ClientConnectorError, ConnectionTimeoutError) as error:
                 # Nothing was sent, so that nothing is done twice.
                 self._gone(error)
-                try:
-                    await asyncio.wait_for(self._listening.wait(), self._patience_left())
-                except TimeoutError:
-                    raise AgentAwayError from error
+                await self._wait_for_it()
         async with opened:
             yield opened
 
-    def _patience_left(self) -> float:
-        return self._away_since + PATIENCE_SECONDS - time.monotonic()
+    async def _wait_for_it(self) -> None:
+        while not self.listens:
+            if not self.worth_waiting:
+                raise AgentAwayError
+            await asyncio.sleep(_LOOK_EVERY_SECONDS)
 
     def _gone(self, error: ClientError) -> None:
         if self.listens:
             log.warning("nobody listens at %s, runs wait: %s", self._url, reason(error))
-            self._listening.clear()
+            self._listens = False
             self._away_since = time.monotonic()
         self._look_out()
 
@@ -124,12 +129,12 @@ class Agent:
                 )
             except (OSError, TimeoutError):
                 if not told and not self.worth_waiting:
-                    log.warning("nobody has listened at %s for %.0f s, runs are refused", self._url, PATIENCE_SECONDS)
+                    log.warning("nobody listens at %s, runs are refused", self._url)
                     told = True
                 await asyncio.sleep(_LOOK_EVERY_SECONDS)
             else:
                 writer.close()
-                self._listening.set()
+                self._listens = True
                 return
 
 

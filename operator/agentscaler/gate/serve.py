@@ -7,13 +7,12 @@ import logging
 import signal
 import traceback
 from asyncio import selector_events
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
 
-from aiohttp import http_writer, web
+from aiohttp import http_writer
 from yarl import URL
 
 from agentscaler.gate import bypass
@@ -21,13 +20,10 @@ from agentscaler.gate.address import Address
 from agentscaler.gate.admin import Admin
 from agentscaler.gate.agent import Agent
 from agentscaler.gate.door import Door
-from agentscaler.gate.http import LONGEST_HEADER, MOST_HEADERS, PIECE_BYTES, head
+from agentscaler.gate.http import PIECE_BYTES, head
 from agentscaler.gate.line import PROVIDERS, Line
+from agentscaler.gate.port import Port
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
-
-KEEPALIVE_SECONDS: Final = 620.0
-"""Longer than load balancers keep idle connections (ten minutes at most), so that it is never the gate that closes one
-just when a request comes in."""
 
 log = logging.getLogger(__name__)
 
@@ -77,14 +73,15 @@ async def serve(options: Options) -> None:
         await stack.enter_async_context(agent)
         await stack.enter_async_context(runtime)
         await stack.enter_async_context(bypass.watched(options.agent, runtime.metrics.registry))
-        await _listen(stack, Door(runtime, agent, options.runs).handle, options.door)
-        await _listen(stack, Admin(runtime, agent).handle, options.admin)
+        door = await stack.enter_async_context(Port(Door(runtime, agent, options.runs).handle, options.door))
+        await stack.enter_async_context(Port(Admin(runtime, agent, door).handle, options.admin))
         if options.line is not None:
             line = await stack.enter_async_context(Line(runtime, options.providers))
-            await _listen(stack, line.handle, options.line)
+            await stack.enter_async_context(Port(line.handle, options.line))
             log.info("the line to %s is at %s", ", ".join(options.providers), options.line)
         log.info("serving %s at %s", options.agent, options.door)
         await told.wait()
+        agent.give_up()  # in a pod it has ended before its gate is told to
         runtime.drain()
         await runtime.wait_drained()
 
@@ -96,23 +93,3 @@ def _quotes_nothing(record: logging.LogRecord) -> bool:
         record.exc_text = "".join([*traceback.format_tb(error.__traceback__), type(error).__name__])
         record.exc_info = None
     return True
-
-
-async def _listen(
-    stack: AsyncExitStack, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], address: Address
-) -> None:
-    server = web.Server(
-        handler,
-        access_log=None,
-        auto_decompress=False,
-        handler_cancellation=True,
-        keepalive_timeout=KEEPALIVE_SECONDS,
-        max_line_size=LONGEST_HEADER,
-        max_field_size=LONGEST_HEADER,
-        max_headers=MOST_HEADERS,
-        read_bufsize=PIECE_BYTES,
-    )
-    runner = web.ServerRunner(server)
-    await runner.setup()
-    stack.push_async_callback(runner.cleanup)
-    await web.TCPSite(runner, address.host or None, address.port, backlog=1024).start()

@@ -1,0 +1,75 @@
+"""A port at which the gate listens."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final, Self
+
+from aiohttp import web
+
+from agentscaler.gate.address import Address
+from agentscaler.gate.http import LONGEST_HEADER, MOST_HEADERS, PIECE_BYTES
+
+KEEPALIVE_SECONDS: Final = 620.0
+"""Longer than load balancers keep idle connections (ten minutes at most), so that it is never the gate that closes one
+just when a request comes in."""
+_REQUEST_FOLLOWS_SECONDS: Final = 1.0
+"""Who has just connected has sent the request within so long."""
+
+
+class Port:
+    """Serves requests inside its async context."""
+
+    def __init__(self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], address: Address) -> None:
+        self._handler = handler
+        self._address = address
+        self._busy: set[asyncio.BaseProtocol] = set()
+        self._server = web.Server(
+            self._handle,
+            access_log=None,
+            auto_decompress=False,
+            handler_cancellation=True,
+            keepalive_timeout=KEEPALIVE_SECONDS,
+            max_line_size=LONGEST_HEADER,
+            max_field_size=LONGEST_HEADER,
+            max_headers=MOST_HEADERS,
+            read_bufsize=PIECE_BYTES,
+        )
+        self._runner = web.ServerRunner(self._server)
+
+    async def __aenter__(self) -> Self:
+        await self._runner.setup()
+        await self.open()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._runner.cleanup()
+
+    async def open(self) -> None:
+        """Listen, unless it does.
+
+        Raises:
+            OSError: The port is taken.
+        """
+        if not self._runner.sites:
+            await web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024).start()
+
+    async def shut(self) -> None:
+        """Refuse new connections and close idle ones; requests that have come go on.
+
+        aiohttp's own `pre_shutdown` leaves idle connections open, and they swallow the next request.
+        """
+        for site in self._runner.sites:
+            await site.stop()
+        await asyncio.sleep(_REQUEST_FOLLOWS_SECONDS)
+        for connection in self._server.connections:
+            if connection not in self._busy:
+                connection.force_close()
+
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        self._busy.add(request.protocol)
+        try:
+            return await self._handler(request)
+        finally:
+            self._busy.discard(request.protocol)
