@@ -19,6 +19,7 @@ from benchmarks.control.loads import loads
 from benchmarks.control.plan import MORE, OURS, PARTS, Part
 from benchmarks.control.table import Results
 from benchmarks.control.tuning import PAIR
+from benchmarks.control.versions import Version
 
 FOLDER = Path(__file__).parent.parent
 HOW_TO_READ = """\
@@ -37,6 +38,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--json", type=Path, help="file for the rows")
     parser.add_argument("--trace", action="append", help="only this load (again for more); writes no report")
     parser.add_argument("--part", action="append", help="only parts whose title holds this; writes no report")
+    parser.add_argument("--beside", action="append", default=[], type=Version.parse, help="LABEL=FOLDER of a checkout")
     parser.add_argument("--processes", type=int, default=PROCESSES)
     parser.add_argument("--out", type=Path, default=FOLDER, help="folder for control.md and its plots")
     return parser.parse_args()
@@ -73,14 +75,15 @@ def main() -> None:
     ]
     if suite.folder() is None:
         console.print("No trace collection (AGENTSCALER_TRACES, else ../shared/traces): synthetic loads stand in.")
-    sections, lines, rows = [], [], []
+    sections, lines, rows, headlines = [], [], [], []
     with Progress(console=console) as progress:
-        bench = Bench(chosen, range(arguments.seeds), arguments.processes, progress)
+        bench = Bench(chosen, range(arguments.seeds), arguments.processes, progress, tuple(arguments.beside))
         for part in parts:
             results, tuned = bench.run(part)
             judged = _judge(part, results)
             sections.append(_section(part, results, tuned))
             lines += judged
+            headlines += [results] if part.headline else []
             rows += [row.published() for row in results.rows]
             for line in judged:
                 progress.console.print(str(line), markup=False, highlight=False, soft_wrap=True)
@@ -90,19 +93,21 @@ def main() -> None:
                 (arguments.out / "control.svg").write_text(plot.pareto(results))
                 one = "r1_1d" if "r1_1d" in results.traces else results.traces[0]
                 (arguments.out / "control-one.svg").write_text(plot.pareto(results, one))
+    headline = table.headline(headlines, [OURS.label, *(version.label for version in arguments.beside)])
+    console.print(headline, markup=False, highlight=False, soft_wrap=True)
     if not (arguments.trace or arguments.part):
         last = [*step.judge(step.steps(range(arguments.seeds))), step.decide_line()]
         for line in last:
             console.print(str(line), markup=False, highlight=False, soft_wrap=True)
         lines += last
-        _write(arguments.out / "control.md", lines, sections, monotonic() - begun)
+        _write(arguments.out / "control.md", headline, lines, sections, monotonic() - begun)
     console.print(f"{sum(line.met for line in lines)} of {len(lines)} met; {monotonic() - begun:.0f} s")
 
 
-def _write(file: Path, lines: list[bars.Line], sections: list[str], seconds: float) -> None:
+def _write(file: Path, headline: str, lines: list[bars.Line], sections: list[str], seconds: float) -> None:
     loads_used = "the public traces" if suite.folder() is not None else "**synthetic loads** (no trace collection)"
     took = f"{seconds / 60:.0f} minutes, cells kept from earlier runs not counted"
-    head = f"# Control quality\n\n{HOW_TO_READ}\nRun on {loads_used}; {took}.\n"
+    head = f"# Control quality\n\n{HOW_TO_READ}\nRun on {loads_used}; {took}.\n\n{headline}"
     bar = "\n".join(f"| {'met' if line.met else '**missed**'} | {line.text} | {line.measured} |" for line in lines)
     plots = "![Cost against violations, all traces](control.svg)"
     body = "\n\n".join([head, f"## The bar\n\n| | | measured |\n| --- | --- | --- |\n{bar}", plots, *sections])

@@ -12,9 +12,10 @@ from agentscaler.simulate.clairvoyant import static_replicas
 from agentscaler.simulate.score import Row
 from benchmarks.control.cells import Entry, Group, case_of, each, rows_of
 from benchmarks.control.loads import AnyLoad
-from benchmarks.control.plan import Part
+from benchmarks.control.plan import OURS, Part
 from benchmarks.control.table import Results
 from benchmarks.control.tuning import PAIR, Search, tuned
+from benchmarks.control.versions import Version
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -28,6 +29,7 @@ class Bench:
     seeds: range
     processes: int
     progress: Progress
+    versions: tuple[Version, ...] = ()
 
     def run(self, part: Part) -> tuple[Results, dict[str, list[Entry]]]:
         """The rows of one variant, and the entries that were tuned for each load."""
@@ -46,8 +48,13 @@ class Bench:
         if "static" in part.tuned:
             statics = self._all(f"{part.title}: static", static, groups)
             groups = [replace(g, entries=(*g.entries, e)) for g, e in zip(groups, statics, strict=True)]
-        rows = [row for rows in self._all(part.title, rows_of, groups) for row in _with_pair(rows)]
-        return Results(part.title, tuple(rows)), found
+        draws = self._all(part.title, rows_of, groups)
+        for version in self.versions if part.headline else ():
+            alone = [replace(group, entries=(replace(OURS, label=version.label),)) for group in groups]
+            with version.in_new_processes():
+                theirs = self._all(f"{part.title}: {version.label}", rows_of, alone)
+            draws = [rows + more for rows, more in zip(draws, theirs, strict=True)]
+        return Results(part.title, tuple(row for rows in draws for row in _with_pair(rows))), found
 
     def _all(self, title: str, function: Callable[[T], R], tasks: Sequence[T]) -> list[R]:
         bar = self.progress.add_task(title, total=len(tasks))

@@ -135,13 +135,7 @@ def case_of(group: Group) -> Case:
 def each(
     function: Callable[[T], R], tasks: Sequence[T], done: Callable[[], None], processes: int = PROCESSES
 ) -> list[R]:
-    """The results of all tasks, in their order, worked out side by side."""
-    if processes == 1:
-        results = []
-        for task in tasks:
-            results.append(function(task))
-            done()
-        return results
+    """The results of all tasks, in their order, worked out side by side in new processes."""
     with ProcessPoolExecutor(processes, mp_context=get_context("spawn")) as pool:
         futures = [pool.submit(function, task) for task in tasks]
         for _ in as_completed(futures):

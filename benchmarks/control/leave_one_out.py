@@ -31,13 +31,13 @@ from benchmarks.control.table import GATE_PERCENT, Results
 OUT = Path(__file__).parent.parent / "leave-one-out.md"
 VARIANTS = {"workers free": FREE, "workers frozen": FROZEN}
 OTHERS: tuple[dict[str, float], ...] = (
-    {"reserve": 1.1},
+    {"reserve": 1.05},
     {"reserve": 1.4},
     {"aim": 0.5},
     {"aim": 0.9},
     {"hold": 90.0},
     {"hold": 360.0},
-    {"reserve": 1.1, "hold": 90.0},
+    {"reserve": 1.05, "hold": 90.0},
 )
 """What is tried beside the shipped values: each constant lower and higher, and the cheapest two together."""
 HEAD = """\

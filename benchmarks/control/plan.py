@@ -26,6 +26,8 @@ class Part:
     bar: Bar
     tuned: tuple[str, ...] = ()
     outages: bool = False
+    headline: bool = False
+    """Whether it stands in the first table, and other versions play it, too."""
 
 
 FROZEN = Variant()
@@ -39,6 +41,7 @@ PARTS = (
         (OURS, HPA, HPA_CPU, KEDA, KPA),
         Bar(cost=1.25, target=1.15, ramp_percent=1.5),
         ("static", "hpa", "kpa"),
+        headline=True,
     ),
     Part(
         "workers frozen, 5 s scrape",
@@ -52,8 +55,9 @@ PARTS = (
         (OURS, HPA),
         Bar(cost=0.80, pair=1.0, each_pair=True, lost_percent=0.1),
         ("pair",),
+        headline=True,
     ),
-    Part("workers free, heavy memory", HEAVY, (OURS, HPA), Bar(pair=1.0, each_pair=True), ("pair",)),
+    Part("workers free, heavy memory", HEAVY, (OURS, HPA), Bar(pair=1.0, each_pair=True), ("pair",), headline=True),
     Part(
         "workers frozen, log-normal start-up",
         Variant(startup=StartUp.LOGNORMAL),
@@ -66,6 +70,7 @@ PARTS = (
         (OURS, FIXED_BREAKER, HPA, KPA),
         Bar(ramp_percent=1.5, actions=False),
         outages=True,
+        headline=True,
     ),
 )
 MORE = (

@@ -79,6 +79,26 @@ def markdown(results: Results) -> str:
     return "\n".join(lines)
 
 
+def headline(variants: Sequence[Results], policies: Sequence[str]) -> str:
+    """A line for each variant and policy; actions and reversals are those of the worst trace."""
+    columns = ["variant", "core", "cost", "over the best pair", "traces above 1 %", "actions/h", "reversals/h"]
+    lines = [_line(columns), _line(["---"] * len(columns))]
+    lines += [_line([each.title, policy, *_summed_up(each, policy)]) for each in variants for policy in policies]
+    return "\n".join(lines)
+
+
+def _summed_up(results: Results, policy: str) -> list[str]:
+    paired = Results(results.title, tuple(row for row in results.of(policy) if row.cost_ratio_hindsight))
+    late = {trace: results.mean(policy, trace, lambda row: row.violation_percent) for trace in results.traces}
+    return [
+        f"{results.geometric(policy).value:.3f}",
+        f"{paired.geometric(policy, lambda row: row.cost_ratio_hindsight or 1.0).value:.3f}" if paired.rows else "-",
+        ", ".join(f"{trace} {percent:.2f}" for trace, percent in late.items() if percent > GATE_PERCENT) or "none",
+        f"{results.worst(policy, lambda row: row.actions_per_hour)[1]:.1f}",
+        f"{results.worst(policy, lambda row: row.reversals_per_hour)[1]:.1f}",
+    ]
+
+
 def details(results: Results, policy: str) -> str:
     """One policy, all figures."""
     columns: dict[str, Callable[[Row], float]] = {

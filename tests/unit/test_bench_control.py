@@ -118,6 +118,15 @@ def test_breakers_are_judged_by_all_wasted_calls_together() -> None:
     assert "91.7 % fewer" in lines[0].measured
 
 
+def test_the_first_table_has_each_version_with_the_traces_on_which_it_is_late() -> None:
+    ours = [row("a", "new", 0, 1.0, cost_ratio_hindsight=1.1), row("b", "new", 0, 4.0, reversals_per_hour=3.0)]
+    text = table.headline(
+        [results([*ours, row("a", "old", 0, 3.0, late=1.2), row("b", "old", 0, 3.0)])], ["new", "old"]
+    )
+    assert "| variant | new | 2.000 | 1.100 | none | 5.0 | 3.0 |" in text
+    assert "| variant | old | 3.000 | - | a 1.20 | 5.0 | 0.0 |" in text
+
+
 def test_a_plot_is_a_picture_with_a_point_for_each_policy_and_trace() -> None:
     found = results([row("a", "x", 0, 1.2), row("b", "x", 0, 1.3, late=3.0), row("a", "y & z", 0, 1.5)])
     picture = ET.fromstring(plot.pareto(found))
