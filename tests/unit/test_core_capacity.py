@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import Reason
+from agentscaler.core.decision import Decision
 from agentscaler.core.fit import fitted_line
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Health
@@ -62,13 +63,71 @@ def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_obj
     assert workers(loop.ticks(60, **with_runs_of(20))) > 15, "they come back with the memory"
 
 
+@pytest.mark.parametrize(("run_seconds", "steps"), [(0.5, 6), (12.0, 2), (600.0, 1)])
+def test_the_next_step_of_workers_waits_until_a_run_has_ended(run_seconds: float, steps: int) -> None:
+    loop = Loop(WIDE, memory=KNOWN)
+    assert len({workers(loop.tick(service_time=run_seconds)) for _ in range(6)}) == steps
+
+
+def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **values: Any) -> Decision:
+    """So many runs of 20 MiB, spread evenly; one of them holds so much more."""
+    for _ in range(ticks):
+        pods, rare = loop.target.replicas, rare_mebibytes * MEBIBYTE
+        held = BASE_BYTES + 32 * MEBIBYTE + RUN_BYTES * runs / pods
+        seen: dict[str, Any] = {"memory_mean_bytes": held + rare / pods, "memory_max_bytes": held + rare}
+        seen |= {"worker_limit": Health.EMPTY, "in_flight": runs, "in_flight_max": runs / pods}
+        decision = loop.tick(**(seen | values))
+    return decision
+
+
+def test_room_for_a_rare_run_is_made_by_pods_and_the_workers_stay_open() -> None:
+    loop = Loop(WIDE, memory=KNOWN)
+    before = steady(loop, 600, 36.0)
+    after = steady(loop, 1, 36.0, rare_mebibytes=400.0)
+    assert workers(after) == workers(before)
+    assert after.settings.replicas >= 2 * before.settings.replicas
+    assert any("rare run" in step.message for step in after.steps)
+
+
+def test_pods_are_filled_only_when_a_rare_run_has_had_time_to_show() -> None:
+    loop = Loop(WIDE, memory=KNOWN)
+    young, old = steady(loop, 60, 100.0), steady(loop, 600, 100.0)
+    assert workers(young) == workers(old)
+    assert (young.needed, old.needed) == (7, 4)
+
+
+FIXED = replace(WIDE, workers=WorkerPolicy(mode=Mode.OFF, initial=8))
+
+
+@pytest.mark.parametrize(("rate", "needed"), [(8.0, 14), (10.5, 14), (12.0, 16), (50.0, 18)])
+def test_pods_come_ahead_of_work_that_rises_by_more_than_chance(rate: float, needed: int) -> None:
+    assert steady(Loop(FIXED), 70, 100.0, request_rate_60=rate, request_rate_300=10.0).needed == needed
+
+
+def test_a_pod_stays_where_the_others_would_be_full_by_chance() -> None:
+    loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
+    decision = steady(loop, 100, 28.0)
+    assert (decision.needed, decision.settings.replicas) == (4, 5)
+    assert decision.steps[-1].rule == "spare-slots"
+    assert steady(loop, 100, 25.0).settings.replicas == 4
+
+
+@pytest.mark.parametrize(("before", "needed"), [(0.0, 20), (48.0, 7)])
+def test_a_surge_needs_slots_for_half_of_its_queue_at_least_and_twice_its_runs_at_most(
+    before: float, needed: int
+) -> None:
+    loop = Loop(replace(FIXED, replicas=replace(FIXED.replicas, min=5, max=5)))
+    steady(loop, 20, 32.0, queue_depth=before)
+    assert steady(loop, 1, 40.0 if not before else 32.0, queue_depth=before or 40.0).needed == needed
+
+
 def test_while_runs_wait_workers_double_with_each_scrape() -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    loop.ticks(3)
+    loop.tick()
     assert [workers(loop.tick(queue_depth=200.0)) for _ in range(3)] == [10, 20, 30]
 
     loop = Loop(WIDE, memory=KNOWN)
-    loop.ticks(3)
+    loop.tick()
     scrape = observe(loop.now + 1, queue_depth=200.0)
     assert [workers(loop.tick(scrape, seconds=1.0)) for _ in range(3)] == [10, 10, 10]
 
@@ -82,7 +141,7 @@ def test_without_a_line_workers_go_when_the_mean_pod_is_above_its_objective() ->
 
 def test_the_cache_has_what_workers_leave() -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    decision = loop.ticks(200)
+    decision = loop.ticks(30)
     line = fitted_line(decision.memory.learned.memory, 0.0)
     assert line is not None
     held = line[0] + workers(decision) * line[1] + cache_bytes(decision)

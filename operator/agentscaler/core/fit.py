@@ -1,9 +1,11 @@
 """How many runs surely fit into a pod.
 
-    fit = the most runs whose memory stays below the objective, and beside a rare run below the limit,
+    fit = the most runs whose memory stays below the objective,
           but no more than kills for memory leave, and than the CPU feeds
 
-A pod holds a base, and so much for each run: a line through what pods have held. `tail` is the worst pod above it.
+A pod holds a base, and so much for each run: a line through what pods have held. `tail` is the worst pod above it: a
+rare run. Room for that one is made by more pods and not by fewer workers, since the others have to take over the work
+of a pod that it kills.
 """
 
 from __future__ import annotations
@@ -35,6 +37,8 @@ NO_CAP = PodLimit.most_workers
 CPU_SHARE = 0.9
 TAIL_FACTOR, TAIL_SHARE = 2.0, 0.6
 """A run twice as rare as the worst seen may take twice as much; more than this share of the limit only once seen."""
+TAIL_SHOWS_SECONDS = 1800.0
+"""A rare run takes so long to show. Until then one of that share is reckoned with, and less of it every minute."""
 
 
 def learn_memory(learned: Learned, seen: Observation, elapsed: float) -> Learned:
@@ -88,14 +92,19 @@ def fitted_line(m: Moments, known_run_bytes: float) -> tuple[float, float] | Non
 def run_of_now(line: tuple[float, float], seen: Observation) -> float:
     """Bytes of a run: what runs hold now where they have grown, which the line of the last hour learns slowly.
 
-    The mean pod counts, since a rare run fills one pod only.
+    A rare run fills one pod only, and lifts the mean of few: the other pods have to show it, too.
     """
     names = (SignalName.MEMORY_MEAN_BYTES, SignalName.IN_FLIGHT, SignalName.PODS_REPORTING)
     (base, run), (mean, running, pods) = line, map(seen.value, names)
     if mean is None or running is None or pods is None or running < pods:
         return run
     beside_runs, runs = base + (seen.value(SignalName.CACHE_BYTES) or 0.0), running / pods
-    return (mean - beside_runs) / runs if mean > GROWN * (beside_runs + run * runs) else run
+    worst, fullest = seen.value(SignalName.MEMORY_MAX_BYTES) or mean, seen.value(SignalName.IN_FLIGHT_MAX) or runs
+    groups = [(pods, running, mean * pods)]
+    if running - fullest >= pods - 1 > 0:
+        groups.append((pods - 1, running - fullest, mean * pods - worst))
+    grown = all(held > GROWN * (beside_runs * count + run * their_runs) for count, their_runs, held in groups)
+    return (mean - beside_runs) / runs if grown else run
 
 
 def learn_growth(learned: Learned, seen: Observation, before: float, elapsed: float) -> float:
@@ -140,12 +149,11 @@ def _least_cache(s: Scene) -> float:
 def fit(s: Scene) -> int | None:
     """The most runs that surely fit into a pod, once the cache has given way; None while that is not known.
 
-    The tail takes nothing of the user's start value away: it is that of one pod, and kills tell when it is too much.
     The CPU may stop growth and takes nothing of the present workers: how much runs take changes by the minute.
     """
-    learned, limit, budget = s.memory.learned, s.target.memory_limit_bytes, s.memory_budget_bytes
+    learned, budget = s.memory.learned, s.memory_budget_bytes
     most, line = s.memory.pod_limit.most_workers, fitted_line(learned.memory, learned.run_bytes)
-    if limit is None or budget is None or line is None:
+    if budget is None or line is None:
         sure = _surely_fit(s)
         if budget is not None and sure and (s.value(SignalName.MEMORY_MEAN_BYTES) or 0.0) > budget:
             return int(min(most, sure))  # runs hold too much, whatever a pod without them holds
@@ -155,14 +163,23 @@ def fit(s: Scene) -> int | None:
     if budget - base - cache_bytes < run:  # fewer runs mend nothing
         given = s.policy.workers.initial
         return max(int(min(most, given / 2 if given else s.workers_in_force or 1)), 1)
-    seen = learned.memory_excess_bytes
-    tail = max(seen, min(TAIL_FACTOR * seen, TAIL_SHARE * limit))
-    beside_a_rare_run = max((limit - tail - base - cache_bytes) / run, s.policy.workers.initial or 0)
-    most = min(most, (budget - base - cache_bytes) / run, beside_a_rare_run)
+    most = min(most, (budget - base - cache_bytes) / run)
     cores, running = s.value(SignalName.CPU_CORES), s.value(SignalName.IN_FLIGHT)
     if s.target.cpu_limit_cores and cores and running and running >= 1:
         most = min(most, max(CPU_SHARE * s.target.cpu_limit_cores * running / cores, s.workers_in_force or 0))
     return max(int(most), 0)
+
+
+def fit_beside_a_rare_run(s: Scene) -> int | None:
+    """The most runs beside which a rare one stays below the limit; None while that is not known."""
+    learned, limit = s.memory.learned, s.target.memory_limit_bytes
+    line = fitted_line(learned.memory, learned.run_bytes)
+    if line is None or limit is None or s.memory_budget_bytes is None:
+        return None
+    seen, largest = learned.memory_excess_bytes, TAIL_SHARE * limit
+    unseen = largest * (1.0 - learned.memory.n * s.policy.interval_seconds / TAIL_SHOWS_SECONDS)
+    tail = max(seen, min(TAIL_FACTOR * seen, largest), unseen)
+    return int(max(limit - tail - line[0] - _least_cache(s), 0.0) / max(line[1], s.last_minutes.grown_run_bytes))
 
 
 def _surely_fit(s: Scene) -> int:

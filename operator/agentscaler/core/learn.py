@@ -36,7 +36,8 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
     current = replace(memory.settings or Settings(target.replicas), replicas=target.replicas)
     workers = current.workers if current.workers is not None else (int(reported) if reported else None)
     learned = learn_memory(learn_start_up(memory.learned, target), seen, elapsed)
-    learned = replace(learned, lateness=count_late(learned.lateness, policy.objectives, seen, elapsed))
+    if not memory.replicas_before_outage:  # no reserve helps those that wait for a failing provider
+        learned = replace(learned, lateness=count_late(learned.lateness, policy.objectives, seen, elapsed))
     pods, each = serving_pods(target, seen), workers or 1
     fleet = Fleet(float(each * pods), float(each * max(target.replicas - pods, 0)), learned.start_up_seconds)
     work, last_minutes = look(policy, seen, memory.last_minutes, fleet, now)

@@ -31,6 +31,7 @@ class Cause(Enum):
     """Reason and words; then what a condition says, where the words hold numbers that drift."""
 
     RECENT_WORK = Reason.STABILIZED, "within the last {seconds:.0f} s {replicas} were needed"
+    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {replicas} would be full by chance, and soon be ordered again"
     WAITING_RUNS = Reason.STABILIZED, "runs wait: the pods that were ordered for them stay"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "so small a change is not worth it"
     RUNNING_RUNS = Reason.DRAINING, "about {runs:.1f} runs would be cut with each pod: {grace:.0f} s of grace are short"

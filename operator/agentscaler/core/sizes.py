@@ -9,13 +9,14 @@ mean where load is steady, and far above it where load comes in bursts.
 
 from __future__ import annotations
 
-from math import ceil, exp, inf
+from collections.abc import Iterator
+from math import ceil, exp, inf, sqrt
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core import provider
 from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
 from agentscaler.core.draft import Draft
-from agentscaler.core.fit import fit
+from agentscaler.core.fit import fit, fit_beside_a_rare_run
 from agentscaler.core.limits import Cause, Limit
 from agentscaler.core.memory import Memory, Sample
 from agentscaler.core.observation import SignalName
@@ -25,8 +26,12 @@ from agentscaler.core.settings import Knob
 from agentscaler.core.values import replace
 from agentscaler.core.work import Work
 
-RESERVE, CROWD = 1.2, 1.05
-"""Slots for each run of the last minute, and of the last two scrapes, which are a third noise where runs are few."""
+RESERVE = 1.12
+"""Slots for each run of the last minute."""
+SPARE = 0.6
+"""Pods go only where so many standard deviations of the work stay free: chance weighs most where runs are few."""
+MOST_RISE = 1.25
+"""Work that rises is taken to go on, up to so many times."""
 LEAST_GAIN, MOST_GAIN = 0.2, 2.0
 """The reserve follows from how many runs were late: twice as much where twice as many were as is aimed at."""
 AIM, PRIOR_SECONDS = 0.7, 3600.0
@@ -43,8 +48,8 @@ TURN_BAND, TURN_UP_BAND, TURN_SECONDS = 0.5, 0.2, 600.0
 WORKER_BAND, WORTH_A_RESTART = 1.08, 1.25
 """More workers are set from so many times those of now on; the second where only a restart brings them."""
 STEP, STEP_SECONDS, SURGE_STEP = 1.35, 60.0, 2.0
-"""Workers grow by so much at a time, since what more runs take is seen before still more come; by the third number with
-each scrape where runs wait."""
+"""Workers grow by so much at a time, since what more runs take is seen before still more come: when a run has ended, or
+after so long. They grow by the third number with each scrape where runs wait."""
 AHEAD = 0.8
 """While runs grow, pods are ordered for this share of the workers: so many may fit when they are ready."""
 DEFAULT_WORKERS = 8
@@ -60,7 +65,8 @@ def size_pods(s: Scene, d: Draft) -> Draft:
     fits = min(max(fits, p.min), p.max)
     surge, opened_at = s.work is not None and s.work.surge, s.last_minutes.opened_at
     scraped_at = s.observation.signal(SignalName.IN_FLIGHT).observed_at or s.now
-    may_grow = scraped_at > opened_at if surge else s.now - opened_at >= STEP_SECONDS
+    pause = 0.0 if surge else min(s.value(SignalName.SERVICE_TIME) or inf, STEP_SECONDS)
+    may_grow = scraped_at > opened_at + pause
     steps = max(int((SURGE_STEP if surge else STEP) * now), now + 1) if may_grow else now
     steps = steps if p.mode is Mode.AUTO else fits  # advice does not wait for what is not done
     wanted = min(fits, steps) if fits >= worth * now else now
@@ -74,6 +80,16 @@ def sized_for(s: Scene, workers: int | None) -> int:
     known = s.workers_in_force or s.policy.workers.initial or DEFAULT_WORKERS
     found = known if fixed else workers or known
     return max(min(found, int(reported)) if reported else found, 1)
+
+
+def usual_runs(s: Scene, workers: int | None) -> int:
+    """Runs of a pod that lasting work is sized for: its workers, or fewer where a rare run needs room.
+
+    That takes nothing of the start value away: it was one pod that held so much, and kills tell when it is too much.
+    """
+    each, p = sized_for(s, workers), s.policy.workers
+    fits = fit_beside_a_rare_run(s) if p.mode is Mode.AUTO else None
+    return each if fits is None else min(each, max(fits, p.initial or DEFAULT_WORKERS, p.min))
 
 
 def replicas_for(runs: float, each: int) -> int:
@@ -90,8 +106,15 @@ def reserve(s: Scene) -> float:
 
 def slots(s: Scene, work: Work) -> float:
     """Slots that the work of now asks for."""
-    part = reserve(s)
-    return max((1.0 + (RESERVE - 1.0) * part) * work.steady, (1.0 + (CROWD - 1.0) * part) * work.lasting)
+    return max((1.0 + (RESERVE - 1.0) * reserve(s)) * work.steady, work.lasting)
+
+
+def rise(s: Scene) -> float:
+    """Runs of the last minute over those of the last five, less what chance explains; 1 where work does not rise."""
+    minute, usual = s.value(SignalName.REQUEST_RATE_60), s.value(SignalName.REQUEST_RATE_300)
+    if not minute or not usual or s.known_for_seconds < 300:  # the rate of a young series is too low
+        return 1.0
+    return min(max(1.0, minute / usual - 2.0 / sqrt(60.0 * usual)), MOST_RISE)
 
 
 def hold_seconds(s: Scene) -> float:
@@ -106,7 +129,7 @@ def replicas_before_outage(s: Scene) -> int:
         return 0
     before, peaks = s.memory.replicas_before_outage, s.last_minutes.peaks
     recent = [p.value for p in peaks[-1:]] if before else held(peaks, s.now, LONGEST_HOLD_SECONDS)
-    return max([before or 1, *(replicas_for(runs, sized_for(s, s.current.workers)) for runs in recent)])
+    return max(before, replicas_for(max(recent, default=0.0), usual_runs(s, s.current.workers)))
 
 
 def windows(s: Scene) -> tuple[float, float]:
@@ -148,25 +171,35 @@ def size_fleet(s: Scene, d: Draft) -> Draft:
     if work is None:
         d = d.replicas("plan", max(now, outside), Reason.EXTERNAL_DEMAND, _backlog(s, outside))
         return replace(d, needed=outside) if outside else d
-    each = sized_for(s, d.settings.workers)
+    workers, each = sized_for(s, d.settings.workers), usual_runs(s, d.settings.workers)
     ahead = AHEAD if s.last_minutes.grown_run_bytes and s.policy.workers.mode is Mode.AUTO else 1.0
-    need = max(replicas_for(slots(s, work) / ahead, each), replicas_for(work.ahead, each), outside)
-    why = f"{work.running:.0f} runs and {work.queued:.0f} waiting need {need} replicas with {each} workers each"
+    need = max(replicas_for(slots(s, work) * rise(s) / ahead, each), replicas_for(work.ahead, workers), outside)
+    why = f"{work.running:.0f} runs and {work.queued:.0f} waiting need {need} replicas with {workers} workers each"
+    why += f", of which {each} leave memory for a rare run" if each < workers else ""
     why = _backlog(s, outside) if outside == need > 1 else why
     reason = Reason.BURST if work.surge else Reason.EXTERNAL_DEMAND if need == outside else Reason.DEMAND
-    down, up = windows(s)
-    ordered = [int(size.value) for size in s.memory.needs if s.now - size.at < down]
-    most = max([need, *(replicas_for(runs, each) for runs in held(s.last_minutes.peaks, s.now, down)), *ordered])
-    least = min([need, *(replicas_for(runs, each) for runs in held(s.last_minutes.peaks, s.now, up))])
-    if most < now and work.surge:  # those that were ordered for it are on their way
+    limits = tuple(_against_flapping(s, need, each, surge=work.surge))
+    return replace(d, needed=need, limits=limits).replicas("plan", need, reason, why)
+
+
+def _against_flapping(s: Scene, need: int, each: int, *, surge: bool) -> Iterator[Limit]:
+    """What keeps replicas from following each need at once; `each`: runs of a pod."""
+    now, peaks, (down, up) = s.current.replicas, s.last_minutes.peaks, windows(s)
+    peak = max(held(peaks, s.now, down), default=0.0)
+    most = max(need, replicas_for(peak, each), *(int(size.value) for size in s.memory.needs if s.now - size.at < down))
+    least = min(need, replicas_for(min(held(peaks, s.now, up), default=inf), each))
+    if most < now and surge:  # those that were ordered for it are on their way
         wanted, cause = now, Cause.WAITING_RUNS
     else:
         wanted, cause = most if most < now else max(least, now), Cause.RECENT_WORK
-    numbers = {"seconds": down if need < now else up, "replicas": wanted}
-    limits = [Limit(cause, Knob.REPLICAS, wanted, wanted, numbers)]
-    if wanted != now and not _is_worth_it(s, wanted, full=work.surge or work.running >= each * now):
-        limits.append(Limit(Cause.SMALL_CHANGE, Knob.REPLICAS, now, now))
-    return replace(d, needed=need, limits=tuple(limits)).replicas("plan", need, reason, why)
+    yield Limit(cause, Knob.REPLICAS, wanted, wanted, {"seconds": down if need < now else up, "replicas": wanted})
+    if wanted < now and not s.external_replicas:  # how much of a backlog a pod takes is the user's word
+        roomy = min(replicas_for(peak + SPARE * reserve(s) * sqrt(peak), each), now)
+        if roomy > wanted:
+            wanted = roomy
+            yield Limit(Cause.SPARE_SLOTS, Knob.REPLICAS, least=roomy, numbers={"replicas": roomy})
+    if wanted != now and not _is_worth_it(s, wanted, surge=surge):
+        yield Limit(Cause.SMALL_CHANGE, Knob.REPLICAS, now, now)
 
 
 def _backlog(s: Scene, replicas: int) -> str:
@@ -179,14 +212,14 @@ def _may_rest(s: Scene) -> bool:
     return s.current.replicas == 0 or (idle and s.knowledge is Knowledge.KNOWN)
 
 
-def _is_worth_it(s: Scene, wanted: int, *, full: bool) -> bool:
+def _is_worth_it(s: Scene, wanted: int, *, surge: bool) -> bool:
     """Whether the change is more than noise; a change back has to be more."""
     now, behavior = s.current.replicas, s.policy.replicas.behavior
     up = wanted > now
     if behavior is not None:
         tolerance = (behavior.scale_up if up else behavior.scale_down).tolerance
         return abs(wanted - now) > (HPA_TOLERANCE if tolerance is None else tolerance) * now + 1e-9
-    if up and full:
+    if up and surge:
         return True
     last = max((change.at for change in s.memory.changes if (change.amount > 0) is not up), default=-TURN_SECONDS)
     young = max(1.0 - (s.now - last) / TURN_SECONDS, 0.0)
@@ -197,13 +230,12 @@ def _is_worth_it(s: Scene, wanted: int, *, full: bool) -> bool:
 
 def remember_work(s: Scene, memory: Memory) -> Memory:
     """Keep the work of the last minutes; equal amounts in a row are one."""
-    work, last_minutes = s.work, memory.last_minutes
+    work, last_minutes, outside = s.work, memory.last_minutes, s.external_replicas
     if work is None or s.knowledge not in {Knowledge.KNOWN, Knowledge.PARTIAL}:
         return memory
-    each = sized_for(s, s.current.workers)
     if s.knowledge is Knowledge.PARTIAL and last_minutes.peaks and slots(s, work) < last_minutes.peaks[-1].value:
         return memory  # a lower bound is no smaller need
-    lasting = max(slots(s, work), float(each * (s.external_replicas or 0)))
+    lasting = max(slots(s, work), float(outside * usual_runs(s, s.current.workers)) if outside else 0.0)
     if memory.replicas_before_outage and last_minutes.peaks:
         lasting = min(lasting, last_minutes.peaks[-1].value)  # calls that hang, and what they left, do not last
     peaks, now, longest = last_minutes.peaks, s.now, max(LONGEST_HOLD_SECONDS, *windows(s))

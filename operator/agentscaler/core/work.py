@@ -10,8 +10,10 @@ from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.core.policy import Policy
 from agentscaler.core.values import replace
 
-SURGE_SHARE = 0.5
+SURGE_SHARE = 0.7
 """A queue that would wait longer than this share of the objective is a surge: pods come for it before it is late."""
+SURGE_GROWTH = 2.0
+"""A surge is taken to grow to so many times its runs at most: the next scrape tells whether it goes on."""
 MEAN_SECONDS, STEADY_SECONDS, GROWTH_SECONDS, ARRIVALS_SECONDS = 20.0, 50.0, 15.0, 60.0
 BACKLOG_SECONDS = 60.0
 """For so long after a surge what it left is worked off. Only what arrives lasts, and is remembered."""
@@ -71,7 +73,9 @@ def look(
         arriving = running / service + max(_growth(work, GROWTH_SECONDS), 0.0)
         grown = there + (arriving - passing) * lead
         # Pods on their way come, on average, half-way through.
-        ahead = max(grown - fleet.coming / service / 2 * lead, 0.0)
+        ahead = min(grown - fleet.coming / service / 2 * lead, SURGE_GROWTH * there)
+        # Calls that hang take longer than the mean of ten minutes says: a queue is never taken to go all by itself.
+        ahead = max(running + queued / 2, ahead)
     if now - surged_at < BACKLOG_SECONDS:
         arriving = max(ending + _growth(work, ARRIVALS_SECONDS), 0.0)
         lasting = min(lasting, arriving * (seen.value(SignalName.SERVICE_TIME) or inf))
