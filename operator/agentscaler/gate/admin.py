@@ -11,8 +11,9 @@ from agentscaler.gate.agent import Agent
 from agentscaler.gate.port import Port
 from agentscaler_runtime import CONTENT_TYPE, Runtime
 
-_DRAIN_BEGINS_WITHIN_SECONDS: Final = 5.0
-"""The hooks of two containers start together when a pod ends, in no order, and on a busy node not at once."""
+_DRAIN_BEGINS_WITHIN_SECONDS: Final = 15.0
+"""The hooks of two containers start together when a pod ends, in no order, and the gate's has to start a process:
+seconds, on a busy node. Too short a wait loses the runs in the queue; a long one only delays a liveness restart."""
 _OF_THE_POD: Final = ("127.0.0.1", "::1")
 """Not all of 127.0.0.0/8: the proxy of a mesh passes other pods' calls on from 127.0.0.6."""
 
@@ -22,7 +23,7 @@ class Admin:
 
     `/drain` begins the end of the pod, `/resume` takes that back, and only a process of the pod may say so.
     `/drained` answers when the last run has ended: as the agent's `preStop` hook it keeps SIGTERM from it until then.
-    That hook runs also when a liveness probe restarts the agent alone: then no drain begins, and it answers at once.
+    That hook runs also when a liveness probe restarts the agent alone: it answers when no drain has followed.
     """
 
     def __init__(self, runtime: Runtime, agent: Agent, door: Port) -> None:
