@@ -76,5 +76,6 @@ class Admin:
     async def _let_the_agent_go(self) -> None:
         """The door shuts first: a run that got in later would find no agent, and who is refused tries another pod."""
         await self._runtime.wait_drained()
-        await self._door.shut()
-        await self._runtime.wait_drained()
+        while self._door.is_open:  # again where the drain was taken back meanwhile
+            await self._door.shut()
+            await self._runtime.wait_drained()

@@ -51,7 +51,7 @@ class Agent:
 
     @property
     def worth_waiting(self) -> bool:
-        """Whether runs are to wait for it: not if it listens, nor if it has been away for `PATIENCE_SECONDS`."""
+        """Whether runs are to wait for it: not if it listens, was given up, or is away for `PATIENCE_SECONDS`."""
         return not self.listens and time.monotonic() < self._away_since + self._patience_seconds
 
     def give_up(self) -> None:
@@ -77,7 +77,7 @@ class Agent:
             upgrade: The protocol that the connection is to change to, if any.
 
         Raises:
-            AgentAwayError: For longer than `PATIENCE_SECONDS`.
+            AgentAwayError: It is not worth waiting for.
             aiohttp.ClientError: The agent has cut the connection.
         """
         headers = end_to_end(request.headers)

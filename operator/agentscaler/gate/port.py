@@ -46,13 +46,18 @@ class Port:
     async def __aexit__(self, *_: object) -> None:
         await self._runner.cleanup()
 
+    @property
+    def is_open(self) -> bool:
+        """Whether it takes new connections."""
+        return bool(self._runner.sites)
+
     async def open(self) -> None:
         """Listen, unless it does.
 
         Raises:
             OSError: The port is taken.
         """
-        if not self._runner.sites:
+        if not self.is_open:
             await web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024).start()
 
     async def shut(self) -> None:
