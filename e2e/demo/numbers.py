@@ -8,7 +8,7 @@ from itertools import pairwise
 from statistics import median
 
 from e2e.demo.judge import Span, Verdict, moved_knobs
-from e2e.demo.plan import Act
+from e2e.demo.plan import RUN_SECONDS, Act
 from e2e.demo.world import Delivered, World
 
 REACTION_BAR_SECONDS = 15.0
@@ -17,7 +17,7 @@ EARLY_SECONDS = 20.0
 UNDER_WAY_SECONDS = 1.0
 """A decision made on the last samples may still be being written when the series are gone."""
 RIGHT = {
-    "replicas": ("Demand", "WorkerBound", "ReplicaBound"),
+    "replicas": ("Demand", "WorkerBound", "ReplicaBound", "MemoryLimited"),
     "workers": ("Economy", "MemoryPressure"),
     "cache": ("MemoryBound", "MemoryLimited"),
     "circuitBreaker": ("DependencyBound",),
@@ -71,10 +71,16 @@ def ill_until(span: Span) -> float:
 
 
 def _reaction(world: World, spike: Span) -> Number:
-    replicas = (b.at for a, b in pairwise(world.sizes) if b.replicas > a.replicas)
-    workers = (b.at for a, b in pairwise(world.deliveries) if _workers(b) > _workers(a))
-    grown = sorted(at - spike.began for at in (*replicas, *workers) if spike.began <= at < spike.ended)
-    return _seconds("spike: more workers or replicas ordered", next(iter(grown), None), REACTION_BAR_SECONDS)
+    """It is 0 where they stood open before."""
+    runs = spike.phase.runs_per_second(0.0) * RUN_SECONDS
+
+    def are_enough(at: float) -> bool:
+        size, settings = world.size_at(at), world.settings_at(at)
+        return bool(size and settings and size.replicas * settings["workers"]["maxConcurrent"] >= runs)
+
+    moments = (spike.began, *(each.at for each in world.sizes), *(each.at for each in world.deliveries))
+    took = min((at - spike.began for at in moments if spike.began <= at < spike.ended and are_enough(at)), default=None)
+    return _seconds("spike: workers for all its runs open or ordered", took, REACTION_BAR_SECONDS)
 
 
 def _workers(delivered: Delivered) -> int:

@@ -18,8 +18,8 @@ MANIFEST = Path(__file__).parents[2] / "examples" / "demo.yaml"
 NAMESPACE = "default"
 TIME_SCALE = 0.1
 """As in the manifest: the upstream's own delays follow it."""
-QUIET_RATE = 5.0
-"""Runs per second: about 4 to 5 at a time, since a run takes 0.9 s."""
+QUIET_RATE, RUN_SECONDS = 5.0, 0.9
+"""Runs per second, and how long one takes on average: about 4 to 5 run at a time."""
 POD_START_UP_SECONDS = 8.0
 SCRAPE_SECONDS = 5
 CLIENT_PATIENCE_SECONDS = 20.0

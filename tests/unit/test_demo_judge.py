@@ -115,7 +115,7 @@ def test_the_story_tells_what_moved_from_where_to_where() -> None:
 
 def test_reaction_and_delivery_are_measured_from_what_agents_report() -> None:
     world = a_world()
-    assert found(world, "spike: more workers or replicas ordered").value == "5.0 s"
+    assert found(world, "spike: workers for all its runs open or ordered").value == "5.0 s"
     assert found(world, "a worker setting written").value == "1.5 s; 1.5 s of 1 writes"
 
 

@@ -131,7 +131,12 @@ def test_the_terminal_shows_the_same_tables() -> None:
     console = Console(width=300, record=True, file=StringIO())
     show(a_report(a_world(), some_records()), console)
     printed = console.export_text()
-    for shown in ("spike x5", "replicas 2 -> 6", "spike: more workers or replicas ordered", "held in every phase"):
+    for shown in (
+        "spike x5",
+        "replicas 2 -> 6",
+        "spike: workers for all its runs open or ordered",
+        "held in every phase",
+    ):
         assert shown in printed
 
 
