@@ -63,10 +63,12 @@ def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_obj
     assert workers(loop.ticks(60, **with_runs_of(20))) > 15, "they come back with the memory"
 
 
-@pytest.mark.parametrize(("run_seconds", "steps"), [(0.5, 6), (12.0, 2), (600.0, 1)])
-def test_the_next_step_of_workers_waits_until_a_run_has_ended(run_seconds: float, steps: int) -> None:
+@pytest.mark.parametrize(("run_seconds", "reported", "steps"), [(0.5, 32, 6), (12, 32, 2), (600, 32, 1), (0.5, 4, 1)])
+def test_the_next_step_of_workers_waits_until_a_run_has_ended_under_the_last(
+    run_seconds: float, reported: float, steps: int
+) -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    assert len({workers(loop.tick(service_time=run_seconds)) for _ in range(6)}) == steps
+    assert len({workers(loop.tick(service_time=run_seconds, worker_limit=reported)) for _ in range(6)}) == steps
 
 
 def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **values: Any) -> Decision:
@@ -85,15 +87,16 @@ def test_room_for_a_rare_run_is_made_by_pods_and_the_workers_stay_open() -> None
     before = steady(loop, 600, 36.0)
     after = steady(loop, 1, 36.0, rare_mebibytes=400.0)
     assert workers(after) == workers(before)
-    assert after.settings.replicas >= 2 * before.settings.replicas
-    assert any("rare run" in step.message for step in after.steps)
+    assert (before.settings.replicas, after.settings.replicas) == (2, 3)
+    assert steady(loop, 60, 36.0).kept[0].reason is Reason.MEMORY_LIMITED
 
 
 def test_pods_are_filled_only_when_a_rare_run_has_had_time_to_show() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     young, old = steady(loop, 60, 100.0), steady(loop, 600, 100.0)
     assert workers(young) == workers(old)
-    assert (young.needed, old.needed) == (7, 4)
+    assert young.needed == old.needed
+    assert young.settings.replicas > old.settings.replicas
 
 
 FIXED = replace(WIDE, workers=WorkerPolicy(mode=Mode.OFF, initial=8))
@@ -104,6 +107,18 @@ def test_pods_come_ahead_of_work_that_rises_by_more_than_chance(rate: float, nee
     assert steady(Loop(FIXED), 70, 100.0, request_rate_60=rate, request_rate_300=10.0).needed == needed
 
 
+def test_a_full_service_grows_although_it_tells_no_queue() -> None:
+    loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40))
+    assert steady(loop, 3, 320.0, service_time=120.0, queue_depth=Health.EMPTY).settings.replicas > 40
+
+
+def test_a_cache_of_unknown_size_is_not_taken_for_runs_that_have_grown() -> None:
+    loop = Loop(WIDE, memory=KNOWN)
+    before, held = workers(steady(loop, 60, 10.0)), 500.0 * MEBIBYTE
+    after = steady(loop, 1, 10.0, cache_bytes=Health.EMPTY, memory_mean_bytes=held, memory_max_bytes=held)
+    assert workers(after) >= before
+
+
 def test_a_pod_stays_where_the_others_would_be_full_by_chance() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
     decision = steady(loop, 100, 28.0)
@@ -112,13 +127,13 @@ def test_a_pod_stays_where_the_others_would_be_full_by_chance() -> None:
     assert steady(loop, 100, 25.0).settings.replicas == 4
 
 
-@pytest.mark.parametrize(("before", "needed"), [(0.0, 20), (48.0, 7)])
+@pytest.mark.parametrize(("before", "running", "needed"), [(0.0, 40.0, 22), (48.0, 32.0, 7)])
 def test_a_surge_needs_slots_for_half_of_its_queue_at_least_and_twice_its_runs_at_most(
-    before: float, needed: int
+    before: float, running: float, needed: int
 ) -> None:
     loop = Loop(replace(FIXED, replicas=replace(FIXED.replicas, min=5, max=5)))
     steady(loop, 20, 32.0, queue_depth=before)
-    assert steady(loop, 1, 40.0 if not before else 32.0, queue_depth=before or 40.0).needed == needed
+    assert steady(loop, 1, running, queue_depth=48.0).needed == needed
 
 
 def test_while_runs_wait_workers_double_with_each_scrape() -> None:
@@ -141,7 +156,7 @@ def test_without_a_line_workers_go_when_the_mean_pod_is_above_its_objective() ->
 
 def test_the_cache_has_what_workers_leave() -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    decision = loop.ticks(30)
+    decision = loop.ticks(200)
     line = fitted_line(decision.memory.learned.memory, 0.0)
     assert line is not None
     held = line[0] + workers(decision) * line[1] + cache_bytes(decision)

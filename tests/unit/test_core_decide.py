@@ -64,7 +64,7 @@ class TestStart:
 class TestDemand:
     def test_a_spike_moves_workers_and_replicas_in_one_decision(self) -> None:
         loop = Loop(memory=Memory(learned=LEARNED))
-        loop.ticks(2)
+        loop.ticks(20)
         before = loop.target.replicas
         decision = loop.tick(**FLOOD)
         assert decision.diagnosis is Diagnosis.WORKER_BOUND

@@ -35,10 +35,10 @@ GROWN, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
 """Where pods hold so many times what the line says, runs have grown: fewer fit at once. After them that fades."""
 NO_CAP = PodLimit.most_workers
 CPU_SHARE = 0.9
-TAIL_FACTOR, TAIL_SHARE = 2.0, 0.6
-"""A run twice as rare as the worst seen may take twice as much; more than this share of the limit only once seen."""
+TAIL_FACTOR, TAIL_SHARE = 2.0, 0.62
+"""A run twice as rare as the worst seen may take twice as much; more than this share of the room only once seen."""
 TAIL_SHOWS_SECONDS = 1800.0
-"""A rare run takes so long to show. Until then one of that share is reckoned with, and less of it every minute."""
+"""A rare run takes about so long to show. Until then one of that share is reckoned with, and less every minute."""
 
 
 def learn_memory(learned: Learned, seen: Observation, elapsed: float) -> Learned:
@@ -46,10 +46,8 @@ def learn_memory(learned: Learned, seen: Observation, elapsed: float) -> Learned
     mean, worst = seen.value(SignalName.MEMORY_MEAN_BYTES), seen.value(SignalName.MEMORY_MAX_BYTES)
     running, fullest = seen.value(SignalName.IN_FLIGHT), seen.value(SignalName.IN_FLIGHT_MAX)
     pods, cache = seen.value(SignalName.PODS_REPORTING), seen.value(SignalName.CACHE_BYTES)
-    if mean is None or worst is None or running is None or fullest is None or not pods:
+    if mean is None or worst is None or running is None or fullest is None or not pods or _cache_is_unknown(seen):
         return learned
-    if cache is None and SignalName.CACHE_BYTES in seen.signals:
-        return learned  # a cache of unknown size would be taken for runs
     x, y, m, fade = (
         running / pods,
         max(mean - (cache or 0.0), 0.0),
@@ -71,6 +69,11 @@ def learn_memory(learned: Learned, seen: Observation, elapsed: float) -> Learned
     base, run = line
     tail = max(tail, worst - (cache or 0.0) - base - run_of_now(line, seen) * fullest)
     return replace(learned, memory=sums, run_bytes=run, memory_excess_bytes=tail)
+
+
+def _cache_is_unknown(seen: Observation) -> bool:
+    """Whether there is one whose size is not told: it would be taken for runs."""
+    return SignalName.CACHE_BYTES in seen.signals and seen.value(SignalName.CACHE_BYTES) is None
 
 
 def fitted_line(m: Moments, known_run_bytes: float) -> tuple[float, float] | None:
@@ -96,7 +99,7 @@ def run_of_now(line: tuple[float, float], seen: Observation) -> float:
     """
     names = (SignalName.MEMORY_MEAN_BYTES, SignalName.IN_FLIGHT, SignalName.PODS_REPORTING)
     (base, run), (mean, running, pods) = line, map(seen.value, names)
-    if mean is None or running is None or pods is None or running < pods:
+    if mean is None or running is None or pods is None or running < pods or _cache_is_unknown(seen):
         return run
     beside_runs, runs = base + (seen.value(SignalName.CACHE_BYTES) or 0.0), running / pods
     worst, fullest = seen.value(SignalName.MEMORY_MAX_BYTES) or mean, seen.value(SignalName.IN_FLIGHT_MAX) or runs
@@ -176,10 +179,11 @@ def fit_beside_a_rare_run(s: Scene) -> int | None:
     line = fitted_line(learned.memory, learned.run_bytes)
     if line is None or limit is None or s.memory_budget_bytes is None:
         return None
-    seen, largest = learned.memory_excess_bytes, TAIL_SHARE * limit
+    free = limit - line[0] - _least_cache(s)
+    seen, largest = learned.memory_excess_bytes, TAIL_SHARE * free
     unseen = largest * (1.0 - learned.memory.n * s.policy.interval_seconds / TAIL_SHOWS_SECONDS)
     tail = max(seen, min(TAIL_FACTOR * seen, largest), unseen)
-    return int(max(limit - tail - line[0] - _least_cache(s), 0.0) / max(line[1], s.last_minutes.grown_run_bytes))
+    return int(max(free - tail, 0.0) / max(line[1], s.last_minutes.grown_run_bytes))
 
 
 def _surely_fit(s: Scene) -> int:

@@ -30,9 +30,10 @@ ILL_GROWTH = 2
 class Cause(Enum):
     """Reason and words; then what a condition says, where the words hold numbers that drift."""
 
+    RARE_RUN = Reason.MEMORY_LIMITED, "with more than {runs} runs a pod has no memory left for a rare large one"
     RECENT_WORK = Reason.STABILIZED, "within the last {seconds:.0f} s {replicas} were needed"
-    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {replicas} would be full by chance, and soon be ordered again"
     WAITING_RUNS = Reason.STABILIZED, "runs wait: the pods that were ordered for them stay"
+    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {replicas} would be full by chance, and soon be ordered again"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "so small a change is not worth it"
     RUNNING_RUNS = Reason.DRAINING, "about {runs:.1f} runs would be cut with each pod: {grace:.0f} s of grace are short"
     FAILING_PROVIDER = Reason.HOLDING_DEPENDENCY, "a failing provider hides the demand"

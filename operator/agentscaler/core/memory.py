@@ -130,7 +130,7 @@ class Memory:
     last_minutes: LastMinutes = field(default_factory=LastMinutes)
     pod_limit: PodLimit = field(default_factory=PodLimit)
     needs: tuple[Sample, ...] = ()
-    """Sizes that were there, or named, when nothing else was known: they hold like needs of the work."""
+    """Sizes of the external demand, and those that were there or named at a start: they hold like needs of the work."""
     changes: tuple[Change, ...] = ()
     """Applied changes of replicas, for rate policies. Stands in status."""
     cut_tokens: float = 0.0

@@ -65,7 +65,8 @@ def size_pods(s: Scene, d: Draft) -> Draft:
     fits = min(max(fits, p.min), p.max)
     surge, opened_at = s.work is not None and s.work.surge, s.last_minutes.opened_at
     scraped_at = s.observation.signal(SignalName.IN_FLIGHT).observed_at or s.now
-    pause = 0.0 if surge else min(s.value(SignalName.SERVICE_TIME) or inf, STEP_SECONDS)
+    shows_in = s.value(SignalName.SERVICE_TIME) if sized_for(s, now) == now else None  # once pods have the last step
+    pause = 0.0 if surge else min(shows_in or inf, STEP_SECONDS)
     may_grow = scraped_at > opened_at + pause
     steps = max(int((SURGE_STEP if surge else STEP) * now), now + 1) if may_grow else now
     steps = steps if p.mode is Mode.AUTO else fits  # advice does not wait for what is not done
@@ -85,7 +86,7 @@ def sized_for(s: Scene, workers: int | None) -> int:
 def usual_runs(s: Scene, workers: int | None) -> int:
     """Runs of a pod that lasting work is sized for: its workers, or fewer where a rare run needs room.
 
-    That takes nothing of the start value away: it was one pod that held so much, and kills tell when it is too much.
+    That takes nothing of `workers.initial` away: it was one pod that held so much, and kills tell what is too much.
     """
     each, p = sized_for(s, workers), s.policy.workers
     fits = fit_beside_a_rare_run(s) if p.mode is Mode.AUTO else None
@@ -173,12 +174,15 @@ def size_fleet(s: Scene, d: Draft) -> Draft:
         return replace(d, needed=outside) if outside else d
     workers, each = sized_for(s, d.settings.workers), usual_runs(s, d.settings.workers)
     ahead = AHEAD if s.last_minutes.grown_run_bytes and s.policy.workers.mode is Mode.AUTO else 1.0
-    need = max(replicas_for(slots(s, work) * rise(s) / ahead, each), replicas_for(work.ahead, workers), outside)
+    lasting = slots(s, work) * rise(s) / ahead
+    need = max(replicas_for(max(lasting, work.ahead), workers), outside)
     why = f"{work.running:.0f} runs and {work.queued:.0f} waiting need {need} replicas with {workers} workers each"
-    why += f", of which {each} leave memory for a rare run" if each < workers else ""
     why = _backlog(s, outside) if outside == need > 1 else why
     reason = Reason.BURST if work.surge else Reason.EXTERNAL_DEMAND if need == outside else Reason.DEMAND
-    limits = tuple(_against_flapping(s, need, each, surge=work.surge))
+    rare = Limit(Cause.RARE_RUN, Knob.REPLICAS, least=replicas_for(lasting, each), numbers={"runs": each})
+    # Where runs wait unseen, workers that stay taken are the only sign of them.
+    full = not work.queued and min(work.running, work.steady) >= workers * now
+    limits = (rare, *_against_flapping(s, rare.clamped(need), each, surge=work.surge or full))
     return replace(d, needed=need, limits=limits).replicas("plan", need, reason, why)
 
 
@@ -235,12 +239,16 @@ def remember_work(s: Scene, memory: Memory) -> Memory:
         return memory
     if s.knowledge is Knowledge.PARTIAL and last_minutes.peaks and slots(s, work) < last_minutes.peaks[-1].value:
         return memory  # a lower bound is no smaller need
-    lasting = max(slots(s, work), float(outside * usual_runs(s, s.current.workers)) if outside else 0.0)
+    # The windows of `behavior` hold all that was asked for. Without them, pods for a rise go when it has not come.
+    asked = slots(s, work) * (rise(s) if s.policy.replicas.behavior is not None else 1.0)
+    lasting = max(asked, float(outside * usual_runs(s, s.current.workers)) if outside else 0.0)
     if memory.replicas_before_outage and last_minutes.peaks:
         lasting = min(lasting, last_minutes.peaks[-1].value)  # calls that hang, and what they left, do not last
     peaks, now, longest = last_minutes.peaks, s.now, max(LONGEST_HOLD_SECONDS, *windows(s))
     kept = tuple(p for i, p in enumerate(peaks) if i + 1 == len(peaks) or now - peaks[i + 1].at < longest)
     needs = tuple(each for each in memory.needs if now - each.at < longest) or memory.needs[-1:]
+    if outside:  # it counts in pods, however many workers they get meanwhile
+        needs = (*(each for each in needs if each.value > outside), Sample(now, float(outside)))
     if not kept or kept[-1].value != lasting:
         kept = (*kept, Sample(now, lasting))
     return replace(memory, last_minutes=replace(last_minutes, peaks=kept), needs=needs)
