@@ -85,13 +85,13 @@ async def test_an_answer_without_end_is_cut_at_the_limit(fake: Fake) -> None:
     assert "exceeds 50000 bytes" in observation.problems[0][1]
 
 
-@pytest.mark.parametrize("dripping", [False, True])
-async def test_a_slow_server_ends_the_tick_in_time(fake: Fake, dripping: bool) -> None:
+@pytest.mark.parametrize("pieces", [0, 1, 100], ids=["silent", "stalling", "dripping"])
+async def test_a_slow_server_ends_the_tick_in_time(fake: Fake, pieces: int) -> None:
     async def slow(asked: web.Request) -> web.StreamResponse:
         response = web.StreamResponse()
-        if dripping:
+        if pieces:
             await response.prepare(asked)
-            for _ in range(100):
+            for _ in range(pieces):
                 await response.write(b" " * 300_000)
                 await asyncio.sleep(0.1)
         await asyncio.sleep(10)

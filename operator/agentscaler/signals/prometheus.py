@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import requests
 from prometheus_api_client import PrometheusConnect
-from urllib3.exceptions import HTTPError
+from urllib3.exceptions import HTTPError, ReadTimeoutError
 from urllib3.util import Retry
 
 from agentscaler.signals.credentials import Credentials, Version, tls_version
@@ -122,9 +122,10 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
             ) as response:
                 body = _read(response, self._server.max_response_bytes, deadline)
                 _check_status(response, body)
-        except requests.Timeout as error:
-            raise TimedOut(f"no answer within {self._server.timeout_seconds:g} s") from error
         except (requests.RequestException, HTTPError) as error:
+            # requests calls a time-out in the middle of an answer an error of the connection.
+            if isinstance(error, requests.Timeout) or isinstance(error.__context__, ReadTimeoutError):
+                raise TimedOut(f"no answer within {self._server.timeout_seconds:g} s") from error
             raise Unreachable(_cause(error)) from error
         except OSError as error:  # a certificate file
             raise Unreachable(
