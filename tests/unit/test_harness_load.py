@@ -96,7 +96,8 @@ async def test_slow_answers_do_not_slow_the_arrivals() -> None:
         generator = Generator(url, rate_per_second=200, max_duration_seconds=1, timeout_seconds=1, seed=1)
         await generator.run()
     assert 150 < len(generator.records) < 250  # mean 200, deviation 14
-    assert max(record.sent_at for record in generator.records) - generator.records[0].sent_at > 0.7
+    sent = [record.sent_at for record in generator.records]  # in the order of their ends
+    assert max(sent) - min(sent) > 0.7
 
 
 async def test_the_same_seed_draws_the_same_arrivals() -> None:
