@@ -22,7 +22,7 @@ DELIVERY_SECONDS = 5.0
 DELIVERIES = 3
 TUNING = {
     "replicas": {"min": 2, "max": 3, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
-    "workers": {"min": 2, "max": 16, "initial": FIRST_WORKERS},  # more than the reserve that stands open for bursts
+    "workers": {"min": 2, "max": 10, "initial": FIRST_WORKERS},  # too few for two pods to take the spike alone
     "cache": {"min": "8Mi", "max": "64Mi"},
 }
 BACK_SECONDS = 600.0
@@ -58,7 +58,8 @@ def test_a_changed_limit_is_in_force_at_once_and_a_spike_moves_workers_and_repli
     wait_ready(cluster, namespace, name, 2)
     with (
         Timeline(cluster, namespace, name, agents=True) as seen,
-        PodLoad(cluster, namespace, name, rate_per_second=QUIET, max_duration_seconds=1800) as load,
+        # No run comes at first: it would teach that more workers fit, and leave a person nothing to change.
+        PodLoad(cluster, namespace, name, rate_per_second=0, max_duration_seconds=1800) as load,
     ):
         wait_until(lambda: len({each.pod for each in seen.agents}) == 2, READY_SECONDS, "both pods seen")
 

@@ -41,7 +41,7 @@ SLEEPERS = 8
 SECOND = {"version": "2"}
 TUNING: dict[str, dict[str, Any]] = {
     "replicas": {"min": 2, "max": 4, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
-    "workers": {"min": 2, "max": 8, "initial": 4},
+    "workers": {"min": 2, "max": 6, "initial": 4},  # too few for two pods to take the higher rate alone
     "cache": {"min": "8Mi", "max": "32Mi"},  # memory, which may always take workers, is no matter here
 }
 
