@@ -359,11 +359,12 @@ async def test_uploads_that_wait_for_a_worker_take_little_memory(
 async def test_who_hangs_up_frees_the_worker(gate: Gate, server: Server, caller: ClientSession) -> None:
     runs = [asyncio.create_task(caller.post(f"{gate.url}/waits")) for _ in range(2)]
     await metric(caller, gate, "agent_queue_depth", 1)
+    await until_true(lambda: server.running == 1, "the agent has the first run")
     for run in runs:
         run.cancel()
     await metric(caller, gate, "agent_inflight_requests", 0)
     await metric(caller, gate, "agent_queue_depth", 0)
-    await until_true(lambda: server.gone == 1, "the agent learns of it")
+    await until_true(lambda: server.gone >= 1 and not server.running, "the agent learns of it")
     # Who waited may have had the worker for a moment, before the gate learned that he had gone, too.
     assert (await metrics(caller, gate))['agent_requests_total{status="error"}'] in {1, 2}
 
