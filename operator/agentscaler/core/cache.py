@@ -17,7 +17,7 @@ from agentscaler.core.values import replace
 SETTLED_SECONDS = 420.0
 """Between two moves: a changed cache takes two minutes to fill, and its rates look back five."""
 GROWTH, LEAST_CHANGE = 1.5, 0.1
-"""Times the size or the lifetime at a time; a smaller share is not worth a delivery."""
+"""Times the size or the lifetime at a time; a smaller share is not worth a delivery, and half of it to give way."""
 EVICTING_SHARE, EXPIRING_SHARE = 0.1, 0.5
 """Evictions and expired entries over misses from which a larger cache, or a longer life, may find more."""
 LEAST_HIT_RATIO = 0.05
@@ -31,7 +31,7 @@ def tune_cache(s: Scene, d: Draft) -> Draft:
         return d
     cache = d.settings.cache
     size = _what_workers_leave(s, d)
-    if size is not None and cache.max_bytes is not None and size < (1.0 - LEAST_CHANGE) * cache.max_bytes:
+    if size is not None and cache.max_bytes is not None and size < (1.0 - LEAST_CHANGE / 2) * cache.max_bytes:
         return _moved(d, replace(cache, max_bytes=size), Reason.MEMORY_LIMITED, "workers need the memory")
     if not misses or hits < LEAST_HIT_RATIO or s.now - s.memory.cache_changed_at < SETTLED_SECONDS:
         return d
