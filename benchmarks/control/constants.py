@@ -1,13 +1,13 @@
-"""The product with other constants in its core: what leave-one-out checks compare."""
+"""The product with other constants in its core: what `mechanisms` and `leave_one_out` compare."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from importlib import import_module
 from types import ModuleType
 
-from agentscaler.core import sizes
 from agentscaler.simulate import policies
 from agentscaler.simulate.product import Agentscaler
 from agentscaler.simulate.scrape import View
@@ -15,37 +15,35 @@ from agentscaler.simulate.world import Orders
 from benchmarks.control.cells import PRODUCT, Entry
 
 POLICY = f"{PRODUCT}-with"
-PLACES: dict[str, tuple[tuple[ModuleType, str, float], ...]] = {
-    # The number is what one unit of the constant is worth there.
-    "reserve": ((sizes, "RESERVE", 1.0),),
-    "aim": ((sizes, "AIM", 1.0),),
-    "hold": ((sizes, "HOLD_SECONDS", 1.0),),
-}
-"""Where each constant stands. The core reads them when it decides."""
 ABOUT = {
-    "reserve": "slots for each run of the last minute (`sizes.RESERVE`)",
-    "aim": "share of the promised lateness that is aimed at (`sizes.AIM`)",
-    "hold": "seconds for which the largest work counts (`sizes.HOLD_SECONDS`)",
+    "replicas.SPARE_TO_STAY": "standard deviations of the work that are free after pods have gone",
+    "objectives.AIM": "share of the promised lateness that is aimed at",
+    "replicas.HOLD_SECONDS": "seconds for which the largest work counts",
 }
+"""Those that trade late runs against cost, by file of the core and name. The core reads them when it decides."""
 
 
-def shipped() -> dict[str, float]:
+def _place(constant: str) -> tuple[ModuleType, str]:
+    module, name = constant.split(".")
+    return import_module(f"agentscaler.core.{module}"), name
+
+
+def shipped(names: Iterable[str] = ABOUT) -> dict[str, float]:
     """The values that the product has."""
-    return {name: float(getattr(*places[0][:2])) for name, places in PLACES.items()}
+    return {name: getattr(*_place(name)) for name in names}
 
 
 @contextmanager
 def constants(values: dict[str, float]) -> Iterator[None]:
     """The core with these constants, in this process, until the end of the block."""
-    places = [(module, name, unit * values[key]) for key in values for module, name, unit in PLACES[key]]
-    before = [getattr(module, name) for module, name, _ in places]
-    for module, name, value in places:
-        setattr(module, name, value)
+    before = shipped(values)
+    for name, value in values.items():
+        setattr(*_place(name), value)
     try:
         yield
     finally:
-        for (module, name, _), value in zip(places, before, strict=True):
-            setattr(module, name, value)
+        for name, value in before.items():
+            setattr(*_place(name), value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +53,7 @@ class Configuration:
     values: tuple[tuple[str, float], ...]
 
     def __str__(self) -> str:
-        return ", ".join(f"{name} {value:g}" for name, value in self.values)
+        return ", ".join(f"{name.rpartition('.')[2]} {value:g}" for name, value in self.values)
 
     def entry(self) -> Entry:
         """The run that measures it: one without any change where it is what the product ships."""

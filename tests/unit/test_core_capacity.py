@@ -11,9 +11,9 @@ import pytest
 from agentscaler.api.conditions import Reason
 from agentscaler.core.decision import Decision
 from agentscaler.core.fit import fitted_line
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import Lateness, Memory
 from agentscaler.core.observation import Health
-from agentscaler.core.policy import Mode, WorkerPolicy
+from agentscaler.core.policy import Behavior, Mode, ScalingRules, WorkerPolicy
 from agentscaler.core.restore import restore
 from agentscaler.core.target import Pod
 from agentscaler.kube.stored.stored_memory import decode, encode
@@ -42,10 +42,10 @@ def test_the_start_value_holds_until_the_memory_of_a_run_is_known() -> None:
 
 def test_workers_grow_in_steps_to_the_most_that_fit_and_stay_there_whatever_the_load() -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    grown = [workers(loop.tick()) for _ in range(130)]
+    grown = [workers(steady(loop, 1, 2.0)) for _ in range(130)]
     assert all(after <= 1.5 * before for before, after in pairwise(grown))
     assert abs(grown[-1] - FITS) <= 2
-    assert workers(loop.ticks(20, in_flight=0.0, request_rate_60=Health.IDLE)) == grown[-1]
+    assert workers(steady(loop, 20, 0.0, request_rate_60=Health.IDLE)) == grown[-1]
 
 
 def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_objective() -> None:
@@ -102,7 +102,7 @@ def test_pods_are_filled_only_when_a_rare_run_has_had_time_to_show() -> None:
 FIXED = replace(WIDE, workers=WorkerPolicy(mode=Mode.OFF, initial=8))
 
 
-@pytest.mark.parametrize(("rate", "needed"), [(8.0, 14), (10.5, 14), (12.0, 16), (50.0, 18)])
+@pytest.mark.parametrize(("rate", "needed"), [(8.0, 13), (10.5, 13), (12.0, 15), (50.0, 17)])
 def test_pods_come_ahead_of_work_that_rises_by_more_than_chance(rate: float, needed: int) -> None:
     assert steady(Loop(FIXED), 70, 100.0, request_rate_60=rate, request_rate_300=10.0).needed == needed
 
@@ -110,6 +110,39 @@ def test_pods_come_ahead_of_work_that_rises_by_more_than_chance(rate: float, nee
 def test_a_full_service_grows_although_it_tells_no_queue() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40))
     assert steady(loop, 3, 320.0, service_time=120.0, queue_depth=Health.EMPTY).settings.replicas > 40
+
+
+def test_more_stays_free_where_no_queue_would_tell_that_pods_came_late() -> None:
+    assert steady(Loop(FIXED), 20, 400.0).needed == 52
+    assert steady(Loop(FIXED), 20, 400.0, queue_depth=Health.EMPTY).needed == 56
+    assert steady(Loop(FIXED), 20, 400.0, queue_depth=Health.ERROR).needed == 52, "a failed query orders no pod"
+
+
+def test_nothing_moves_between_the_work_that_no_longer_fits_and_that_which_leaves_pods_spare() -> None:
+    loop = Loop(FIXED)
+    sizes = [steady(loop, 400, runs).settings.replicas for runs in (100.0, 115.0, 92.0, 100.0, 118.0, 70.0)]
+    assert sizes == [15, 15, 15, 15, 17, 13]
+
+
+def test_with_a_behavior_a_steady_load_has_one_size_from_above_and_from_below() -> None:
+    rules = ScalingRules(tolerance=0.0)
+    policy = replace(FIXED, replicas=replace(FIXED.replicas, behavior=Behavior(rules, rules)))
+    for pods in (2, 40):
+        loop = Loop(policy, replace(TARGET, replicas=pods, ready_replicas=pods))
+        steady(loop, 60, 100.0)
+        assert {decision.settings.replicas for decision in loop.decisions[20:]} == {15}
+
+
+@pytest.mark.parametrize(("late", "pods"), [(0.0, 14), (0.007, 16), (0.5, 22)])
+def test_the_more_runs_were_late_the_more_pods_stay(late: float, pods: int) -> None:
+    learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=late * 1e6, seconds=86400.0))
+    loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), Memory(learned=learned))
+    assert steady(loop, 150, 100.0).settings.replicas == pods
+
+
+@pytest.mark.parametrize("pods", [0.0, 1e-300])
+def test_memory_of_less_than_one_pod_teaches_nothing(pods: float) -> None:
+    assert Loop(WIDE, memory=KNOWN).tick(pods_reporting=pods).memory.learned.memory == LEARNED.memory
 
 
 def test_a_cache_of_unknown_size_is_not_taken_for_runs_that_have_grown() -> None:
@@ -124,7 +157,7 @@ def test_a_pod_stays_where_the_others_would_be_full_by_chance() -> None:
     decision = steady(loop, 100, 28.0)
     assert (decision.needed, decision.settings.replicas) == (4, 5)
     assert decision.steps[-1].rule == "spare-slots"
-    assert steady(loop, 100, 25.0).settings.replicas == 4
+    assert steady(loop, 100, 21.0).settings.replicas == 4
 
 
 @pytest.mark.parametrize(("before", "running", "needed"), [(0.0, 40.0, 22), (48.0, 32.0, 7)])

@@ -22,9 +22,10 @@ from agentscaler.core.policy import (
     ScalingRules,
     WorkerPolicy,
 )
+from agentscaler.core.replicas import HOLD_SECONDS
 from agentscaler.core.settings import Breaker, Cache, Knob
-from agentscaler.core.sizes import HOLD_SECONDS
 from agentscaler.core.target import Pod
+from agentscaler.core.work import MEAN_SECONDS
 from tests.worlds import (
     BUSY,
     FLOOD,
@@ -128,7 +129,7 @@ class TestShape:
         loop.ticks(2, **BUSY)
         held_until = loop.now + HOLD_SECONDS
         while loop.tick().settings.replicas >= 5:
-            assert loop.now < held_until + 10
+            assert loop.now < held_until + MEAN_SECONDS
         assert loop.now >= held_until
 
     def test_percent_policies_are_exact(self) -> None:

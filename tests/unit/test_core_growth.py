@@ -92,8 +92,8 @@ class TestPartialOutage:
         assert thresholds == sorted(thresholds, reverse=True)
         assert thresholds[-1] < thresholds[0]
 
-    @pytest.mark.parametrize(("failing_share", "factor"), [(0.3, 2), (0.8, 1)])
-    def test_replicas_follow_work_up_to_twice_their_number_while_most_calls_succeed(
+    @pytest.mark.parametrize(("failing_share", "factor"), [(0.3, 4), (0.8, 1)])
+    def test_replicas_follow_work_up_to_four_times_their_number_while_most_calls_succeed(
         self, failing_share: float, factor: int
     ) -> None:
         loop, before = self.begun(failing_share)
@@ -102,6 +102,12 @@ class TestPartialOutage:
         decision = loop.ticks(40, **hanging, **CALLS, upstream_5xx_rate=40.0 * failing_share, breaker_state=state)
         assert decision.diagnosis is Diagnosis.DEPENDENCY_BOUND
         assert decision.settings.replicas == factor * before
+
+    def test_pods_that_came_for_calls_that_hang_stay_through_a_lull(self) -> None:
+        loop, before = self.begun(0.3)
+        size = loop.ticks(70, **BUSY | {"in_flight": 60.0}, **CALLS, upstream_5xx_rate=12.0).settings.replicas
+        assert size > 2 * before
+        assert loop.ticks(24, **BUSY, **CALLS, upstream_5xx_rate=12.0).settings.replicas == size
 
     def test_nothing_moves_in_the_first_half_minute_since_nobody_knows_yet_how_much_fails(self) -> None:
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
@@ -147,10 +153,10 @@ class TestAfterAnOutage:
     def test_an_outage_that_comes_and_goes_grows_from_the_pods_before_the_first(self) -> None:
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=200)))
         before = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
-        backlog = BACKLOG | {"in_flight": 20.0 * before}
+        backlog = BACKLOG | {"in_flight": 100.0 * before}
         for _ in range(4):
             loop.ticks(24, **backlog, **CALLS, upstream_5xx_rate=12.0)
-            assert loop.target.replicas <= 2 * before
+            assert loop.target.replicas <= 4 * (before + 1), "one more stays than would come"
             for seconds in range(5, 65, 5):  # rates look back a minute
                 loop.tick(**BUSY, **CALLS, upstream_5xx_rate=12.0 * (1.0 - seconds / 60.0))
 

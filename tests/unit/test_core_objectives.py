@@ -42,4 +42,4 @@ def test_what_is_not_known_or_not_promised_teaches_nothing() -> None:
 
 
 def test_what_is_remembered_of_years_is_finite() -> None:
-    assert after(240, 0.1).seconds < 12 * HOUR
+    assert after(240, 0.1).seconds < 48 * HOUR

@@ -35,7 +35,7 @@ def test_an_operator_that_restarts_in_an_outage_keeps_the_pods_from_before() -> 
 
 @pytest.mark.parametrize("kind", ["upstream_5xx_rate", "upstream_429_rate"])
 def test_a_part_that_always_fails_neither_stops_growth_nor_keeps_pods_for_ever(kind: str) -> None:
-    loop = Loop(FOUR)
+    loop = Loop(FOUR, replace(TARGET, replicas=20, ready_replicas=20))
     small = loop.ticks(300, **busy(8, upstream_call_rate=4.0, **{kind: 0.3})).settings.replicas
     assert loop.ticks(60, **busy(120, upstream_call_rate=60.0, **{kind: 4.0})).settings.replicas >= 30
     assert loop.ticks(300, **busy(8, upstream_call_rate=4.0, **{kind: 0.3})).settings.replicas == small

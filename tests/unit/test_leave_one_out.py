@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from agentscaler.core import sizes
+from agentscaler.core import objectives, replicas
 from agentscaler.simulate import policies
 from agentscaler.simulate.model import Workers
 from agentscaler.simulate.recording import Trace
@@ -71,16 +71,16 @@ def test_the_shipped_configuration_runs_as_it_is() -> None:
 
 def test_constants_act_where_the_core_reads_them_and_only_for_a_while() -> None:
     before = shipped()
-    with constants({"reserve": 2.0, "aim": 0.5, "hold": 240.0}):
-        assert (sizes.RESERVE, sizes.AIM, sizes.HOLD_SECONDS) == (2.0, 0.5, 240.0)
+    with constants({"objectives.AIM": 0.5, "replicas.HOLD_SECONDS": 240.0}):
+        assert (objectives.AIM, replicas.HOLD_SECONDS) == (0.5, 240.0)
     assert shipped() == before
 
 
 def test_a_failure_leaves_the_core_as_it_was() -> None:
-    before = sizes.RESERVE
-    with pytest.raises(KeyError), constants({"reserve": 2.0}):
+    before = replicas.RESERVE
+    with pytest.raises(KeyError), constants({"replicas.RESERVE": 2.0}):
         raise KeyError
-    assert before == sizes.RESERVE
+    assert before == replicas.RESERVE
 
 
 def test_a_policy_with_other_constants_is_known_by_name() -> None:

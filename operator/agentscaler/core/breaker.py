@@ -7,13 +7,12 @@ from math import ceil
 from agentscaler.api.conditions import Reason
 from agentscaler.core.draft import Draft
 from agentscaler.core.memory import Memory
-from agentscaler.core.observation import SignalName
+from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import BreakerPolicy, Mode, Range
 from agentscaler.core.provider import (
     DOWN_SHARE,
     ILL_SHARE,
     OPEN,
-    RATE_SECONDS,
     is_failing,
     is_throttled,
     most_calls_succeed,

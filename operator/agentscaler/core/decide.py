@@ -1,7 +1,7 @@
 """One decision.
 
     workers  = the most runs that surely fit into a pod: always open, since a slot that is idle costs nothing
-    replicas = the work that will be there when a new pod is ready, with a reserve, over the workers
+    replicas = the work that will be there when a new pod is ready, with a reserve, over the runs of a pod
 
 Both inside the limits of `limits.py`, which is also the list of answers to "why did it not scale?". The cache has what
 workers leave, and the circuit breaker trips early while most calls fail.
@@ -30,14 +30,15 @@ from agentscaler.core.memory import Change, Memory
 from agentscaler.core.modes import inside_ranges, obey_modes
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Mode, Policy
+from agentscaler.core.replicas import remember_work, size_fleet, slots
 from agentscaler.core.report import conditions, main_reason, summary
 from agentscaler.core.scene import Scene
 from agentscaler.core.schedules import heed_schedules
 from agentscaler.core.settings import Knob, Settings
-from agentscaler.core.sizes import remember_work, size_fleet, size_pods, sized_for, slots
 from agentscaler.core.start import first, is_stopped, stopped
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
+from agentscaler.core.workers import size_pods, sized_for
 
 LONGEST_PERIOD_SECONDS = 1800.0
 """Of a rate policy."""

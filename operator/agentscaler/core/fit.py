@@ -22,7 +22,7 @@ LEAST_SAMPLES, LEAST_SPREAD_RUNS, LEAST_RUN_BYTES = 8.0, 0.4, 1024.0
 HALF_LIFE_SECONDS = 3600.0
 TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
 """After so long without another one kills take no workers, either."""
-KILL_KEEPS, KILLS_KEEP = 0.85, 0.6
+KILL_KEEPS, KILLS_KEEP = 0.9, 0.6
 """Of the workers, when a pod is killed for memory, and when many are at once: all may die of one burst."""
 KILL_PRICE = 0.002
 """Share of the runs that kills may take in the long run: a fifth of what a promise of 99 % leaves."""
@@ -35,8 +35,8 @@ GROWN, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
 """Where pods hold so many times what the line says, runs have grown: fewer fit at once. After them that fades."""
 NO_CAP = PodLimit.most_workers
 CPU_SHARE = 0.9
-TAIL_FACTOR, TAIL_SHARE = 2.0, 0.62
-"""A run twice as rare as the worst seen may take twice as much; more than this share of the room only once seen."""
+TAIL_FACTOR, TAIL_SHARE = 2.25, 0.62
+"""A run that is rarer than the worst seen may take so many times as much; above this share of the room only if seen."""
 TAIL_SHOWS_SECONDS = 1800.0
 """A rare run takes about so long to show. Until then one of that share is reckoned with, and less every minute."""
 
@@ -45,8 +45,8 @@ def learn_memory(learned: Learned, seen: Observation, elapsed: float) -> Learned
     """Take in what pods hold."""
     mean, worst = seen.value(SignalName.MEMORY_MEAN_BYTES), seen.value(SignalName.MEMORY_MAX_BYTES)
     running, fullest = seen.value(SignalName.IN_FLIGHT), seen.value(SignalName.IN_FLIGHT_MAX)
-    pods, cache = seen.value(SignalName.PODS_REPORTING), seen.value(SignalName.CACHE_BYTES)
-    if mean is None or worst is None or running is None or fullest is None or not pods or _cache_is_unknown(seen):
+    pods, cache = seen.value(SignalName.PODS_REPORTING) or 0.0, seen.value(SignalName.CACHE_BYTES)
+    if mean is None or worst is None or running is None or fullest is None or pods < 1 or _cache_is_unknown(seen):
         return learned
     x, y, m, fade = (
         running / pods,
@@ -99,7 +99,7 @@ def run_of_now(line: tuple[float, float], seen: Observation) -> float:
     """
     names = (SignalName.MEMORY_MEAN_BYTES, SignalName.IN_FLIGHT, SignalName.PODS_REPORTING)
     (base, run), (mean, running, pods) = line, map(seen.value, names)
-    if mean is None or running is None or pods is None or running < pods or _cache_is_unknown(seen):
+    if mean is None or running is None or pods is None or not 1 <= pods <= running or _cache_is_unknown(seen):
         return run
     beside_runs, runs = base + (seen.value(SignalName.CACHE_BYTES) or 0.0), running / pods
     worst, fullest = seen.value(SignalName.MEMORY_MAX_BYTES) or mean, seen.value(SignalName.IN_FLIGHT_MAX) or runs

@@ -11,12 +11,12 @@ from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.core.orders import with_order
 from agentscaler.core.pods import learn_start_up
 from agentscaler.core.policy import Policy
-from agentscaler.core.scene import Knowledge, Scene, serving_pods
+from agentscaler.core.replicas import replicas_before_outage
+from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.settings import Settings
-from agentscaler.core.sizes import replicas_before_outage
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
-from agentscaler.core.work import Fleet, look
+from agentscaler.core.work import look
 
 LONGEST_STEP_SECONDS = 60.0
 """What happened in a longer gap is not known."""
@@ -38,9 +38,8 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
     learned = learn_memory(learn_start_up(memory.learned, target), seen, elapsed)
     if not memory.replicas_before_outage:  # no reserve helps those that wait for a failing provider
         learned = replace(learned, lateness=count_late(learned.lateness, policy.objectives, seen, elapsed))
-    pods, each = serving_pods(target, seen), workers or 1
-    fleet = Fleet(float(each * pods), float(each * max(target.replicas - pods, 0)), learned.start_up_seconds)
-    work, last_minutes = look(policy, seen, memory.last_minutes, fleet, now)
+    start_up = learned.start_up_seconds
+    work, last_minutes = look(policy, seen, memory.last_minutes, start_up, now)
     grown = learn_growth(learned, seen, last_minutes.grown_run_bytes, elapsed)
     last_minutes = replace(last_minutes, grown_run_bytes=grown)
     if seen.value(SignalName.UPSTREAM_CALL_RATE):
@@ -57,7 +56,7 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
     )
     memory, current = with_order(_with_times(memory, known, now), policy, target, current, now)
     if current.replicas != target.replicas:  # a person has named a size: what was there before counts no more
-        work, last_minutes = look(policy, seen, replace(last_minutes, work=(), peaks=(), surged_at=0.0), fleet, now)
+        work, last_minutes = look(policy, seen, replace(last_minutes, work=(), peaks=(), surged_at=0.0), start_up, now)
         memory = replace(memory, last_minutes=last_minutes)
     s = Scene(
         policy=policy,
@@ -72,7 +71,7 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
     )
     before = replicas_before_outage(s)
     if memory.replicas_before_outage and not before:  # calls that hung in the last minute are no demand
-        work, last_minutes = look(policy, seen, replace(s.last_minutes, work=(), surged_at=0.0), fleet, now)
+        work, last_minutes = look(policy, seen, replace(s.last_minutes, work=(), surged_at=0.0), start_up, now)
         s = replace(s, work=work, memory=replace(memory, last_minutes=last_minutes))
     memory = replace(watch_provider(s), replicas_before_outage=before)
     s = replace(s, memory=memory)

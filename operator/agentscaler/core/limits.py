@@ -23,7 +23,7 @@ from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import window
 from agentscaler.core.settings import Knob
 
-ILL_GROWTH = 2
+ILL_GROWTH = 4
 """Replicas over those from before while the provider fails in part: calls that hang take workers from the others."""
 
 

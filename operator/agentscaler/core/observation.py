@@ -6,6 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+RATE_SECONDS = 60.0
+"""So far the shortest rates look back."""
+
 
 class Health(StrEnum):
     """How far a signal can be trusted."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
 from agentscaler.core.scene import Scene
 
 ILL_SHARE, DOWN_SHARE = 0.05, 0.5
@@ -17,11 +17,8 @@ HANGING_RUNS = 10
 """So many runs at a time that made calls before, and none that has ended within a minute: the provider hangs."""
 REFUSED_SHARE = 0.25
 """Share of the runs that open breakers refuse from which it is the provider and not one pod."""
-RATE_SECONDS, LEAST_OUTAGE_SECONDS = 60.0, 30.0
-"""So long rates look back, and a breaker's window does; before the second a share of few calls tells nothing."""
-FEWER_THAN_MOST, MORE_THAN_MOST = 0.4, 0.6
-"""Failing shares below which most calls succeed, and above which they do not any more: a share of about half must not
-move the breaker to and fro."""
+STILL_MOST = 0.6
+"""Once most calls succeeded they do up to this failing share: one of about half must not move breakers to and fro."""
 OPEN = 2
 
 
@@ -83,10 +80,10 @@ def most_calls_succeed(s: Scene) -> bool:
     Rates look back a minute: before that is over, they hold the good time before, too, which is taken out of them. This
     cannot be done once a breaker has tripped: the few calls that it lets through are lost among those of before.
     """
-    since, least = s.memory.upstream_bad_since, RATE_SECONDS if s.memory.breaker_tripped else LEAST_OUTAGE_SECONDS
+    since, least = s.memory.upstream_bad_since, RATE_SECONDS if s.memory.breaker_tripped else RATE_SECONDS / 2
     if since is None or s.now - since < least or is_throttled(s.observation):
         return False
     threshold, now = s.policy.breaker.failure_rate_threshold_percent, s.current.breaker.failure_rate_threshold_percent
     mild = threshold is not None and now == threshold.max
     share = shares(s.observation)[0] * max(RATE_SECONDS / (s.now - since), 1.0)
-    return share < (MORE_THAN_MOST if mild else FEWER_THAN_MOST)
+    return share < (STILL_MOST if mild else DOWN_SHARE)

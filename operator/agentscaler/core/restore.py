@@ -6,8 +6,8 @@ from agentscaler.core.learn import look_around
 from agentscaler.core.memory import Memory, Sample
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Policy
+from agentscaler.core.replicas import remember_work
 from agentscaler.core.settings import Settings
-from agentscaler.core.sizes import remember_work
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
 

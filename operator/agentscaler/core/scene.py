@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from dataclasses import dataclass
 from enum import StrEnum
 from math import ceil
@@ -55,6 +56,11 @@ class Scene:
         return self.memory.last_minutes
 
     @property
+    def is_blind(self) -> bool:
+        """Whether nothing is known of the demand, not even a part."""
+        return self.knowledge is Knowledge.UNKNOWN or self.knowledge is Knowledge.DEAD
+
+    @property
     def is_paused(self) -> bool:
         """Whether nothing may move in either direction."""
         return self.policy.paused_scale_in and self.policy.paused_scale_out
@@ -102,7 +108,12 @@ def serving_pods(target: Target, observation: Observation) -> int:
     return max(ready, 1)
 
 
-def held(samples: tuple[Sample, ...], now: float, window: float) -> tuple[float, ...]:
-    """The values that held at some time of the window; each holds until the next one."""
-    ends = (*(s.at for s in samples[1:]), now)
-    return tuple(s.value for s, end in zip(samples, ends, strict=False) if now - end < window)
+def replicas_for(runs: float, each: float) -> int:
+    """Replicas that hold so many runs, one at least."""
+    return max(ceil(min(runs / each, MOST_REPLICAS) - 1e-9), 1)
+
+
+def held(samples: tuple[Sample, ...], now: float, window: float) -> tuple[Sample, ...]:
+    """Those that held at some time of the window; each holds until the next one."""
+    older = bisect_right(samples, now - window, key=lambda sample: sample.at)
+    return samples[max(older - 1, 0) :] if window else ()

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from math import inf
+from math import inf, sqrt
 
 from agentscaler.core.memory import LastMinutes, Sample
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.observation import RATE_SECONDS, Health, Observation, SignalName
 from agentscaler.core.policy import Policy
 from agentscaler.core.values import replace
 
-SURGE_SHARE = 0.7
-"""A queue that would wait longer than this share of the objective is a surge: pods come for it before it is late."""
+MEAN_SECONDS, GROWTH_SECONDS = 35.0, 15.0
+"""Work is the mean of three scrapes, since one alone is a third noise. A surge grows as it did since the last one."""
+BY_CHANCE = 2.0
+"""So many standard deviations of a jump may be chance. What is beyond them counts at once."""
 SURGE_GROWTH = 2.0
 """A surge is taken to grow to so many times its runs at most: the next scrape tells whether it goes on."""
-MEAN_SECONDS, STEADY_SECONDS, GROWTH_SECONDS, ARRIVALS_SECONDS = 20.0, 50.0, 15.0, 60.0
-BACKLOG_SECONDS = 60.0
-"""For so long after a surge what it left is worked off. Only what arrives lasts, and is remembered."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,29 +24,18 @@ class Work:
 
     running: float
     queued: float
-    steady: float
-    """Mean of the last minute."""
     lasting: float
-    """Mean of the last two scrapes: one alone is a third noise. A queue does not last: it goes when pods come."""
+    """Mean of the last scrapes. A queue does not last: it goes when pods come."""
     ahead: float
     """What is expected when new pods are ready; above `lasting` only in a surge."""
     surge: bool
+    """Whether the queue would take longer than was promised."""
     certain: bool
     """False where a part was not reported: then it is a lower bound, good for growing only."""
 
 
-@dataclass(frozen=True, slots=True)
-class Fleet:
-    """What there is to do the work."""
-
-    slots: float
-    coming: float
-    """Slots of pods on their way."""
-    start_up_seconds: float
-
-
 def look(
-    policy: Policy, seen: Observation, last_minutes: LastMinutes, fleet: Fleet, now: float
+    policy: Policy, seen: Observation, last_minutes: LastMinutes, start_up_seconds: float, now: float
 ) -> tuple[Work | None, LastMinutes]:
     """The work, or None when the running runs are not known; and the last minutes with this scrape."""
     running, whole = _at_least(seen, SignalName.IN_FLIGHT)
@@ -57,31 +45,22 @@ def look(
     queued = (queued or 0.0) + _refused(seen)
     at = seen.signal(SignalName.IN_FLIGHT).observed_at or seen.evaluated_at
     there = running + queued
-    work = (*(s for s in last_minutes.work if at - ARRIVALS_SECONDS - GROWTH_SECONDS < s.at < at), Sample(at, there))
+    work = (*(s for s in last_minutes.work if at - RATE_SECONDS - GROWTH_SECONDS < s.at < at), Sample(at, there))
     recent = [s.value for s in work if at - s.at < MEAN_SECONDS]
-    ahead = lasting = sum(recent) / len(recent)
-    longer = [s.value for s in work if at - s.at < STEADY_SECONDS]
-    steady = sum(longer) / len(longer)
+    ahead = lasting = max(sum(recent) / len(recent), there - BY_CHANCE * sqrt(there))
     ending = seen.value(SignalName.REQUEST_RATE_60) or 0.0
     promised = policy.objectives.queue_wait.target_seconds if policy.objectives.queue_wait else 5.0
-    surge = queued > SURGE_SHARE * promised * ending and queued > 0
+    surge = queued > promised * ending
     surged_at = now if surge else min(last_minutes.surged_at, now)
-    service = seen.value(SignalName.SERVICE_TIME)
-    if surge and service:
-        # What comes keeps so many runs going, and what waits then is to be done at once.
-        passing, lead = min(there, fleet.slots) / service, max(now - at, 0.0) + fleet.start_up_seconds
-        arriving = running / service + max(_growth(work, GROWTH_SECONDS), 0.0)
-        grown = there + (arriving - passing) * lead
-        # Pods on their way come, on average, half-way through.
-        ahead = min(grown - fleet.coming / service / 2 * lead, SURGE_GROWTH * there)
-        # Calls that hang take longer than the mean of ten minutes says: a queue is never taken to go all by itself.
-        ahead = max(running + queued / 2, ahead)
-    if now - surged_at < BACKLOG_SECONDS:
-        arriving = max(ending + _growth(work, ARRIVALS_SECONDS), 0.0)
+    if surge:
+        # Work grows on until pods are ready. Of those that wait, each new slot takes two in turn.
+        coming = max(_growth(work, GROWTH_SECONDS), 0.0) * (max(now - at, 0.0) + start_up_seconds)
+        ahead = min(running + queued / 2 + coming, SURGE_GROWTH * there)
+    if now - surged_at < RATE_SECONDS:  # what the surge left is being worked off: only what arrives lasts
+        arriving = max(ending + _growth(work, RATE_SECONDS), 0.0)
         lasting = min(lasting, arriving * (seen.value(SignalName.SERVICE_TIME) or inf))
-        steady = min(steady, lasting)
     ahead = max(lasting, ahead)  # in this order: out of absurd numbers `ahead` may be none
-    found = Work(running, queued, steady, lasting, ahead, surge, whole and queue_whole)
+    found = Work(running, queued, lasting, ahead, surge, whole and queue_whole)
     return found, replace(last_minutes, work=work, surged_at=surged_at)
 
 
