@@ -9,17 +9,9 @@ from agentscaler.core.draft import Draft
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import BreakerPolicy, Mode, Range
-from agentscaler.core.provider import (
-    DOWN_SHARE,
-    ILL_SHARE,
-    OPEN,
-    is_failing,
-    is_throttled,
-    most_calls_succeed,
-    shares,
-)
+from agentscaler.core.provider import DOWN_SHARE, ILL_SHARE, OPEN, is_failing, is_throttled, most_calls_succeed, shares
 from agentscaler.core.scene import Scene
-from agentscaler.core.settings import Breaker, Knob, describe_breaker
+from agentscaler.core.settings import Breaker, Knob
 from agentscaler.core.values import replace
 
 LEAST_CALLS, MOST_CALLS = 10, 15
@@ -41,24 +33,26 @@ def start_breaker(policy: BreakerPolicy, call_rate_per_pod: float | None, worker
     rates, so the least number of calls is half of what a pod makes in the window.
     """
     calls = int((call_rate_per_pod or 0.0) * RATE_SECONDS / 2)
-    return Breaker(
-        failure_rate_threshold_percent=_start(policy.failure_rate_threshold_percent, 50),
-        wait_duration_in_open_state_seconds=_start(policy.wait_duration_in_open_state_seconds, 30),
+    window = Breaker(
         sliding_window_seconds=int(RATE_SECONDS),
         minimum_number_of_calls=min(max(calls, LEAST_CALLS), MOST_CALLS),
         permitted_calls_in_half_open_state=_trials(workers),
+    )
+    return _with_start(policy, window)
+
+
+def _with_start(policy: BreakerPolicy, breaker: Breaker) -> Breaker:
+    threshold, wait = policy.failure_rate_threshold_percent, policy.wait_duration_in_open_state_seconds
+    return replace(
+        breaker,
+        failure_rate_threshold_percent=threshold.start(50) if threshold else None,
+        wait_duration_in_open_state_seconds=wait.start(30) if wait else None,
     )
 
 
 def _trials(workers: int | None) -> int:
     """A tenth of what a pod does at a time, one at least."""
     return max(1, (workers or 1) // 10)
-
-
-def _start(bounds: Range | None, default: int) -> int | None:
-    if bounds is None:
-        return None
-    return bounds.initial if bounds.initial is not None else min(max(default, bounds.min), bounds.max)
 
 
 def tune_breaker(s: Scene, d: Draft) -> Draft:
@@ -113,18 +107,9 @@ def _tight(threshold: Range, breaker: Breaker) -> int:
     return min(max(threshold.min, ceil(100 * LEAST_FAILURES / calls)), max(now, threshold.min))
 
 
-def _with_start(policy: BreakerPolicy, breaker: Breaker) -> Breaker:
-    start = start_breaker(policy, None, None)
-    return replace(
-        breaker,
-        failure_rate_threshold_percent=start.failure_rate_threshold_percent,
-        wait_duration_in_open_state_seconds=start.wait_duration_in_open_state_seconds,
-    )
-
-
 def _moved(d: Draft, breaker: Breaker, reason: Reason, why: str) -> Draft:
     settings = replace(d.settings, breaker=breaker)
-    return d.set("tune-breaker", Knob.CIRCUIT_BREAKER, settings, reason, f"{why} ({describe_breaker(settings)})")
+    return d.set("tune-breaker", Knob.CIRCUIT_BREAKER, settings, reason, f"{why} ({breaker})")
 
 
 def watch_provider(s: Scene) -> Memory:

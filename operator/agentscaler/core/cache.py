@@ -9,9 +9,9 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.draft import Draft
 from agentscaler.core.fit import room
 from agentscaler.core.observation import SignalName
-from agentscaler.core.policy import Mode
+from agentscaler.core.policy import CachePolicy, Mode
 from agentscaler.core.scene import Scene
-from agentscaler.core.settings import Cache, Knob, describe_cache
+from agentscaler.core.settings import Cache, Knob
 from agentscaler.core.values import replace
 
 SETTLED_SECONDS = 420.0
@@ -22,6 +22,12 @@ EVICTING_SHARE, EXPIRING_SHARE = 0.1, 0.5
 """Evictions and expired entries over misses from which a larger cache, or a longer life, may find more."""
 LEAST_HIT_RATIO = 0.05
 """Where nothing is ever asked for again, no size and no lifetime helps."""
+
+
+def start_cache(policy: CachePolicy) -> Cache:
+    """Without `initial`: the geometric middle of the bounds, since sizes and lifetimes live on a log scale."""
+    ranges = (policy.max_bytes, policy.ttl_seconds)
+    return Cache(*(each.start(int((max(each.min, 1) * each.max) ** 0.5)) if each else None for each in ranges))
 
 
 def tune_cache(s: Scene, d: Draft) -> Draft:
@@ -56,9 +62,9 @@ def _what_workers_leave(s: Scene, d: Draft) -> int | None:
     if s.memory_budget_bytes is None:
         return bounds.max  # without a limit of memory the user's bound is all there is
     left = None if workers is None else room(s, workers)
-    return None if left is None else min(max(left, bounds.min), bounds.max)
+    return None if left is None else bounds.clamped(left)
 
 
 def _moved(d: Draft, cache: Cache, reason: Reason, why: str) -> Draft:
     settings = replace(d.settings, cache=cache)
-    return d.set("tune-cache", Knob.CACHE, settings, reason, f"{why} ({describe_cache(settings)})")
+    return d.set("tune-cache", Knob.CACHE, settings, reason, f"{why} ({cache})")

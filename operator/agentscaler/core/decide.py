@@ -15,27 +15,24 @@ Invariants, whatever the signals say:
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from math import ceil
-
-from agentscaler.core.behavior import HPA_TOLERANCE
+from agentscaler.api.conditions import Reason
 from agentscaler.core.breaker import tune_breaker
 from agentscaler.core.cache import tune_cache
-from agentscaler.core.decision import Decision, Kept
+from agentscaler.core.decision import Decision
 from agentscaler.core.draft import Draft, within
 from agentscaler.core.drain import remember_cuts
 from agentscaler.core.learn import look_around
 from agentscaler.core.limits import Cause, limits
 from agentscaler.core.memory import Change, Memory
-from agentscaler.core.modes import inside_ranges, obey_modes
-from agentscaler.core.observation import Observation, SignalName
-from agentscaler.core.policy import Mode, Policy
+from agentscaler.core.modes import applied, inside_ranges, kept_by_hand
+from agentscaler.core.observation import Observation
+from agentscaler.core.policy import Policy
 from agentscaler.core.replicas import remember_work, size_fleet, slots
-from agentscaler.core.report import conditions, main_reason, summary
+from agentscaler.core.report import conditions, diagnose, hpa_replicas, main_reason, summary
 from agentscaler.core.scene import Scene
 from agentscaler.core.schedules import heed_schedules
 from agentscaler.core.settings import Knob, Settings
-from agentscaler.core.start import first, is_stopped, stopped
+from agentscaler.core.start import first
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
 from agentscaler.core.workers import size_pods, sized_for
@@ -55,8 +52,9 @@ def decide(policy: Policy, target: Target, observation: Observation, memory: Mem
         now: Unix seconds.
     """
     s = look_around(heed_schedules(policy, target.replicas, now), target, observation, memory, now)
-    if is_stopped(s):
-        return _concluded(s, stopped(s))
+    if s.is_stopped:
+        why = "spec.replicas is 0: no pods, and tuning stops"
+        return _concluded(s, Draft(s.live).replicas("zero", 0, Reason.SCALED_TO_ZERO, why))
     found, d = limits(s), first(s)
     d = within(size_pods(s, d), Knob.WORKERS, found)
     d = within(tune_cache(s, d), Knob.CACHE, found)
@@ -65,58 +63,32 @@ def decide(policy: Policy, target: Target, observation: Observation, memory: Mem
 
 
 def _concluded(s: Scene, d: Draft) -> Decision:
-    live = replace(s.current, replicas=s.target.replicas)
     d = replace(d, settings=inside_ranges(s.policy, d.settings))
-    settings = _applied(s, d.settings)
+    settings, diagnosis = applied(s, d.settings), diagnose(s)
     memory = _remembered(s, settings)
     always = {Cause.MEMORY_PRESSURE: s.memory_excess_bytes > 0, Cause.NAMED_SIZE: memory.open_order is not None}
     # Replicas first: they are what people ask about.
-    kept = sorted((*_by_hand(s, d, settings), *d.kept), key=lambda each: each.knob is not Knob.REPLICAS)
+    kept = sorted((*kept_by_hand(s, d, settings), *d.kept), key=lambda each: each.knob is not Knob.REPLICAS)
     told = (*d.told, *((cause.reason, cause.told) for cause, holds in always.items() if holds))
     d = replace(d, told=told, kept=tuple(kept))
     return Decision(
-        current=live,
+        current=s.live,
         settings=settings,
         recommended=d.settings,
-        diagnosis=s.diagnosis,
+        diagnosis=diagnosis,
         steps=d.steps,
         conditions=conditions(s, d),
         memory=memory,
-        reason=main_reason(s, d, live, settings),
-        summary=summary(s, d, live, settings),
+        reason=main_reason(s, d, settings, diagnosis),
+        summary=summary(s, d, settings, diagnosis),
         needed=d.needed,
         kept=d.kept,
         ordered=d.ordered or None,
         work=s.work,
         demand_runs=s.work.ahead if s.work is not None else None,
         margin_runs=slots(s, s.work) - s.work.lasting if s.work is not None else None,
-        hpa_replicas=_hpa(s, sized_for(s, d.settings.workers)),
+        hpa_replicas=hpa_replicas(s, sized_for(s, d.settings.workers)),
     )
-
-
-def _by_hand(s: Scene, d: Draft, settings: Settings) -> Iterator[Kept]:
-    """What stands above all limits: other hands on the size, and modes that do not act."""
-    advised, modes = d.settings, {Knob.REPLICAS: s.policy.replicas.mode, Knob.WORKERS: s.policy.workers.mode}
-    sizes = {Knob.REPLICAS: (advised.replicas, settings.replicas), Knob.WORKERS: (advised.workers, settings.workers)}
-    for knob, (wanted, value) in sizes.items():
-        if value is not None and value != wanted:
-            cause = Cause.OTHER_WRITER if s.target.conflict and modes[knob] is Mode.AUTO else Cause.MODE
-            yield Kept(knob, cause.label, value, cause.reason, cause.words.format(mode=modes[knob]))
-
-
-def _applied(s: Scene, recommended: Settings) -> Settings:
-    """What is to be in force of what is recommended: modes, a full pause and other hands on the size have their say."""
-    live, bounds = replace(s.current, replicas=s.target.replicas), s.policy.replicas
-    if is_stopped(s):
-        return replace(live, replicas=0)
-    settings = obey_modes(s.policy, live, recommended, keep_replicas=not s.memory.manual_is_law)
-    if s.is_paused and bounds.mode is Mode.AUTO:
-        settings = replace(settings, replicas=min(max(live.replicas, bounds.min), bounds.max))
-    if s.target.conflict:
-        # Two hands on one size: nothing is taken away, and what demand needs comes back when its time has come.
-        grown = max(settings.replicas, live.replicas) if s.target.may_grow else live.replicas
-        settings = replace(settings, replicas=grown)
-    return settings
 
 
 def _remembered(s: Scene, settings: Settings) -> Memory:
@@ -133,13 +105,3 @@ def _remembered(s: Scene, settings: Settings) -> Memory:
         # Pods are down to it, or demand has added to them; where pods keep no state, demand takes them away by itself.
         order = None
     return replace(memory, changes=changes, open_order=order, settings=settings, decided_at=s.now)
-
-
-def _hpa(s: Scene, workers: int) -> int | None:
-    """Replicas by autoscaling/v2 on a pods metric of running work, target 70 % of the workers: a comparison."""
-    running, ready, bounds = s.value(SignalName.IN_FLIGHT), s.target.ready_replicas, s.policy.replicas
-    if running is None or ready < 1:
-        return None if running is None else s.target.replicas
-    ratio = round(1000 * running) // ready / round(700 * workers)  # the HPA counts in thousandths
-    wanted = s.target.replicas if abs(ratio - 1.0) <= HPA_TOLERANCE else ceil(ratio * ready)
-    return min(max(wanted, bounds.min), bounds.max)

@@ -47,51 +47,36 @@ class Draft:
 
 def within(d: Draft, knob: Knob, limits: Iterable[Limit]) -> Draft:
     """The draft with one knob inside its limits; where two disagree, the later one wins."""
-    wanted = _value(d.settings, knob)
-    found = tuple(limit for limit in (*d.limits, *limits) if limit.knob is knob)
-    d = replace(d, limits=())
-    if wanted is None or not found:
+    now = d.settings
+    wanted = now.replicas if knob is Knob.REPLICAS else now.workers if knob is Knob.WORKERS else now.cache.max_bytes
+    if wanted is None:
         return d
-    value = wanted
-    for limit in found:
-        kept = limit.clamped(value)
-        if kept == value:
-            continue
-        d = d.set(limit.cause.label, knob, _with(d.settings, knob, kept), limit.cause.reason, limit.why)
+    found = [limit for limit in (*d.limits, *limits) if limit.knob is knob]
+    acts = list(_acts(wanted, found))
+    for limit, before, value in acts:
+        d = d.set(limit.cause.label, knob, _with(now, knob, value), limit.cause.reason, limit.why)
         told = (*d.told, (limit.cause.reason, limit.condition)) if limit.tells else d.told
-        d = replace(d, told=told, ordered=d.ordered or (limit.cause is Cause.SCHEDULE and kept < value))
-        value = kept
-    return replace(d, kept=(*d.kept, *_last_words(knob, wanted, found)))
+        d = replace(d, told=told, ordered=d.ordered or (limit.cause is Cause.SCHEDULE and value < before))
+    # The limit that has the last word, then the one that would have it without that one, and so on.
+    while acts:
+        last, _, value = acts[-1]
+        if value == wanted:
+            break
+        d = replace(d, kept=(*d.kept, Kept(knob, last.cause.label, value, last.cause.reason, last.why)))
+        found = [limit for limit in found if limit.cause is not last.cause]
+        acts = list(_acts(wanted, found))
+    return d
 
 
-def _last_words(knob: Knob, wanted: int, limits: tuple[Limit, ...]) -> Iterator[Kept]:
-    """The limit that has the last word, then the one that would have it without that one, and so on."""
-    while True:
-        value, last = wanted, None
-        for limit in limits:
-            kept = limit.clamped(value)
-            value, last = kept, limit if kept != value else last
-        if last is None or value == wanted:
-            return
-        yield Kept(knob, last.cause.label, value, last.cause.reason, last.why)
-        limits = tuple(limit for limit in limits if limit.cause is not last.cause)
-
-
-def _value(settings: Settings, knob: Knob) -> int | None:
-    match knob:
-        case Knob.REPLICAS:
-            return settings.replicas
-        case Knob.WORKERS:
-            return settings.workers
-        case _:
-            return settings.cache.max_bytes
+def _acts(value: int, limits: Iterable[Limit]) -> Iterator[tuple[Limit, int, int]]:
+    """Each limit that moves the value, from where and to where."""
+    for limit in limits:
+        if (kept := limit.clamped(value)) != value:
+            yield limit, value, kept
+            value = kept
 
 
 def _with(settings: Settings, knob: Knob, value: int) -> Settings:
-    match knob:
-        case Knob.REPLICAS:
-            return replace(settings, replicas=value)
-        case Knob.WORKERS:
-            return replace(settings, workers=value)
-        case _:
-            return replace(settings, cache=replace(settings.cache, max_bytes=value))
+    if knob is Knob.CACHE:
+        return replace(settings, cache=replace(settings.cache, max_bytes=value))
+    return replace(settings, replicas=value) if knob is Knob.REPLICAS else replace(settings, workers=value)

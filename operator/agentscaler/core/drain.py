@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil, exp, inf, sqrt
 
 from agentscaler.core.memory import Memory
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
 from agentscaler.core.scene import Scene
 from agentscaler.core.values import replace
 
@@ -37,7 +37,7 @@ def pods_that_may_go(s: Scene, each: float) -> int:
 
 def remember_cuts(s: Scene, replicas: int, memory: Memory) -> Memory:
     """Runs that may be cut come with those that end, and go with the pods that go. `replicas`: what is ordered now."""
-    elapsed = min(max(s.now - s.memory.decided_at, 0.0), 60.0) if s.memory.decided_at else 0.0
+    elapsed = min(max(s.now - s.memory.decided_at, 0.0), RATE_SECONDS) if s.memory.decided_at else 0.0
     rate, each = s.value(SignalName.REQUEST_RATE_60) or 0.0, cut_runs(s)
     tokens = memory.cut_tokens + max(CUT_SHARE * rate, each / LONGEST_DRAIN_SECONDS) * elapsed
     tokens -= each * max(s.target.replicas - replicas - _idle_pods(s), 0)
@@ -62,11 +62,9 @@ def work_within(observation: Observation, service_seconds: float, horizon_second
     for upper, share in buckets:
         if upper == inf:
             break
-        end = min(upper, horizon_seconds)
-        if end > bound:
-            at_end = below + (share - below) * (end - bound) / (upper - bound)
-            area += (end - bound) * (1.0 - (below + at_end) / 2)
+        if upper > horizon_seconds:
+            at_end = below + (share - below) * (horizon_seconds - bound) / (upper - bound)
+            return area + (horizon_seconds - bound) * (1.0 - (below + at_end) / 2)
+        area += (upper - bound) * (1.0 - (below + share) / 2)
         bound, below = upper, share
-        if upper >= horizon_seconds:
-            return area
-    return area + max(horizon_seconds - bound, 0.0) * (1.0 - below)
+    return area + (horizon_seconds - bound) * (1.0 - below)

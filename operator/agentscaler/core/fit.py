@@ -48,12 +48,8 @@ def learn_memory(learned: Learned, seen: Observation, elapsed: float) -> Learned
     pods, cache = seen.value(SignalName.PODS_REPORTING) or 0.0, seen.value(SignalName.CACHE_BYTES)
     if mean is None or worst is None or running is None or fullest is None or pods < 1 or _cache_is_unknown(seen):
         return learned
-    x, y, m, fade = (
-        running / pods,
-        max(mean - (cache or 0.0), 0.0),
-        learned.memory,
-        0.5 ** (elapsed / HALF_LIFE_SECONDS),
-    )
+    x, y = running / pods, max(mean - (cache or 0.0), 0.0)
+    m, fade = learned.memory, 0.5 ** (elapsed / HALF_LIFE_SECONDS)
     sums = Moments(
         n=m.n * fade + 1,
         x=m.x * fade + x,

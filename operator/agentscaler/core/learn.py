@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from agentscaler.core.breaker import watch_provider
-from agentscaler.core.decision import Diagnosis
-from agentscaler.core.fit import fit, learn_growth, learn_kills, learn_memory
+from agentscaler.core.fit import learn_growth, learn_kills, learn_memory
 from agentscaler.core.memory import LastMinutes, Memory, PodLimit, Sample
 from agentscaler.core.objectives import count_ended, count_late
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
 from agentscaler.core.orders import with_order
 from agentscaler.core.pods import learn_start_up
 from agentscaler.core.policy import Policy
@@ -18,64 +17,49 @@ from agentscaler.core.target import Target
 from agentscaler.core.values import replace
 from agentscaler.core.work import look
 
-LONGEST_STEP_SECONDS = 60.0
-"""What happened in a longer gap is not known."""
 PART_SECONDS = 60.0
 """Beyond the learned start-up: for so long a pod may be Ready and not scraped yet, or scraped and leaving."""
-IDLE_SHARE = 0.4
-"""Of the slots: with fewer runs the service is oversized."""
 
 
 def look_around(policy: Policy, target: Target, seen: Observation, memory: Memory, now: float) -> Scene:
     """Work out once what everybody looks at, and take this tick into memory."""
     memory = _with_clock(memory, policy, target, now)
-    elapsed = min(
-        now - memory.decided_at if memory.decided_at else float(policy.interval_seconds), LONGEST_STEP_SECONDS
-    )
+    # What happened before the minute that rates tell of is not known.
+    elapsed = min(now - memory.decided_at if memory.decided_at else policy.interval_seconds, RATE_SECONDS)
     reported = seen.value(SignalName.WORKER_LIMIT)
-    current = replace(memory.settings or Settings(target.replicas), replicas=target.replicas)
-    workers = current.workers if current.workers is not None else (int(reported) if reported else None)
+    live = replace(memory.settings or Settings(target.replicas), replicas=target.replicas)
+    workers = live.workers if live.workers is not None else (int(reported) if reported else None)
     learned = learn_memory(learn_start_up(memory.learned, target), seen, elapsed)
     if not memory.replicas_before_outage:  # no reserve helps those that wait for a failing provider
         learned = replace(learned, lateness=count_late(learned.lateness, policy.objectives, seen, elapsed))
-    start_up = learned.start_up_seconds
-    work, last_minutes = look(policy, seen, memory.last_minutes, start_up, now)
+    work, last_minutes = look(policy, seen, memory.last_minutes, learned.start_up_seconds, now)
     grown = learn_growth(learned, seen, last_minutes.grown_run_bytes, elapsed)
-    last_minutes = replace(last_minutes, grown_run_bytes=grown)
-    if seen.value(SignalName.UPSTREAM_CALL_RATE):
-        last_minutes = replace(last_minutes, called_at=now)
+    called_at = now if seen.value(SignalName.UPSTREAM_CALL_RATE) else last_minutes.called_at
     known = _what_is_known(target, seen, certain=work.certain if work else None)
     blind = known in {Knowledge.UNKNOWN, Knowledge.DEAD} and target.replicas > 0
     memory = replace(
         memory,
         learned=learned,
-        last_minutes=last_minutes,
+        last_minutes=replace(last_minutes, grown_run_bytes=grown, called_at=called_at),
         pod_limit=learn_kills(memory.pod_limit, target, seen, elapsed, workers),
         ended=count_ended(memory.ended, seen, min(elapsed, 2.0 * policy.interval_seconds)),
         blind_observations=memory.blind_observations + 1 if blind else 0,
     )
-    memory, current = with_order(_with_times(memory, known, now), policy, target, current, now)
+    memory, current = with_order(_with_times(memory, known, now), policy, target, live, now)
+    s = Scene(policy, target, seen, memory, now, live, current, known, workers, work)
     if current.replicas != target.replicas:  # a person has named a size: what was there before counts no more
-        work, last_minutes = look(policy, seen, replace(last_minutes, work=(), peaks=(), surged_at=0.0), start_up, now)
-        memory = replace(memory, last_minutes=last_minutes)
-    s = Scene(
-        policy=policy,
-        target=target,
-        observation=seen,
-        memory=memory,
-        now=now,
-        current=current,
-        knowledge=known,
-        workers_in_force=workers,
-        work=work,
-    )
+        s = _afresh(s, replace(s.last_minutes, peaks=()))
     before = replicas_before_outage(s)
     if memory.replicas_before_outage and not before:  # calls that hung in the last minute are no demand
-        work, last_minutes = look(policy, seen, replace(s.last_minutes, work=(), surged_at=0.0), start_up, now)
-        s = replace(s, work=work, memory=replace(memory, last_minutes=last_minutes))
-    memory = replace(watch_provider(s), replicas_before_outage=before)
-    s = replace(s, memory=memory)
-    return replace(s, diagnosis=_diagnosis(s))
+        s = _afresh(s, s.last_minutes)
+    return replace(s, memory=replace(watch_provider(s), replicas_before_outage=before))
+
+
+def _afresh(s: Scene, last_minutes: LastMinutes) -> Scene:
+    """The scene with the work of this scrape alone."""
+    alone = replace(last_minutes, work=(), surged_at=0.0)
+    work, last_minutes = look(s.policy, s.observation, alone, s.memory.learned.start_up_seconds, s.now)
+    return replace(s, work=work, memory=replace(s.memory, last_minutes=last_minutes))
 
 
 def _with_clock(memory: Memory, policy: Policy, target: Target, now: float) -> Memory:
@@ -134,22 +118,3 @@ def _what_is_known(target: Target, seen: Observation, *, certain: bool | None) -
     queue = seen.value(SignalName.QUEUE_DEPTH) is not None or SignalName.QUEUE_DEPTH not in seen.signals
     whole = certain and queue and seen.value(SignalName.REQUEST_RATE_60) is not None
     return Knowledge.KNOWN if whole else Knowledge.PARTIAL
-
-
-def _diagnosis(s: Scene) -> Diagnosis:
-    """What limits the service now: the first that fits."""
-    work, workers = s.work, s.workers_in_force or 1
-    if s.memory_excess_bytes > 0:
-        return Diagnosis.MEMORY_BOUND
-    if s.knowledge is Knowledge.DEAD:
-        return Diagnosis.DEAD
-    if work is None:
-        return Diagnosis.UNKNOWN
-    if s.memory.replicas_before_outage:
-        return Diagnosis.DEPENDENCY_BOUND
-    if work.surge:
-        more = min(fit(s) or 0, s.policy.workers.max) > workers
-        return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
-    if work.running == 0 and s.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
-        return Diagnosis.IDLE
-    return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * s.serving_pods else Diagnosis.STEADY

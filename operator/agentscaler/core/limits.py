@@ -7,8 +7,8 @@ records all speak from here. To add a cause: a line in `Cause`, a guard below, i
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
 from enum import Enum
+from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core import provider
@@ -85,15 +85,14 @@ class Cause(Enum):
         self.label = self.name.lower().replace("_", "-")
 
 
-@dataclass(frozen=True, slots=True)
-class Limit:
+class Limit(NamedTuple):
     """What one knob may be. Of the cache it bounds the size."""
 
     cause: Cause
     knob: Knob
     least: int | None = None
     most: int | None = None
-    numbers: Mapping[str, object] = field(default_factory=dict)
+    numbers: Mapping[str, object] = {}
     """For the words."""
     tells: bool = False
     """Whether the condition ScalingLimited speaks of it where it acts."""
@@ -110,9 +109,9 @@ class Limit:
 
     def clamped(self, value: int) -> int:
         """The value inside of it."""
-        if self.least is not None:
-            value = max(value, self.least)
-        return value if self.most is None else min(value, self.most)
+        if self.least is not None and value < self.least:
+            value = self.least
+        return self.most if self.most is not None and value > self.most else value
 
 
 def limits(s: Scene) -> tuple[Limit, ...]:

@@ -38,7 +38,7 @@ class Moments:
 
 @dataclass(frozen=True)
 class Lateness:
-    """Runs that began, and those of them that began too late, in decayed sums of some hours."""
+    """Runs that began, and those of them that began too late, in decayed sums of about a day."""
 
     runs: float = 0.0
     late: float = 0.0
@@ -130,7 +130,7 @@ class Memory:
     last_minutes: LastMinutes = field(default_factory=LastMinutes)
     pod_limit: PodLimit = field(default_factory=PodLimit)
     needs: tuple[Sample, ...] = ()
-    """Sizes of the external demand, and those that were there or named at a start: they hold like needs of the work."""
+    """Sizes that hold like needs of the work: of external demand, of calls that hang, or there or named at a start."""
     changes: tuple[Change, ...] = ()
     """Applied changes of replicas, for rate policies. Stands in status."""
     cut_tokens: float = 0.0

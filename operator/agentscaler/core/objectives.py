@@ -12,7 +12,6 @@ from agentscaler.core.memory import Ended, Lateness
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Objectives
 from agentscaler.core.scene import Scene
-from agentscaler.core.values import replace
 
 LATENESS_SECONDS = 24 * 3600.0
 """Half-life of late runs: the bursts of a day are remembered through its night."""
@@ -53,13 +52,9 @@ def count_late(lateness: Lateness, objectives: Objectives, seen: Observation, el
     rate, share = seen.value(SignalName.REQUEST_RATE_60), late_share(objectives, seen)
     if rate is None or share is None:
         return lateness
-    fade = 0.5 ** (elapsed / LATENESS_SECONDS)
-    return replace(
-        lateness,
-        runs=lateness.runs * fade + rate * elapsed,
-        late=lateness.late * fade + share * rate * elapsed,
-        seconds=lateness.seconds * fade + elapsed,
-    )
+    fade, late = 0.5 ** (elapsed / LATENESS_SECONDS), share * rate * elapsed
+    runs, seconds = lateness.runs * fade + rate * elapsed, lateness.seconds * fade + elapsed
+    return Lateness(runs, lateness.late * fade + late, seconds)
 
 
 def late_share(objectives: Objectives, seen: Observation) -> float | None:

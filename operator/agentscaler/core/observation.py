@@ -89,6 +89,7 @@ class Signal:
 
 
 UNKNOWN = Signal(None, Health.EMPTY)
+_FRESH, _IDLE = Health.FRESH, Health.IDLE
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,10 +110,11 @@ class Observation:
 
     def value(self, name: SignalName) -> float | None:
         """The value if it can be trusted: that of a Fresh signal, 0.0 for an Idle one, else None."""
-        # Asked a hundred times a decision: no call more than it takes.
-        signal = self.signals.get(name)
-        if signal is None:
-            return None
-        if signal.health is Health.FRESH:
-            return signal.value
-        return 0.0 if signal.health is Health.IDLE else None
+        # Asked a hundred times a decision: no call, and no look-up in an enum, more than it takes.
+        signal = self.signals.get(name, UNKNOWN)
+        return signal.value if signal.health is _FRESH else 0.0 if signal.health is _IDLE else None
+
+    def at_least(self, name: SignalName) -> float | None:
+        """The value, or the part of it that was told: enough to grow, and never to shrink."""
+        signal = self.signal(name)
+        return signal.value if signal.health is Health.PARTIAL else self.value(name)

@@ -35,8 +35,6 @@ def _with_manual(memory: Memory, policy: Policy) -> Memory:
     # Of an object that is new only the schema's default may be a number that nobody wrote.
     written = changed or (memory.manual_replicas is None and manual != ReplicaPolicy.manual)
     is_law = not auto and (memory.manual_is_law or written)
-    if (memory.manual_replicas, memory.manual_is_law) == (manual, is_law):
-        return memory
     return replace(memory, manual_replicas=manual, manual_is_law=is_law)
 
 

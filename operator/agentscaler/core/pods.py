@@ -32,10 +32,12 @@ def late_pods(s: Scene) -> str:
     A pod that is older than one that did become ready is a broken pod, and no sign that pods do not come; so is one
     of a batch of which most came. One that was ready and restarts has come.
     """
+    if s.target.ready_replicas >= s.target.replicas:
+        return ""
     came = max((pod.created_at for pod in s.target.pods if _came(pod)), default=0.0)
     young = [pod for pod in s.target.pods if pod.created_at >= came]
     missing = [pod for pod in young if not _came(pod)]
-    if 2 * len(missing) < len(young) or not missing or s.target.ready_replicas >= s.target.replicas:
+    if 2 * len(missing) < len(young):
         return ""
     patience = max(LEAST_PATIENCE_SECONDS, PATIENCE * s.memory.learned.start_up_seconds)
     for pod in missing:

@@ -137,6 +137,14 @@ class Range:
     max: int
     initial: int | None = None
 
+    def clamped(self, value: int) -> int:
+        """The value inside of it."""
+        return min(max(value, self.min), self.max)
+
+    def start(self, otherwise: int) -> int:
+        """Where the value starts."""
+        return self.clamped(otherwise) if self.initial is None else self.initial
+
 
 @dataclass(frozen=True)
 class CachePolicy:

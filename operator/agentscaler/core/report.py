@@ -1,21 +1,26 @@
-"""A decision in words: conditions, the reason that weighed most, and one sentence for a person."""
+"""What is told of a decision, and steers nothing: diagnosis, conditions, reason, one sentence, the HPA's answer."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import ceil
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
+from agentscaler.core.behavior import HPA_TOLERANCE
 from agentscaler.core.decision import Diagnosis, Step
 from agentscaler.core.draft import Draft
-from agentscaler.core.observation import SignalName
+from agentscaler.core.fit import fit
+from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.pods import late_pods
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import unknown_zone
-from agentscaler.core.settings import Knob, Settings, describe, with_knob
+from agentscaler.core.settings import Knob, Settings, describe, moved
 
 QUEUE_SHARE = 0.1
 """Below this share of the latency, waiting is not what makes it long."""
+IDLE_SHARE = 0.4
+"""Of the slots: with fewer runs the service is oversized."""
 QUIET = {
     Diagnosis.IDLE: "no traffic",
     Diagnosis.STEADY: "demand and capacity fit",
@@ -27,6 +32,25 @@ QUIET = {
     Diagnosis.DEPENDENCY_BOUND: "the provider fails or throttles",
     Diagnosis.MEMORY_BOUND: "memory is above its objective",
 }
+
+
+def diagnose(s: Scene) -> Diagnosis:
+    """What limits the service now: the first that fits."""
+    work, workers = s.work, s.workers_in_force or 1
+    if s.memory_excess_bytes > 0:
+        return Diagnosis.MEMORY_BOUND
+    if s.knowledge is Knowledge.DEAD:
+        return Diagnosis.DEAD
+    if work is None:
+        return Diagnosis.UNKNOWN
+    if s.memory.replicas_before_outage:
+        return Diagnosis.DEPENDENCY_BOUND
+    if work.surge:
+        more = min(fit(s) or 0, s.policy.workers.max) > workers
+        return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
+    if work.running == 0 and s.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
+        return Diagnosis.IDLE
+    return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * s.serving_pods else Diagnosis.STEADY
 
 
 def conditions(s: Scene, d: Draft) -> tuple[Condition, ...]:
@@ -64,7 +88,7 @@ def _scaling_active(s: Scene, d: Draft) -> Condition:
         return Condition(kind, False, reason, f"no knob is in mode Auto{size}")
     if d.settings.replicas == 0 and p.replicas.mode is Mode.AUTO:
         return Condition(kind, False, Reason.SCALED_TO_ZERO, "a schedule lets the service rest without pods now")
-    if s.knowledge in {Knowledge.UNKNOWN, Knowledge.DEAD}:
+    if s.is_blind:
         return Condition(kind, False, Reason.HOLDING_UNKNOWN, "demand is not known: nothing is taken away")
     return Condition(kind, True, Reason.SIGNALS_FRESH, f"knobs in mode Auto follow the signals{size}")
 
@@ -101,10 +125,10 @@ def _objective_unreachable(s: Scene) -> Condition:
     return Condition(kind, False, Reason.REACHABLE, "no latency objective is broken by the service time alone")
 
 
-def main_reason(s: Scene, d: Draft, current: Settings, settings: Settings) -> Reason:
+def main_reason(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> Reason:
     """Why the most weighty knob moved; without a move, what held it."""
-    for knob in _moved(current, settings):
-        steps = _causes(d, knob, current, settings)
+    for knob in moved(s.live, settings):
+        steps = _causes(d, knob, s.live, settings)
         return steps[0].reason if steps else Reason.MANUAL
     if s.policy.replicas.manual == 0:
         return Reason.SCALED_TO_ZERO
@@ -114,29 +138,25 @@ def main_reason(s: Scene, d: Draft, current: Settings, settings: Settings) -> Re
         return Reason.HOLDING_CONFLICT
     if settings.replicas == 0:
         return Reason.SCALED_TO_ZERO
-    if s.knowledge in {Knowledge.UNKNOWN, Knowledge.DEAD}:
+    if s.is_blind:
         return Reason.HOLDING_UNKNOWN
-    if s.diagnosis is Diagnosis.DEPENDENCY_BOUND:
+    if diagnosis is Diagnosis.DEPENDENCY_BOUND:
         return Reason.HOLDING_DEPENDENCY
     return d.kept[0].reason if d.kept else Reason.STEADY
 
 
-def summary(s: Scene, d: Draft, current: Settings, settings: Settings) -> str:
+def summary(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> str:
     """`replicas 2 -> 5, workers 8 -> 16: 40 runs and 3 waiting need 5 replicas (...)`."""
     moves, whys = [], []
-    for knob in _moved(current, settings):
-        before, after = (describe(each, knob) for each in (current, settings))
+    for knob in moved(s.live, settings):
+        before, after = (describe(each, knob) for each in (s.live, settings))
         moves.append(f"{knob} {'-' if before is None else before} -> {'-' if after is None else after}")
-        whys += [step.message for step in _causes(d, knob, current, settings)]
+        whys += [step.message for step in _causes(d, knob, s.live, settings)]
     if not moves:
         if settings.replicas == 0:
             return "no change: no pods are wanted"
-        return f"no change: {QUIET[s.diagnosis]}" + (f"; {d.kept[0].message}" if d.kept else "")
+        return f"no change: {QUIET[diagnosis]}" + (f"; {d.kept[0].message}" if d.kept else "")
     return f"{', '.join(moves)}: {'; '.join(dict.fromkeys(whys)) or 'as the resource says'}"
-
-
-def _moved(current: Settings, settings: Settings) -> list[Knob]:
-    return [knob for knob in Knob if with_knob(current, knob, settings) != current]
 
 
 def _causes(d: Draft, knob: Knob, current: Settings, settings: Settings) -> list[Step]:
@@ -148,3 +168,13 @@ def _causes(d: Draft, knob: Knob, current: Settings, settings: Settings) -> list
     same_way = [step for step in steps if isinstance(step.after, int) and (step.after > before) == (after > before)]
     first = same_way[0] if same_way else steps[-1]
     return [first] if first is steps[-1] else [first, steps[-1]]
+
+
+def hpa_replicas(s: Scene, workers: int) -> int | None:
+    """Replicas by autoscaling/v2 on a pods metric of running work, target 70 % of the workers: a comparison."""
+    running, ready, bounds = s.value(SignalName.IN_FLIGHT), s.target.ready_replicas, s.policy.replicas
+    if running is None or ready < 1:
+        return None if running is None else s.target.replicas
+    ratio = round(1000 * running) // ready / round(700 * workers)  # the HPA counts in thousandths
+    wanted = s.target.replicas if abs(ratio - 1.0) <= HPA_TOLERANCE else ceil(ratio * ready)
+    return min(max(wanted, bounds.min), bounds.max)

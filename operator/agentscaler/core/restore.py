@@ -20,7 +20,7 @@ def restore(
     *,
     in_force: Settings | None = None,
 ) -> Memory:
-    """The memory under which the next decision is never lower than it would have been.
+    """The memory under which no pod goes earlier than it would have.
 
     Args:
         policy: the effective policy.

@@ -8,10 +8,9 @@ from enum import StrEnum
 from math import ceil
 
 from agentscaler.core.behavior import MOST_REPLICAS
-from agentscaler.core.decision import Diagnosis
 from agentscaler.core.memory import LastMinutes, Memory, Sample
-from agentscaler.core.observation import Health, Observation, SignalName
-from agentscaler.core.policy import Policy
+from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.policy import Mode, Policy
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Target
 from agentscaler.core.work import Work
@@ -38,13 +37,15 @@ class Scene:
     observation: Observation
     memory: Memory
     now: float
+    live: Settings
+    """What is in force."""
     current: Settings
+    """The same with a size that a person has just named."""
     knowledge: Knowledge
     workers_in_force: int | None
     """The limit that pods work under now: what was set last, else what they report."""
     work: Work | None
     """None while it is not known."""
-    diagnosis: Diagnosis = Diagnosis.UNKNOWN
 
     def value(self, name: SignalName) -> float | None:
         """Short for the trusted value of a signal."""
@@ -59,6 +60,11 @@ class Scene:
     def is_blind(self) -> bool:
         """Whether nothing is known of the demand, not even a part."""
         return self.knowledge is Knowledge.UNKNOWN or self.knowledge is Knowledge.DEAD
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether a person wants no pods: the resource names zero, or somebody scaled the Deployment there."""
+        return self.policy.replicas.manual == 0 or (self.memory.stopped and self.policy.replicas.mode is Mode.AUTO)
 
     @property
     def is_paused(self) -> bool:
@@ -79,8 +85,9 @@ class Scene:
 
     @property
     def serving_pods(self) -> int:
-        """Pods that share the work now, one at least."""
-        return serving_pods(self.target, self.observation)
+        """Pods that share the work, one at least: in a rollout also the old ones, which do not count as ready."""
+        old = int(self.value(SignalName.PODS_REPORTING) or self.target.replicas) if self.target.rolling_out else 0
+        return max(self.target.ready_replicas, old, 1)
 
     @property
     def known_for_seconds(self) -> float:
@@ -94,18 +101,8 @@ class Scene:
         target = self.policy.replicas.external_target
         if target is None:
             return 0
-        signal = self.observation.signal(SignalName.EXTERNAL_DEMAND)
-        # A part of it is a lower bound: enough to grow, and never to shrink.
-        value = signal.value if signal.health is Health.PARTIAL else self.value(SignalName.EXTERNAL_DEMAND)
+        value = self.observation.at_least(SignalName.EXTERNAL_DEMAND)
         return None if value is None else ceil(min(value / target, MOST_REPLICAS) - 1e-9)
-
-
-def serving_pods(target: Target, observation: Observation) -> int:
-    """Ready pods; in a rollout, where only those of the new ReplicaSet count as ready, also the old ones that serve."""
-    ready = target.ready_replicas
-    if target.rolling_out:
-        ready = max(ready, int(observation.value(SignalName.PODS_REPORTING) or target.replicas))
-    return max(ready, 1)
 
 
 def replicas_for(runs: float, each: float) -> int:

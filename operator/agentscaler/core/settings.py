@@ -24,6 +24,10 @@ class Cache:
     max_bytes: int | None = None
     ttl_seconds: int | None = None
 
+    def __str__(self) -> str:
+        """`256Mi, 900s`."""
+        return f"{_shown(self.max_bytes and self.max_bytes / 2**20, 'Mi')}, {_shown(self.ttl_seconds, 's')}"
+
 
 @dataclass(frozen=True)
 class Breaker:
@@ -34,6 +38,12 @@ class Breaker:
     sliding_window_seconds: int | None = None
     minimum_number_of_calls: int | None = None
     permitted_calls_in_half_open_state: int | None = None
+
+    def __str__(self) -> str:
+        """`50%, 30s, 3 trials`: failure rate threshold, wait in the open state, calls while half-open."""
+        threshold, wait = self.failure_rate_threshold_percent, self.wait_duration_in_open_state_seconds
+        shown, trials = f"{_shown(threshold, '%')}, {_shown(wait, 's')}", self.permitted_calls_in_half_open_state
+        return shown if trials is None else f"{shown}, {trials} {'trial' if trials == 1 else 'trials'}"
 
 
 @dataclass(frozen=True)
@@ -49,44 +59,24 @@ class Settings:
     """Calls to model providers at a time in one pod: its part of the service's share, which is not decided here."""
 
 
+_FIELDS = {Knob.REPLICAS: "replicas", Knob.WORKERS: "workers", Knob.CACHE: "cache", Knob.CIRCUIT_BREAKER: "breaker"}
+
+
 def with_knob(settings: Settings, knob: Knob, source: Settings) -> Settings:
     """The settings with one knob family taken from another set."""
-    match knob:
-        case Knob.REPLICAS:
-            return replace(settings, replicas=source.replicas)
-        case Knob.WORKERS:
-            return replace(settings, workers=source.workers)
-        case Knob.CACHE:
-            return replace(settings, cache=source.cache)
-        case Knob.CIRCUIT_BREAKER:
-            return replace(settings, breaker=source.breaker)
+    return replace(settings, **{_FIELDS[knob]: getattr(source, _FIELDS[knob])})
+
+
+def moved(before: Settings, after: Settings) -> list[Knob]:
+    """The knobs in which they differ, the most weighty first."""
+    return [knob for knob, name in _FIELDS.items() if getattr(before, name) != getattr(after, name)]
 
 
 def describe(settings: Settings, knob: Knob) -> int | str | None:
     """The value of one knob, for people and records."""
-    match knob:
-        case Knob.REPLICAS:
-            return settings.replicas
-        case Knob.WORKERS:
-            return settings.workers
-        case Knob.CACHE:
-            return describe_cache(settings)
-        case Knob.CIRCUIT_BREAKER:
-            return describe_breaker(settings)
+    value = getattr(settings, _FIELDS[knob])
+    return value if value is None or isinstance(value, int) else str(value)
 
 
-def describe_cache(settings: Settings) -> str:
-    """`256Mi, 900s`, for people."""
-    size, ttl = settings.cache.max_bytes, settings.cache.ttl_seconds
-    return ", ".join([f"{size / 2**20:.0f}Mi" if size is not None else "-", f"{ttl}s" if ttl is not None else "-"])
-
-
-def describe_breaker(settings: Settings) -> str:
-    """`50%, 30s, 3 trials`, for people: failure rate threshold, wait in the open state, calls while half-open."""
-    b = settings.breaker
-    threshold, wait = b.failure_rate_threshold_percent, b.wait_duration_in_open_state_seconds
-    trials = b.permitted_calls_in_half_open_state
-    shown = [f"{threshold}%" if threshold is not None else "-", f"{wait}s" if wait is not None else "-"]
-    if trials is not None:
-        shown.append(f"{trials} {'trial' if trials == 1 else 'trials'}")
-    return ", ".join(shown)
+def _shown(value: float | None, unit: str) -> str:
+    return "-" if value is None else f"{value:.0f}{unit}"

@@ -12,15 +12,16 @@ else:
         """The value with some fields changed: `dataclasses.replace` for values without slots and `__post_init__`.
 
         An eighth of the time, since nothing goes through `__init__`, which in a frozen class sets each field by a call.
-        A decision makes a dozen copies of a memory of 35 fields: they were a third of its time.
+        A decision makes a dozen copies of its memory.
 
         Raises:
             TypeError: there is no such field.
         """
-        if not changes.keys() <= value.__dict__.keys():
+        fields = value.__dict__ | changes
+        if len(fields) > len(value.__dict__):
             raise TypeError(f"no field of {type(value).__name__}: {sorted(changes.keys() - value.__dict__.keys())}")
         changed = object.__new__(type(value))
-        changed.__dict__.update(value.__dict__, **changes)
+        object.__setattr__(changed, "__dict__", fields)
         return changed
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from math import inf, sqrt
 
 from agentscaler.core.memory import LastMinutes, Sample
-from agentscaler.core.observation import RATE_SECONDS, Health, Observation, SignalName
+from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
 from agentscaler.core.policy import Policy
 from agentscaler.core.values import replace
 
@@ -38,11 +38,11 @@ def look(
     policy: Policy, seen: Observation, last_minutes: LastMinutes, start_up_seconds: float, now: float
 ) -> tuple[Work | None, LastMinutes]:
     """The work, or None when the running runs are not known; and the last minutes with this scrape."""
-    running, whole = _at_least(seen, SignalName.IN_FLIGHT)
+    running, told = seen.at_least(SignalName.IN_FLIGHT), seen.at_least(SignalName.QUEUE_DEPTH)
     if running is None:
         return None, last_minutes
-    queued, queue_whole = _at_least(seen, SignalName.QUEUE_DEPTH)
-    queued = (queued or 0.0) + _refused(seen)
+    certain = (running, told) == (seen.value(SignalName.IN_FLIGHT), seen.value(SignalName.QUEUE_DEPTH))
+    queued = (told or 0.0) + _refused(seen)
     at = seen.signal(SignalName.IN_FLIGHT).observed_at or seen.evaluated_at
     there = running + queued
     work = (*(s for s in last_minutes.work if at - RATE_SECONDS - GROWTH_SECONDS < s.at < at), Sample(at, there))
@@ -60,8 +60,7 @@ def look(
         arriving = max(ending + _growth(work, RATE_SECONDS), 0.0)
         lasting = min(lasting, arriving * (seen.value(SignalName.SERVICE_TIME) or inf))
     ahead = max(lasting, ahead)  # in this order: out of absurd numbers `ahead` may be none
-    found = Work(running, queued, lasting, ahead, surge, whole and queue_whole)
-    return found, replace(last_minutes, work=work, surged_at=surged_at)
+    return Work(running, queued, lasting, ahead, surge, certain), replace(last_minutes, work=work, surged_at=surged_at)
 
 
 def _growth(work: tuple[Sample, ...], seconds: float) -> float:
@@ -69,14 +68,6 @@ def _growth(work: tuple[Sample, ...], seconds: float) -> float:
     last = work[-1]
     first = min(work, key=lambda s: abs(last.at - s.at - seconds))
     return (last.value - first.value) / (last.at - first.at) if first.at < last.at else 0.0
-
-
-def _at_least(seen: Observation, name: SignalName) -> tuple[float | None, bool]:
-    """The value and whether it is the whole of it. A Partial sum is a lower bound."""
-    signal = seen.signal(name)
-    if signal.health is Health.PARTIAL and signal.value is not None:
-        return signal.value, False
-    return seen.value(name), True
 
 
 def _refused(seen: Observation) -> float:
