@@ -16,7 +16,7 @@ from benchmarks.control.cells import PRODUCT, Entry
 
 POLICY = f"{PRODUCT}-with"
 ABOUT = {
-    "replicas.SPARE_TO_STAY": "standard deviations of the work that are free after pods have gone",
+    "replicas.SPARE": "standard deviations of the work that are kept free",
     "objectives.AIM": "share of the promised lateness that is aimed at",
     "replicas.HOLD_SECONDS": "seconds for which the largest work counts",
 }

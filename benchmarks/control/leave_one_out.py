@@ -31,13 +31,13 @@ from benchmarks.control.table import GATE_PERCENT, Results
 OUT = Path(__file__).parent.parent / "leave-one-out.md"
 VARIANTS = {"workers free": FREE, "workers frozen": FROZEN}
 OTHERS: tuple[dict[str, float], ...] = (
-    {"replicas.SPARE_TO_STAY": 1.0},
-    {"replicas.SPARE_TO_STAY": 3.0},
+    {"replicas.SPARE": 0.5},
+    {"replicas.SPARE": 1.5},
     {"objectives.AIM": 0.5},
     {"objectives.AIM": 0.9},
     {"replicas.HOLD_SECONDS": 90.0},
     {"replicas.HOLD_SECONDS": 360.0},
-    {"replicas.SPARE_TO_STAY": 1.0, "replicas.HOLD_SECONDS": 90.0},
+    {"replicas.SPARE": 0.5, "replicas.HOLD_SECONDS": 90.0},
 )
 """What is tried beside the shipped values: each constant lower and higher, and the cheapest two together."""
 HEAD = """\

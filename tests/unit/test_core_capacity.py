@@ -12,13 +12,25 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.decision import Decision
 from agentscaler.core.fit import fitted_line
 from agentscaler.core.memory import Lateness, Memory
-from agentscaler.core.observation import Health
+from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.policy import Behavior, Mode, ScalingRules, WorkerPolicy
 from agentscaler.core.restore import restore
 from agentscaler.core.target import Pod
 from agentscaler.kube.stored.stored_memory import decode, encode
 from tests.flow import BASE_BYTES, RUN_BYTES, Flow
-from tests.worlds import BUSY, LEARNED, MEBIBYTE, POLICY, START, TARGET, Loop, cache_bytes, observe, workers
+from tests.worlds import (
+    BUSY,
+    LEARNED,
+    MEBIBYTE,
+    POLICY,
+    START,
+    TARGET,
+    Loop,
+    cache_bytes,
+    observe,
+    without_hold,
+    workers,
+)
 
 WIDE = replace(POLICY, replicas=replace(POLICY.replicas, max=100))
 KNOWN = Memory(learned=LEARNED)
@@ -102,7 +114,7 @@ def test_pods_are_filled_only_when_a_rare_run_has_had_time_to_show() -> None:
 FIXED = replace(WIDE, workers=WorkerPolicy(mode=Mode.OFF, initial=8))
 
 
-@pytest.mark.parametrize(("rate", "needed"), [(8.0, 13), (10.5, 13), (12.0, 15), (50.0, 17)])
+@pytest.mark.parametrize(("rate", "needed"), [(8.0, 15), (10.5, 15), (12.0, 16), (50.0, 18)])
 def test_pods_come_ahead_of_work_that_rises_by_more_than_chance(rate: float, needed: int) -> None:
     assert steady(Loop(FIXED), 70, 100.0, request_rate_60=rate, request_rate_300=10.0).needed == needed
 
@@ -112,10 +124,52 @@ def test_a_full_service_grows_although_it_tells_no_queue() -> None:
     assert steady(loop, 3, 320.0, service_time=120.0, queue_depth=Health.EMPTY).settings.replicas > 40
 
 
-def test_more_stays_free_where_no_queue_would_tell_that_pods_came_late() -> None:
-    assert steady(Loop(FIXED), 20, 400.0).needed == 52
-    assert steady(Loop(FIXED), 20, 400.0, queue_depth=Health.EMPTY).needed == 56
-    assert steady(Loop(FIXED), 20, 400.0, queue_depth=Health.ERROR).needed == 52, "a failed query orders no pod"
+def test_a_full_service_whose_framework_has_no_queue_grows_beyond_the_tolerance_of_a_behavior() -> None:
+    loop = Loop(without_hold(FIXED), replace(TARGET, replicas=40, ready_replicas=40))
+    seen = observe(in_flight=320.0, service_time=600.0, worker_limit=8.0, pods_reporting=40.0)
+    told = dict(seen.signals)
+    del told[SignalName.QUEUE_DEPTH]
+    assert loop.tick(replace(seen, signals=told)).settings.replicas > 44
+
+
+@pytest.mark.parametrize("health", [Health.EMPTY, Health.ERROR])
+def test_a_queue_that_is_not_told_once_orders_no_pod(health: Health) -> None:
+    loop = Loop(FIXED)
+    size = steady(loop, 20, 400.0).settings.replicas
+    assert steady(loop, 1, 400.0, queue_depth=health).settings.replicas == size
+
+
+@pytest.mark.parametrize(("pods", "then"), [(2, 15), (12, 15), (13, 13), (16, 16), (40, 16)])
+def test_what_is_needed_does_not_depend_on_what_there_is(pods: int, then: int) -> None:
+    decision = steady(Loop(FIXED, replace(TARGET, replicas=pods, ready_replicas=pods)), 60, 100.0)
+    assert (decision.needed, decision.settings.replicas) == (15, then)
+
+
+def test_a_small_backlog_elsewhere_takes_no_spare_slots_from_the_runs() -> None:
+    policy = replace(FIXED, replicas=replace(FIXED.replicas, external_target=100.0))
+    loop = Loop(policy, replace(TARGET, replicas=40, ready_replicas=40))
+    assert steady(loop, 60, 100.0, external_demand=1.0).settings.replicas == 16
+
+
+def test_one_run_keeps_two_slots_however_many_were_late() -> None:
+    learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=5e5, seconds=86400.0))
+    policy = replace(FIXED, workers=WorkerPolicy(mode=Mode.OFF, initial=1))
+    loop = Loop(policy, replace(TARGET, replicas=9, ready_replicas=9), Memory(learned=learned))
+    assert steady(loop, 200, 1.0).settings.replicas == 2
+
+
+@pytest.mark.parametrize(("ending", "needed"), [(40.0, 12), (10.0, 30), (0.0, 55)])
+def test_a_queue_of_short_runs_needs_few_slots_unless_they_have_begun_to_hang(ending: float, needed: int) -> None:
+    loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
+    assert steady(loop, 1, 40.0, queue_depth=400.0, service_time=1.0, request_rate_60=ending).needed == needed
+
+
+def test_a_queue_that_grows_while_its_pods_are_on_their_way_does_not_order_them_again() -> None:
+    loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
+    steady(loop, 20, 32.0)
+    sizes = [steady(loop, 1, 40.0, queue_depth=queued, seconds=15.0).settings.replicas for queued in (90, 180, 270)]
+    assert sizes == [sizes[0]] * 3
+    assert steady(loop, 1, 8.0 * sizes[0], queue_depth=360, seconds=15.0).settings.replicas > sizes[0], "too few came"
 
 
 def test_nothing_moves_between_the_work_that_no_longer_fits_and_that_which_leaves_pods_spare() -> None:
@@ -133,11 +187,11 @@ def test_with_a_behavior_a_steady_load_has_one_size_from_above_and_from_below() 
         assert {decision.settings.replicas for decision in loop.decisions[20:]} == {15}
 
 
-@pytest.mark.parametrize(("late", "pods"), [(0.0, 14), (0.007, 16), (0.5, 22)])
+@pytest.mark.parametrize(("late", "pods"), [(0.0, 14), (0.007, 16), (0.5, 19)])
 def test_the_more_runs_were_late_the_more_pods_stay(late: float, pods: int) -> None:
     learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=late * 1e6, seconds=86400.0))
     loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), Memory(learned=learned))
-    assert steady(loop, 150, 100.0).settings.replicas == pods
+    assert steady(loop, 200, 100.0).settings.replicas == pods
 
 
 @pytest.mark.parametrize("pods", [0.0, 1e-300])
@@ -154,14 +208,14 @@ def test_a_cache_of_unknown_size_is_not_taken_for_runs_that_have_grown() -> None
 
 def test_a_pod_stays_where_the_others_would_be_full_by_chance() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
-    decision = steady(loop, 100, 28.0)
+    decision = steady(loop, 100, 25.0)
     assert (decision.needed, decision.settings.replicas) == (4, 5)
     assert decision.steps[-1].rule == "spare-slots"
     assert steady(loop, 100, 21.0).settings.replicas == 4
 
 
-@pytest.mark.parametrize(("before", "running", "needed"), [(0.0, 40.0, 22), (48.0, 32.0, 7)])
-def test_a_surge_needs_slots_for_half_of_its_queue_at_least_and_twice_its_runs_at_most(
+@pytest.mark.parametrize(("before", "running", "needed"), [(0.0, 40.0, 25), (48.0, 32.0, 10)])
+def test_a_surge_needs_slots_for_its_queue_and_for_what_it_grows_by_until_pods_are_ready(
     before: float, running: float, needed: int
 ) -> None:
     loop = Loop(replace(FIXED, replicas=replace(FIXED.replicas, min=5, max=5)))

@@ -124,6 +124,8 @@ class TestPartialOutage:
         assert decision.diagnosis is Diagnosis.MEMORY_BOUND
         assert decision.settings.replicas == before
         decision = loop.ticks(2, **short, **CALLS, upstream_5xx_rate=24.0, breaker_state=0.0)
+        assert decision.settings.replicas == before, "breakers close by luck, too"
+        decision = loop.ticks(2, **short, **CALLS, upstream_5xx_rate=12.0, breaker_state=0.0)
         assert decision.settings.replicas > before
 
 
@@ -156,7 +158,7 @@ class TestAfterAnOutage:
         backlog = BACKLOG | {"in_flight": 100.0 * before}
         for _ in range(4):
             loop.ticks(24, **backlog, **CALLS, upstream_5xx_rate=12.0)
-            assert loop.target.replicas <= 4 * (before + 1), "one more stays than would come"
+            assert loop.target.replicas <= 4 * (before + 1), "that work keeps one pod more than it orders"
             for seconds in range(5, 65, 5):  # rates look back a minute
                 loop.tick(**BUSY, **CALLS, upstream_5xx_rate=12.0 * (1.0 - seconds / 60.0))
 

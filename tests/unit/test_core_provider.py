@@ -11,7 +11,7 @@ from agentscaler.core.observation import Health
 from agentscaler.core.policy import ReplicaPolicy, WorkerPolicy
 from agentscaler.core.restore import restore
 from agentscaler.kube.stored.stored_memory import decode, encode
-from tests.worlds import POLICY, TARGET, Loop, observe
+from tests.worlds import POLICY, TARGET, Loop, blind, observe
 
 FOUR = replace(POLICY, replicas=ReplicaPolicy(min=1, max=50), workers=WorkerPolicy(min=4, max=4))
 
@@ -31,6 +31,20 @@ def test_an_operator_that_restarts_in_an_outage_keeps_the_pods_from_before() -> 
     past = tuple(observe(loop.now - 15 * ago, **refused) for ago in range(40, 0, -1))
     loop.memory = restore(loop.policy, loop.target, past, known)
     assert loop.ticks(120, **refused).settings.replicas == before
+
+
+@pytest.mark.parametrize("everything", [True, False])
+def test_queries_that_fail_in_a_long_outage_take_no_pod_and_stop_no_growth(everything: bool) -> None:
+    loop = Loop(FOUR)
+    before = loop.ticks(120, **busy(40, upstream_call_rate=20.0)).settings.replicas
+    refused = busy(0.5, upstream_call_rate=0.2, upstream_5xx_rate=0.2, breaker_state=2.0, rejected_breaker_rate=20.0)
+    failed = dict.fromkeys(("upstream_5xx_rate", "breaker_state"), Health.ERROR)
+    loop.ticks(300, **refused)
+    for _ in range(60):
+        loop.tick(blind() if everything else None, **refused | failed)
+    assert loop.ticks(120, **refused).settings.replicas == before
+    assert loop.ticks(10, **busy(120, **failed)).settings.replicas >= 30
+    assert loop.ticks(200, **busy(1)).settings.replicas == 1, "it is over once that is seen"
 
 
 @pytest.mark.parametrize("kind", ["upstream_5xx_rate", "upstream_429_rate"])

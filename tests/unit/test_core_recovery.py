@@ -97,7 +97,7 @@ def test_a_clock_that_goes_back_does_not_freeze_the_windows() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(40, **BUSY)
     loop.now -= 3600
-    assert loop.ticks(100, in_flight=1.0).settings.replicas == 1
+    assert loop.ticks(100).settings.replicas == 1
 
 
 def test_a_cache_at_the_edge_of_memory_is_not_rewritten_for_noise() -> None:

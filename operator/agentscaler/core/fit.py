@@ -22,7 +22,7 @@ LEAST_SAMPLES, LEAST_SPREAD_RUNS, LEAST_RUN_BYTES = 8.0, 0.4, 1024.0
 HALF_LIFE_SECONDS = 3600.0
 TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
 """After so long without another one kills take no workers, either."""
-KILL_KEEPS, KILLS_KEEP = 0.9, 0.6
+KILL_KEEPS, KILLS_KEEP = 0.85, 0.6
 """Of the workers, when a pod is killed for memory, and when many are at once: all may die of one burst."""
 KILL_PRICE = 0.002
 """Share of the runs that kills may take in the long run: a fifth of what a promise of 99 % leaves."""

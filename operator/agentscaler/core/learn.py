@@ -5,7 +5,7 @@ from __future__ import annotations
 from agentscaler.core.breaker import watch_provider
 from agentscaler.core.fit import learn_growth, learn_kills, learn_memory
 from agentscaler.core.memory import LastMinutes, Memory, PodLimit, Sample
-from agentscaler.core.objectives import count_ended, count_late
+from agentscaler.core.objectives import caution, count_ended, count_late
 from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
 from agentscaler.core.orders import with_order
 from agentscaler.core.pods import learn_start_up
@@ -32,7 +32,7 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
     learned = learn_memory(learn_start_up(memory.learned, target), seen, elapsed)
     if not memory.replicas_before_outage:  # no reserve helps those that wait for a failing provider
         learned = replace(learned, lateness=count_late(learned.lateness, policy.objectives, seen, elapsed))
-    work, last_minutes = look(policy, seen, memory.last_minutes, learned.start_up_seconds, now)
+    work, last_minutes = look(policy, target, seen, replace(memory, learned=learned), now)
     grown = learn_growth(learned, seen, last_minutes.grown_run_bytes, elapsed)
     called_at = now if seen.value(SignalName.UPSTREAM_CALL_RATE) else last_minutes.called_at
     known = _what_is_known(target, seen, certain=work.certain if work else None)
@@ -46,7 +46,8 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
         blind_observations=memory.blind_observations + 1 if blind else 0,
     )
     memory, current = with_order(_with_times(memory, known, now), policy, target, live, now)
-    s = Scene(policy, target, seen, memory, now, live, current, known, workers, work)
+    careful = caution(policy.objectives, learned.lateness)
+    s = Scene(policy, target, seen, memory, now, live, current, known, workers, work, careful)
     if current.replicas != target.replicas:  # a person has named a size: what was there before counts no more
         s = _afresh(s, replace(s.last_minutes, peaks=()))
     before = replicas_before_outage(s)
@@ -57,8 +58,8 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
 
 def _afresh(s: Scene, last_minutes: LastMinutes) -> Scene:
     """The scene with the work of this scrape alone."""
-    alone = replace(last_minutes, work=(), surged_at=0.0)
-    work, last_minutes = look(s.policy, s.observation, alone, s.memory.learned.start_up_seconds, s.now)
+    alone = replace(s.memory, last_minutes=replace(last_minutes, work=(), surged_at=0.0))
+    work, last_minutes = look(s.policy, s.target, s.observation, alone, s.now)
     return replace(s, work=work, memory=replace(s.memory, last_minutes=last_minutes))
 
 

@@ -35,10 +35,11 @@ class Cause(Enum):
     WAITING_RUNS = Reason.STABILIZED, "runs wait: the pods that were ordered for them stay"
     SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {replicas} would be full by chance, and soon be ordered again"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "so small a change is not worth it"
+    STILL_FITS = Reason.WITHIN_TOLERANCE, "the work still fits: pods come when hardly a slot is free"
     RUNNING_RUNS = Reason.DRAINING, "about {runs:.1f} runs would be cut with each pod: {grace:.0f} s of grace are short"
     FAILING_PROVIDER = Reason.HOLDING_DEPENDENCY, "a failing provider hides the demand"
-    FAILING_RUNS = Reason.HOLDING_ERRORS, "the error budget burns: more runs fail than the objective allows"
     THROTTLED = Reason.RATE_LIMITED, "the provider answers 429: more pods would only send it more calls"
+    FAILING_RUNS = Reason.HOLDING_ERRORS, "the error budget burns: more runs fail than the objective allows"
     UNKNOWN_DEMAND = Reason.HOLDING_UNKNOWN, "demand is not fully known: nothing is taken away"
     UNKNOWN_BACKLOG = Reason.HOLDING_UNKNOWN, "external demand is not known: no replica is taken away"
     UNKNOWN_TARGET = Reason.HOLDING_UNKNOWN, "the API server does not tell how the target is: nothing is taken away"
@@ -140,16 +141,11 @@ def ill_provider(s: Scene) -> Iterator[Limit]:
     before, now = s.memory.replicas_before_outage, s.current.replicas
     if before:
         cause = Cause.THROTTLED if provider.is_throttled(s.observation) else Cause.FAILING_PROVIDER
-        most = max(before * (ILL_GROWTH if _a_part_works(s) else 1), now)
         yield Limit(cause, Knob.REPLICAS, least=min(before, now))
-        yield Limit(cause, Knob.REPLICAS, most=most, tells=True)
-        yield Limit(cause, Knob.WORKERS, most=s.current.workers)
-
-
-def _a_part_works(s: Scene) -> bool:
-    """Whether more pods can do more work in spite of it. Rates look back a minute: closed breakers know sooner."""
-    is_over = s.memory.breaker_tripped and s.value(SignalName.BREAKER_STATE) == 0
-    return is_over or provider.most_calls_succeed(s)
+        if provider.hides_demand(s):  # what is only not known to be over stops no growth
+            most = max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now)
+            yield Limit(cause, Knob.REPLICAS, most=most, tells=True)
+            yield Limit(cause, Knob.WORKERS, most=s.current.workers)
 
 
 def failing_runs(s: Scene) -> Iterator[Limit]:

@@ -34,6 +34,7 @@ class Moments:
     xx: float = 0.0
     xy: float = 0.0
     yy: float = 0.0
+    """Only an older operator reads it, after a roll-back."""
 
 
 @dataclass(frozen=True)
@@ -139,7 +140,7 @@ class Memory:
     """What became of the runs of the last hour: the long window of the error budget."""
 
     replicas_before_outage: int = 0
-    """The most that work has needed since shortly before a failing provider began to hide it; 0 while none does."""
+    """The pods that work kept before a failing provider began to hide it; 0 while none does."""
     upstream_bad_since: float | None = None
     """Since when the provider has been failing; None while it is well."""
     upstream_calm_since: float | None = None

@@ -17,19 +17,20 @@ LATENESS_SECONDS = 24 * 3600.0
 """Half-life of late runs: the bursts of a day are remembered through its night."""
 AIM, PRIOR_SECONDS = 0.7, 3600.0
 """Share of the promised lateness that is aimed at; the begin counts as an hour in which it was so."""
-LEAST_CAUTION, MOST_CAUTION = 0.5, 3.0
+LEAST_CAUTION = 0.5
+"""Where no run was late."""
 BUDGET_SECONDS = 3600.0
 """The long window of the budget."""
 
 
-def caution(s: Scene) -> float:
-    """Late runs over those that are aimed at. So many times the usual room is kept, for so many times as long."""
-    wait, lateness = s.policy.objectives.queue_wait, s.memory.learned.lateness
+def caution(objectives: Objectives, lateness: Lateness) -> float:
+    """Late runs over those that are aimed at. It is 1 at the begin, and where no wait is promised or told."""
+    wait = objectives.queue_wait
     if wait is None or not lateness.seconds:
         return 1.0
     aim, prior = AIM * (1.0 - wait.quantile), PRIOR_SECONDS * lateness.runs / lateness.seconds
     aimed_at = aim * (lateness.runs + prior)
-    return min(max(LEAST_CAUTION, (lateness.late + aim * prior) / aimed_at), MOST_CAUTION) if aimed_at > 0 else 1.0
+    return max(LEAST_CAUTION, (lateness.late + aim * prior) / aimed_at) if aimed_at > 0 else 1.0
 
 
 def budget_burns(s: Scene) -> bool:

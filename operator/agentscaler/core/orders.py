@@ -49,4 +49,4 @@ def _with_stop(memory: Memory, policy: Policy, target: Target, replicas: int) ->
     left_pods = last.replicas > 0 if last is not None else target.adopted
     by_hand = left_pods and policy.replicas.min > 0 and not target.conflict and not target.sized_by_us
     stopped = replicas == 0 and (memory.stopped or by_hand)
-    return memory if stopped == memory.stopped else replace(memory, stopped=stopped)
+    return replace(memory, stopped=stopped)

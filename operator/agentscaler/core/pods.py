@@ -16,11 +16,11 @@ PATIENCE, LEAST_PATIENCE_SECONDS = 3.0, 120.0
 def learn_start_up(learned: Learned, target: Target) -> Learned:
     """A high estimate: it rises half-way to a slower start at once, and falls a fifth of the way to a faster one."""
     estimate, seen = learned.start_up_seconds, learned.start_up_seen_at
-    for pod in sorted((p for p in target.pods if p.ready_at is not None), key=lambda p: p.ready_at or 0.0):
-        if pod.ready_at is None or pod.ready_at <= seen or pod.restarted:
+    new = ((p.ready_at, p.created_at) for p in target.pods if p.ready_at is not None and not p.restarted)
+    for ready_at, created_at in sorted(new):
+        if ready_at <= seen:
             continue
-        seen = pod.ready_at
-        took = max(1.0, pod.ready_at - pod.created_at)
+        seen, took = ready_at, max(1.0, ready_at - created_at)
         if took <= LONGEST_START_UP_SECONDS:
             estimate += (took - estimate) * (0.5 if took > estimate else 0.2)
     return replace(learned, start_up_seconds=estimate, start_up_seen_at=seen)

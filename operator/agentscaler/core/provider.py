@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
+from agentscaler.core.observation import RATE_SECONDS, Health, Observation, SignalName
 from agentscaler.core.scene import Scene
 
 ILL_SHARE, DOWN_SHARE = 0.05, 0.5
@@ -17,14 +17,17 @@ HANGING_RUNS = 10
 """So many runs at a time that made calls before, and none that has ended within a minute: the provider hangs."""
 REFUSED_SHARE = 0.25
 """Share of the runs that open breakers refuse from which it is the provider and not one pod."""
-STILL_MOST = 0.6
-"""Once most calls succeeded they do up to this failing share: one of about half must not move breakers to and fro."""
+UNDECIDED = 0.1
+"""So far the failing share has to be from one half to turn a breaker from early to late, or back."""
 OPEN = 2
+_FAILURES = (SignalName.UPSTREAM_5XX_RATE, SignalName.UPSTREAM_TIMEOUT_RATE)
+_REFUSALS = (SignalName.UPSTREAM_429_RATE, SignalName.BREAKER_STATE, SignalName.REJECTED_BREAKER_RATE)
+_SIGNS = (*_FAILURES, *_REFUSALS, SignalName.UPSTREAM_CALL_RATE, SignalName.ERROR_RATIO)
 
 
 def shares(seen: Observation) -> tuple[float, float]:
     """(failing, throttled) shares of the upstream calls of the last minute; 0 where not known or below the rate."""
-    failing = sum(seen.value(n) or 0.0 for n in (SignalName.UPSTREAM_5XX_RATE, SignalName.UPSTREAM_TIMEOUT_RATE))
+    failing = sum(seen.value(n) or 0.0 for n in _FAILURES)
     throttled = seen.value(SignalName.UPSTREAM_429_RATE) or 0.0
     # Without a counter of all calls, runs stand in: a run makes one call at least.
     ended = seen.value(SignalName.REQUEST_RATE_60) or 0.0
@@ -53,6 +56,11 @@ def hides_demand(s: Scene) -> bool:
         return (seen.value(SignalName.ERROR_RATIO) or 0.0) >= DOWN_SHARE
     is_usual = since is not None and s.now - since > USUAL_SECONDS and failing < DOWN_SHARE
     return failing >= ILL_SHARE and not is_usual
+
+
+def is_unseen(s: Scene) -> bool:
+    """Whether a signal that would tell of an outage has failed. One without series has not: nothing was counted."""
+    return s.is_blind or any(s.value(n) is None and s.observation.signal(n).health is not Health.EMPTY for n in _SIGNS)
 
 
 def is_failing(seen: Observation) -> bool:
@@ -86,4 +94,4 @@ def most_calls_succeed(s: Scene) -> bool:
     threshold, now = s.policy.breaker.failure_rate_threshold_percent, s.current.breaker.failure_rate_threshold_percent
     mild = threshold is not None and now == threshold.max
     share = shares(s.observation)[0] * max(RATE_SECONDS / (s.now - since), 1.0)
-    return share < (STILL_MOST if mild else DOWN_SHARE)
+    return share < DOWN_SHARE + (UNDECIDED if mild else -UNDECIDED)

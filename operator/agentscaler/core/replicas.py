@@ -1,11 +1,10 @@
 """How many pods: they come when the work no longer fits, and every change leaves room for chance.
 
-    needed  = the work that will be there when a new pod is ready, with a reserve, over the runs of a pod
-    to come = for that work and one standard deviation more
-    to stay = for the largest work of the last minutes and two standard deviations more
+    needed  = the work that will be there when a new pod is ready and one standard deviation, over the runs of a pod
+    to stay = for the largest need of the last minutes and one standard deviation more
 
 Runs that come by chance deviate by the root of their number, so a large service runs fuller than a small one. Between
-the two sizes nothing moves. With `behavior` the user's windows and tolerances stand in the place of that gap.
+work that just fits and the size to stay nothing moves. With `behavior` its windows and tolerances stand for that gap.
 """
 
 from __future__ import annotations
@@ -19,8 +18,7 @@ from agentscaler.core.behavior import HPA_TOLERANCE
 from agentscaler.core.draft import Draft
 from agentscaler.core.limits import Cause, Limit
 from agentscaler.core.memory import Memory, Sample
-from agentscaler.core.objectives import caution
-from agentscaler.core.observation import RATE_SECONDS, Health, SignalName
+from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Knowledge, Scene, held, replicas_for
 from agentscaler.core.settings import Knob
@@ -29,15 +27,18 @@ from agentscaler.core.work import BY_CHANCE, Work
 from agentscaler.core.workers import sized_for, usual_runs
 
 RESERVE, RESERVE_WITHOUT_QUEUE = 0.03, 0.12
-"""Pods come when less than this share of the work is free; the second where no queue would tell that it was late."""
-SPARE_TO_COME, SPARE_TO_STAY = 1.0, 2.0
-"""Standard deviations of the work that are free after pods have come, and after pods have gone."""
+"""Pods come when less than this share of the work is free. Where no queue is told, a full service has nothing but the
+second to grow by: it is more than the HPA's tolerance."""
+SPARE, MOST_SPARE = 1.0, 0.25
+"""Standard deviations of the work that are kept free, and the most that this is of the work: one run is no crowd."""
+MOST_CAUTION = 2.0
+"""After late runs up to so many times the room is kept. Against bursts only the longer hold helps."""
 MOST_RISE = 0.25
 """Work that rises is taken to go on, by up to this share."""
 HOLD_SECONDS, HOLD_START_UPS = 180.0, 4.0
 """For so long the largest work counts. What takes long to come back is given up later."""
 HISTORY_SECONDS = 900.0
-"""For so long it is remembered: an outage hides the work for minutes before anybody knows of it."""
+"""For so long it is remembered, and counts where many runs were late."""
 BAND, WIDEST_BAND = 0.05, 0.25
 """With each change of the last half hour a larger share of the pods has to go for it to be worth another one."""
 TURN_BAND, TURN_SECONDS = 0.5, 300.0
@@ -58,33 +59,43 @@ def size_fleet(s: Scene, d: Draft) -> Draft:
         return replace(d, needed=outside) if outside else d
     workers, each = sized_for(s, d.settings.workers), usual_runs(s, d.settings.workers)
     ahead = AHEAD if s.last_minutes.grown_run_bytes and s.policy.workers.mode is Mode.AUTO else 1.0
-    asked = slots(s, work) * _rise(s) / ahead
-    if s.policy.replicas.behavior is None and (asked > each * now or work.ahead > workers * now):
-        asked += SPARE_TO_COME * _deviation(s, asked)
+    growth = _rise(s) / ahead
+    asked = slots(s, work) * growth
     need = max(replicas_for(max(asked, work.ahead), workers), outside)
     why = f"{work.running:.0f} runs and {work.queued:.0f} waiting need {need} replicas with {workers} workers each"
     why = _backlog(s, outside) if outside == need > 1 else why
     reason = Reason.BURST if work.surge else Reason.EXTERNAL_DEMAND if need == outside else Reason.DEMAND
     rare = Limit(Cause.RARE_RUN, Knob.REPLICAS, least=replicas_for(asked, each), numbers={"runs": each})
-    limits = (rare, *_against_flapping(s, rare.clamped(need), each, surge=work.surge))
-    return replace(d, needed=need, limits=limits).replicas("plan", need, reason, why)
+    limits = [rare, *_against_flapping(s, rare.clamped(need), each, surge=work.surge)]
+    fits = _with_reserve(s, work) * growth <= each * now and work.ahead <= workers * now and outside <= now
+    if fits and now and s.policy.replicas.behavior is None:
+        limits.append(Limit(Cause.STILL_FITS, Knob.REPLICAS, most=now))
+    return replace(d, needed=need, limits=tuple(limits)).replicas("plan", need, reason, why)
 
 
 def slots(s: Scene, work: Work) -> float:
-    """Slots that the work of now asks for. With `behavior` the spare ones are among them, as in a target of the HPA."""
-    reserve = RESERVE_WITHOUT_QUEUE if s.observation.signal(SignalName.QUEUE_DEPTH).health is Health.EMPTY else RESERVE
-    found = work.lasting * (1.0 + reserve * caution(s) * _turnover(s))
-    return found if s.policy.replicas.behavior is None else found + SPARE_TO_COME * _deviation(s, found)
+    """Slots that the work of now asks for."""
+    return _with_spare(s, _with_reserve(s, work))
+
+
+def _with_reserve(s: Scene, work: Work) -> float:
+    has_queue = SignalName.QUEUE_DEPTH in s.observation.signals
+    return work.lasting * (1.0 + (RESERVE * _room(s) if has_queue else RESERVE_WITHOUT_QUEUE))
+
+
+def _with_spare(s: Scene, runs: float) -> float:
+    return runs + min(SPARE * _room(s) * sqrt(runs), MOST_SPARE * runs)
+
+
+def _room(s: Scene) -> float:
+    """So many times the usual room is kept: more after late runs, less for long ones."""
+    return min(s.caution, MOST_CAUTION) * _turnover(s)
 
 
 def _turnover(s: Scene) -> float:
     """Share of the runs that end before a new pod is there: what runs long cannot have multiplied by then."""
     service, lead = s.value(SignalName.SERVICE_TIME), s.memory.learned.start_up_seconds + s.policy.interval_seconds
     return 1.0 - exp(-lead / service) if service else 1.0
-
-
-def _deviation(s: Scene, runs: float) -> float:
-    return caution(s) * _turnover(s) * sqrt(runs)
 
 
 def _rise(s: Scene) -> float:
@@ -117,8 +128,7 @@ def _against_flapping(s: Scene, need: int, each: int, *, surge: bool) -> Iterato
     else:
         wanted, cause = most if most < now else max(least, now), Cause.RECENT_WORK
     yield Limit(cause, Knob.REPLICAS, wanted, wanted, {"seconds": down if need < now else up, "replicas": wanted})
-    # How much of a backlog a pod takes is the user's word.
-    if not s.external_replicas and wanted < now and (roomy := _to_stay(s, peak, each)) > wanted:
+    if wanted < now and (roomy := _to_stay(s, peak, each)) > wanted:
         wanted = roomy
         yield Limit(Cause.SPARE_SLOTS, Knob.REPLICAS, least=roomy, numbers={"replicas": roomy})
     if 0 < abs(wanted - now) <= _tolerance(s, up=wanted > now) * now + 1e-9:
@@ -127,8 +137,8 @@ def _against_flapping(s: Scene, need: int, each: int, *, surge: bool) -> Iterato
 
 def _to_stay(s: Scene, peak: float, each: int) -> int:
     """Of the pods that there are, those that so much work keeps."""
-    spare = SPARE_TO_STAY * _deviation(s, peak) if s.policy.replicas.behavior is None else 0.0
-    return min(replicas_for(peak + spare, each), s.current.replicas)
+    roomy = _with_spare(s, peak) if s.policy.replicas.behavior is None else peak
+    return min(replicas_for(roomy, each), s.current.replicas)
 
 
 def _tolerance(s: Scene, *, up: bool) -> float:
@@ -147,7 +157,8 @@ def _windows(s: Scene) -> tuple[float, float]:
     """Seconds for which the largest need holds pods, and the smallest one holds them back."""
     behavior, unseen = s.policy.replicas.behavior, _unseen_seconds(s)
     if behavior is None:
-        return max(HOLD_SECONDS * caution(s), HOLD_START_UPS * s.memory.learned.start_up_seconds, unseen), 0.0
+        hold = min(HOLD_SECONDS * s.caution, HISTORY_SECONDS)
+        return max(hold, HOLD_START_UPS * s.memory.learned.start_up_seconds, unseen), 0.0
     down, up = behavior.scale_down, behavior.scale_up
     return max(down.stabilization_window_seconds, unseen), up.stabilization_window_seconds
 
@@ -163,13 +174,13 @@ def _unseen_seconds(s: Scene) -> float:
 
 
 def replicas_before_outage(s: Scene) -> int:
-    """The most that work has needed since shortly before a failing provider began to hide it; 0 while none does."""
+    """The pods that work kept before a failing provider began to hide it; 0 while none does. Unknown is not over."""
+    before = s.memory.replicas_before_outage
     if not provider.hides_demand(s):
-        return 0
-    before, peaks = s.memory.replicas_before_outage, s.last_minutes.peaks
-    peak = max((p.value for p in (peaks[-1:] if before else held(peaks, s.now, HISTORY_SECONDS))), default=0.0)
-    each = usual_runs(s, s.current.workers)
-    return max(before or _to_stay(s, peak, each), replicas_for(peak, each))
+        return before if before and provider.is_unseen(s) else 0
+    peak = max((p.value for p in held(s.last_minutes.peaks, s.now, HISTORY_SECONDS)), default=0.0)
+    outside = min(s.external_replicas or 0, s.current.replicas)
+    return before or max(_to_stay(s, peak, usual_runs(s, s.current.workers)), outside, 1)
 
 
 def remember_work(s: Scene, memory: Memory) -> Memory:
@@ -181,10 +192,9 @@ def remember_work(s: Scene, memory: Memory) -> Memory:
     if s.knowledge is Knowledge.PARTIAL and peaks and asked < peaks[-1].value:
         return memory  # a lower bound is no smaller need
     if s.policy.replicas.behavior is not None:
-        asked *= _rise(s)  # its windows hold all that was asked for; without them, pods go when a rise has not come
-    if size:
-        asked = max(asked, float(size * usual_runs(s, s.current.workers)))
-    if memory.replicas_before_outage and peaks:
+        # Its windows hold all that was asked for. Without them, pods for a rise go when it has not come.
+        asked = max(asked * _rise(s), float(size * usual_runs(s, s.current.workers)))
+    if memory.replicas_before_outage and peaks and provider.hides_demand(s):
         # Calls that hang keep their pods while a part succeeds. They are no work for the next outage to start from.
         if provider.most_calls_succeed(s):
             size = max(size, replicas_for(asked, usual_runs(s, s.current.workers)))

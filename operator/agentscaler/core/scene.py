@@ -46,6 +46,8 @@ class Scene:
     """The limit that pods work under now: what was set last, else what they report."""
     work: Work | None
     """None while it is not known."""
+    caution: float
+    """So many times the usual room is kept, for so many times as long: it follows from how many runs were late."""
 
     def value(self, name: SignalName) -> float | None:
         """Short for the trusted value of a signal."""
