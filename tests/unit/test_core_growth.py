@@ -103,6 +103,13 @@ class TestPartialOutage:
         assert decision.diagnosis is Diagnosis.DEPENDENCY_BOUND
         assert decision.settings.replicas == factor * before
 
+    @pytest.mark.parametrize(("refused", "threshold"), [(0.5, 50), (10.0, 20)])
+    def test_one_breaker_of_many_that_trips_does_not_tighten_the_others(self, refused: float, threshold: int) -> None:
+        loop = Loop()
+        loop.ticks(60, **BUSY, upstream_call_rate=40.0)
+        ill = BUSY | CALLS | {"upstream_5xx_rate": 8.0, "breaker_state": 2.0, "rejected_breaker_rate": refused}
+        assert loop.ticks(4, **ill).settings.breaker.failure_rate_threshold_percent == threshold
+
     def test_pods_that_came_for_calls_that_hang_stay_through_a_lull(self) -> None:
         loop, before = self.begun(0.3)
         size = loop.ticks(70, **BUSY | {"in_flight": 60.0}, **CALLS, upstream_5xx_rate=12.0).settings.replicas

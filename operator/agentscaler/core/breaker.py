@@ -9,7 +9,16 @@ from agentscaler.core.draft import Draft
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import BreakerPolicy, Mode, Range
-from agentscaler.core.provider import DOWN_SHARE, ILL_SHARE, OPEN, is_failing, is_throttled, most_calls_succeed, shares
+from agentscaler.core.provider import (
+    DOWN_SHARE,
+    ILL_SHARE,
+    OPEN,
+    is_failing,
+    is_throttled,
+    many_are_refused,
+    most_calls_succeed,
+    shares,
+)
 from agentscaler.core.scene import Scene
 from agentscaler.core.settings import Breaker, Knob
 from agentscaler.core.values import replace
@@ -73,7 +82,7 @@ def tune_breaker(s: Scene, d: Draft) -> Draft:
 def _in_outage(s: Scene, d: Draft, age: float) -> Draft:
     """Only calls that failed count, or the breaker would feed on what it refuses; 429s are a matter of rate.
 
-    A breaker that has tripped tells that most calls fail before the rates of a minute do.
+    Breakers that refuse tell that most calls fail before the rates of a minute do. One of many trips by chance.
     """
     policy, breaker, failing = s.policy.breaker, d.settings.breaker, shares(s.observation)[0]
     threshold, wait = policy.failure_rate_threshold_percent, policy.wait_duration_in_open_state_seconds
@@ -84,7 +93,8 @@ def _in_outage(s: Scene, d: Draft, age: float) -> Draft:
         most = None if threshold is None else threshold.max
         mild = replace(_with_start(policy, breaker), failure_rate_threshold_percent=most)
         return _moved(d, mild, Reason.UPSTREAM_FAILING, "most calls succeed: they are not refused with the others")
-    if not s.memory.breaker_tripped and failing < DOWN_SHARE:
+    refusing = s.memory.breaker_tripped and many_are_refused(s.observation, age + s.policy.interval_seconds)
+    if not refusing and failing < DOWN_SHARE:
         return d
     tight = breaker
     if breaker.permitted_calls_in_half_open_state is not None:

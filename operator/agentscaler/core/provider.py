@@ -71,10 +71,16 @@ def is_failing(seen: Observation) -> bool:
     """
     if shares(seen)[0] >= ILL_SHARE:
         return True
-    state, refused = seen.value(SignalName.BREAKER_STATE) or 0, seen.value(SignalName.REJECTED_BREAKER_RATE)
-    if refused is None or state == 0:
+    state = seen.value(SignalName.BREAKER_STATE) or 0
+    if seen.value(SignalName.REJECTED_BREAKER_RATE) is None or state == 0:
         return state >= OPEN
-    return refused > REFUSED_SHARE * (refused + (seen.value(SignalName.REQUEST_RATE_60) or 0.0))
+    return many_are_refused(seen, RATE_SECONDS)
+
+
+def many_are_refused(seen: Observation, seconds: float) -> bool:
+    """Whether breakers have refused a good part of the runs for so long; where nobody counts that, they may have."""
+    refused, ended = seen.value(SignalName.REJECTED_BREAKER_RATE), seen.value(SignalName.REQUEST_RATE_60) or 0.0
+    return refused is None or refused > REFUSED_SHARE * min(seconds / RATE_SECONDS, 1.0) * (refused + ended)
 
 
 def is_throttled(seen: Observation) -> bool:
