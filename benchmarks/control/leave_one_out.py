@@ -135,7 +135,7 @@ class Runner:
         return found, kept
 
     def natures(self) -> Results:
-        """The product as it is, and the others' defaults, on loads that no constant was chosen on."""
+        """The product as it is, and the others' defaults, on loads that no constant was searched on."""
         sides: tuple[tuple[Entry, ...], ...] = ((OURS,), (OURS, HPA, KEDA, KPA))
         found = []
         for (title, variant), entries in zip(VARIANTS.items(), sides, strict=True):

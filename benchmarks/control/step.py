@@ -16,7 +16,7 @@ from benchmarks.control.loads import calls
 STEP_AT = 1200.0
 LOOKED_AT_SECONDS = 1200.0
 SCRAPES_SECONDS = (15.0, 5.0)
-DECIDE_MILLISECONDS = 0.5
+DECIDE_MILLISECONDS = 0.4
 
 
 @dataclass(frozen=True, slots=True)

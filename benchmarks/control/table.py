@@ -79,11 +79,15 @@ def markdown(results: Results) -> str:
     return "\n".join(lines)
 
 
-def headline(variants: Sequence[Results], policies: Sequence[str]) -> str:
-    """A line for each variant and policy; actions and reversals are those of the worst trace."""
+def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
+    """A line for each variant and policy (none named: all); actions and reversals are those of the worst trace."""
     columns = ["variant", "core", "cost", "over the best pair", "traces above 1 %", "actions/h", "reversals/h"]
     lines = [_line(columns), _line(["---"] * len(columns))]
-    lines += [_line([each.title, policy, *_summed_up(each, policy)]) for each in variants for policy in policies]
+    lines += [
+        _line([each.title, policy, *_summed_up(each, policy)])
+        for each in variants
+        for policy in policies or each.policies
+    ]
     return "\n".join(lines)
 
 

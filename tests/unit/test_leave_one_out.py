@@ -13,6 +13,7 @@ from benchmarks.control import leave_one_out as loo
 from benchmarks.control.bars import RAMP
 from benchmarks.control.constants import POLICY, Configuration, With, constants, shipped
 from benchmarks.control.leave_one_out import Figure
+from benchmarks.control.mechanisms import WITHOUT
 from benchmarks.control.natures import NATURES, dispersion
 
 CHEAP, DEAR = Configuration((("reserve", 1.1),)), Configuration((("reserve", 1.5),))
@@ -74,6 +75,12 @@ def test_constants_act_where_the_core_reads_them_and_only_for_a_while() -> None:
     with constants({"objectives.AIM": 0.5, "replicas.HOLD_SECONDS": 240.0}):
         assert (objectives.AIM, replicas.HOLD_SECONDS) == (0.5, 240.0)
     assert shipped() == before
+
+
+def test_every_mechanism_is_switched_off_by_constants_that_the_core_has() -> None:
+    for mechanisms in WITHOUT.values():
+        for values in mechanisms.values():
+            assert shipped(values) != values
 
 
 def test_a_failure_leaves_the_core_as_it_was() -> None:
