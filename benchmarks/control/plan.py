@@ -79,12 +79,14 @@ MORE = (
         Variant(workers=Workers.FREE, cache_bytes=256 * 2**20, sticky=True),
         (OURS, HPA),
         Bar(),
+        headline=True,
     ),
     Part(
         "workers free, a provider's limit of 500 calls a minute",
         Variant(workers=Workers.FREE, calls_per_minute=500),
         (OURS, HPA),
         Bar(),
+        headline=True,
     ),
     Part(
         "workers free, outages",

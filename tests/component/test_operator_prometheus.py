@@ -18,6 +18,7 @@ REASONS = {
     Fault.FAILING: "QueryFailed",
     Fault.GARBAGE: "QueryFailed",
 }
+LAST_TICK_SECONDS = 10.0
 
 
 @pytest.fixture(scope="module")
@@ -36,6 +37,15 @@ def services(stage: Stage) -> dict[Fault, Service]:
     return found
 
 
+def decided_by_memory(stage: Stage, service: Service, since: float) -> Iterator[int]:
+    """Workers of the decisions in which memory, freshly measured, had its say."""
+    for record in stage.records(service.name):
+        decision, signals = record["decision"], record["observation"]["signals"]
+        fresh = all(signals.get(name, {}).get("health") == "Fresh" for name in ("memoryMeanBytes", "inFlight"))
+        if record["now"] > since and fresh and any(step["rule"] == "memory" for step in decision["steps"]):
+            yield decision["settings"]["workers"]
+
+
 def test_no_answer_and_no_proper_answer_hold_everything_and_go_by(stage: Stage, services: dict[Fault, Service]) -> None:
     before = {fault: service.seen()[-1] for fault, service in services.items()}
     since = time.time()
@@ -50,7 +60,9 @@ def test_no_answer_and_no_proper_answer_hold_everything_and_go_by(stage: Stage, 
         for fault, service in services.items():
             for each in service.seen(since):
                 assert each.replicas >= before[fault].replicas, fault
-                assert each.workers >= before[fault].workers, fault
+            # The load has just changed: the last answer before the fault may have told of larger runs.
+            least = min([before[fault].workers, *decided_by_memory(stage, service, since - LAST_TICK_SECONDS)])
+            assert all(each.workers >= least for each in service.seen(since)), fault
         growing(stage, "spiky").until_condition("MetricsAvailable", "True")
     finally:
         stage.proxy.mend()

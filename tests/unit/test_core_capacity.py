@@ -164,6 +164,12 @@ def test_a_queue_of_short_runs_needs_few_slots_unless_they_have_begun_to_hang(en
     assert steady(loop, 1, 40.0, queue_depth=400.0, service_time=1.0, request_rate_60=ending).needed == needed
 
 
+def test_a_queue_that_has_gone_needs_no_pod() -> None:
+    loop = Loop(FIXED)
+    steady(loop, 1, 16.0, queue_depth=400.0)
+    assert steady(loop, 1, 0.0).needed == 1
+
+
 def test_a_queue_that_grows_while_its_pods_are_on_their_way_does_not_order_them_again() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
     steady(loop, 20, 32.0)

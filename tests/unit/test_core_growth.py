@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from agentscaler.core.decision import Decision, Diagnosis
+from agentscaler.core.memory import Memory
 from agentscaler.core.policy import Mode, Policy, ReplicaPolicy, WorkerPolicy
-from tests.worlds import BUSY, LEARNED, MEBIBYTE, POLICY, TARGET, Loop, workers
+from tests.worlds import BUSY, LEARNED, MEBIBYTE, POLICY, TARGET, Loop, blind, workers
 
 EIGHT = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8))
 
@@ -201,3 +202,11 @@ def test_where_a_pod_without_runs_is_above_the_objective_half_of_the_workers_sta
     decision = loop.ticks(20, in_flight=20.0, in_flight_max=5.0, memory_mean_bytes=held, memory_max_bytes=held)
     assert workers(decision) == 4
     assert decision.settings.replicas <= 10
+
+
+def test_they_stay_while_nobody_knows_of_the_cache_that_leaves_no_room() -> None:
+    law, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the least cache
+    heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)
+    loop, held = Loop(EIGHT, memory=Memory(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
+    assert workers(loop.tick(memory_mean_bytes=held, memory_max_bytes=held)) == 4
+    assert workers(loop.tick(blind())) == 4

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import ReplicaPolicy, WorkerPolicy
 from agentscaler.core.restore import restore
@@ -42,6 +43,7 @@ def test_queries_that_fail_in_a_long_outage_take_no_pod_and_stop_no_growth(every
     loop.ticks(300, **refused)
     for _ in range(60):
         loop.tick(blind() if everything else None, **refused | failed)
+    assert loop.decisions[-1].reason is Reason.HOLDING_UNKNOWN
     assert loop.ticks(120, **refused).settings.replicas == before
     assert loop.ticks(10, **busy(120, **failed)).settings.replicas >= 30
     assert loop.ticks(200, **busy(1)).settings.replicas == 1, "it is over once that is seen"

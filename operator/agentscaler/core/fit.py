@@ -140,7 +140,7 @@ def learn_kills(
 def _least_cache(s: Scene) -> float:
     """What of the cache workers cannot push aside."""
     bounds, holds = s.policy.cache.max_bytes, s.value(SignalName.CACHE_BYTES)
-    if holds is None or s.policy.cache.mode is not Mode.AUTO or bounds is None:
+    if SignalName.CACHE_BYTES not in s.observation.signals or s.policy.cache.mode is not Mode.AUTO or bounds is None:
         return holds or 0.0
     return float(bounds.min)
 

@@ -139,13 +139,14 @@ def running_runs(s: Scene) -> Iterator[Limit]:
 def ill_provider(s: Scene) -> Iterator[Limit]:
     """Calls that fail or hang look like less or more work, and are neither."""
     before, now = s.memory.replicas_before_outage, s.current.replicas
-    if before:
+    if before and not provider.hides_demand(s):  # nobody sees whether it is over: that stops no growth
+        yield Limit(Cause.UNKNOWN_DEMAND, Knob.REPLICAS, least=min(before, now))
+    elif before:
         cause = Cause.THROTTLED if provider.is_throttled(s.observation) else Cause.FAILING_PROVIDER
+        most = max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now)
         yield Limit(cause, Knob.REPLICAS, least=min(before, now))
-        if provider.hides_demand(s):  # what is only not known to be over stops no growth
-            most = max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now)
-            yield Limit(cause, Knob.REPLICAS, most=most, tells=True)
-            yield Limit(cause, Knob.WORKERS, most=s.current.workers)
+        yield Limit(cause, Knob.REPLICAS, most=most, tells=True)
+        yield Limit(cause, Knob.WORKERS, most=s.current.workers)
 
 
 def failing_runs(s: Scene) -> Iterator[Limit]:

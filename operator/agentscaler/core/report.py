@@ -13,6 +13,7 @@ from agentscaler.core.fit import fit
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.pods import late_pods
 from agentscaler.core.policy import Mode
+from agentscaler.core.provider import hides_demand
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import unknown_zone
 from agentscaler.core.settings import Knob, Settings, describe, moved
@@ -43,7 +44,7 @@ def diagnose(s: Scene) -> Diagnosis:
         return Diagnosis.DEAD
     if work is None:
         return Diagnosis.UNKNOWN
-    if s.memory.replicas_before_outage:
+    if s.memory.replicas_before_outage and hides_demand(s):
         return Diagnosis.DEPENDENCY_BOUND
     if work.surge:
         more = min(fit(s) or 0, s.policy.workers.max) > workers

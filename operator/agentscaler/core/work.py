@@ -30,7 +30,7 @@ class Work:
     lasting: float
     """Mean of the last scrapes, or what has surely jumped above it. A queue does not last: it goes when pods come."""
     ahead: float
-    """What is expected when new pods are ready; above `lasting` only in a surge."""
+    """What is expected when new pods are ready; above `lasting` only in a surge, and while its runs go on."""
     surge: bool
     """Whether the queue would take longer than was promised."""
     certain: bool
@@ -51,7 +51,8 @@ def look(
     there = running + queued
     work = (*(s for s in last_minutes.work if at - RATE_SECONDS - GROWTH_SECONDS < s.at < at), Sample(at, there))
     recent = [s.value for s in work if at - s.at < MEAN_SECONDS]
-    ahead = lasting = max(sum(recent) / len(recent), there - BY_CHANCE * sqrt(there))
+    lasting = max(sum(recent) / len(recent), there - BY_CHANCE * sqrt(there))
+    ahead = min(lasting, running)
     ending, service = seen.value(SignalName.REQUEST_RATE_60) or 0.0, seen.value(SignalName.SERVICE_TIME) or inf
     promised = policy.objectives.queue_wait.target_seconds if policy.objectives.queue_wait else 5.0
     surge = queued > promised * ending
