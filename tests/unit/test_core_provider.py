@@ -57,6 +57,15 @@ def test_a_part_that_always_fails_neither_stops_growth_nor_keeps_pods_for_ever(k
     assert loop.ticks(300, **busy(8, upstream_call_rate=4.0, **{kind: 0.3})).settings.replicas == small
 
 
+def test_pods_that_came_between_two_waves_of_429s_stay_until_those_are_over() -> None:
+    loop = Loop(FOUR)
+    before = loop.ticks(120, **busy(20, upstream_call_rate=10.0)).settings.replicas
+    size = loop.tick(**busy(20, upstream_call_rate=10.0, upstream_429_rate=3.0, queue_depth=200.0)).settings.replicas
+    assert size > 2 * before
+    assert loop.ticks(120, **busy(5, upstream_call_rate=10.0, upstream_429_rate=7.0)).settings.replicas == size
+    assert loop.ticks(120, **busy(5, upstream_call_rate=2.5)).settings.replicas < before
+
+
 def test_a_stray_error_of_an_agent_that_does_not_count_its_calls_is_no_outage() -> None:
     loop = Loop(FOUR)
     silent = {"upstream_call_rate": Health.EMPTY, "upstream_5xx_rate": 0.05}

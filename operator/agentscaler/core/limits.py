@@ -144,7 +144,8 @@ def ill_provider(s: Scene) -> Iterator[Limit]:
     elif before:
         cause = Cause.THROTTLED if provider.is_throttled(s.observation) else Cause.FAILING_PROVIDER
         most = max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now)
-        yield Limit(cause, Knob.REPLICAS, least=min(before, now))
+        # 429s come in waves, as breakers open and close: pods that went would be ordered again in the next lull.
+        yield Limit(cause, Knob.REPLICAS, least=now if cause is Cause.THROTTLED else min(before, now))
         yield Limit(cause, Knob.REPLICAS, most=most, tells=True)
         yield Limit(cause, Knob.WORKERS, most=s.current.workers)
 
