@@ -109,6 +109,11 @@ async def test_a_kill_after_any_write_of_a_change_ends_in_the_same_state(stage: 
     pytest.fail(f"more than {MOST_WRITES} writes for one change")
 
 
+async def until_replicas(stage: Stage, size: int, what: str) -> None:
+    """A request that a busy API server fails puts an order off by some ticks. A lost one never comes."""
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == size, what)
+
+
 async def test_a_kill_after_any_write_loses_no_size_that_a_person_named(stage: Stage) -> None:
     tuning = {"replicas": {"min": 1, "max": 20}}
     stage.apply(tuning=tuning, replicas=5)
@@ -127,7 +132,7 @@ async def test_a_kill_after_any_write_loses_no_size_that_a_person_named(stage: S
             at_any_write[size] = not killed
             stage.start()
             await stage.tick(4)
-            assert stage.deployment()["spec"]["replicas"] == size, f"killed after write {writes}"
+            await until_replicas(stage, size, f"{size} replicas after a kill at write {writes}")
         if all(at_any_write.values()):
             return
     pytest.fail(f"more than {MOST_WRITES} writes for one size")
