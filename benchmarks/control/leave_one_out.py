@@ -10,6 +10,7 @@ from itertools import product
 from math import exp, log
 from pathlib import Path
 from statistics import fmean
+from textwrap import fill
 from time import monotonic
 
 from rich.console import Console
@@ -43,7 +44,8 @@ OTHERS: tuple[dict[str, float], ...] = (
 HEAD = """\
 # Constants chosen without a trace, and loads of other natures
 
-Written by `{command}`; {seeds} seeds, {where}. Cells read as in [control.md](control.md): replica-hours
+Written by `{command}`; {seeds} seeds, {where}.
+Cells read as in [control.md](control.md): replica-hours
 over those of the clairvoyant @ violations in percent / replica actions per hour, means over seeds; a cost above the
 gate is struck out. Workers free: typical memory. Frozen: 8 a replica. Scrapes every 15 s.
 """
@@ -194,7 +196,7 @@ def _about_natures(chosen: Sequence[AnyLoad], seed: int = 0) -> str:
     return "\n".join(
         [
             "In brackets, how much the requests of neighbouring minutes differ: their variance over their mean, 1 for",
-            f"Poisson. The traces: {recorded}.\n",
+            fill(f"Poisson. The traces: {recorded}.", width=120) + "\n",
             *lines,
         ]
     )
