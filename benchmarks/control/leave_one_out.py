@@ -137,7 +137,7 @@ class Runner:
         return found, kept
 
     def natures(self) -> Results:
-        """The product as it is, and the others' defaults, on loads that no constant was searched on."""
+        """The product as it is, and the others' defaults, on loads that are far burstier than the traces."""
         sides: tuple[tuple[Entry, ...], ...] = ((OURS,), (OURS, HPA, KEDA, KPA))
         found = []
         for (title, variant), entries in zip(VARIANTS.items(), sides, strict=True):

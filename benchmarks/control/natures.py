@@ -1,4 +1,4 @@
-"""Loads of other natures than the traces: burstier. No constant is searched on them: they check what was found.
+"""Loads of other natures than the traces: burstier. They had a say in the longest hold and in a surge's size.
 
 Each is six hours long and needs some 3 to 8 replicas on average; the moments of its bursts differ from seed to seed.
 """
