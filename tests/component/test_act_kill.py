@@ -109,11 +109,6 @@ async def test_a_kill_after_any_write_of_a_change_ends_in_the_same_state(stage: 
     pytest.fail(f"more than {MOST_WRITES} writes for one change")
 
 
-async def until_replicas(stage: Stage, size: int, what: str) -> None:
-    """A request that a busy API server fails puts an order off by some ticks. A lost one never comes."""
-    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == size, what)
-
-
 async def test_a_kill_after_any_write_loses_no_size_that_a_person_named(stage: Stage) -> None:
     tuning = {"replicas": {"min": 1, "max": 20}}
     stage.apply(tuning=tuning, replicas=5)
@@ -132,7 +127,7 @@ async def test_a_kill_after_any_write_loses_no_size_that_a_person_named(stage: S
             at_any_write[size] = not killed
             stage.start()
             await stage.tick(4)
-            await until_replicas(stage, size, f"{size} replicas after a kill at write {writes}")
+            assert stage.deployment()["spec"]["replicas"] == size, f"killed after write {writes}"
         if all(at_any_write.values()):
             return
     pytest.fail(f"more than {MOST_WRITES} writes for one size")
@@ -163,3 +158,26 @@ async def test_a_kill_after_any_write_of_a_creation_ends_in_the_same_state(stage
         if not killed:
             return
     pytest.fail(f"more than {MOST_WRITES} writes for one creation")
+
+
+@pytest.mark.parametrize("signals", ["known", "just gone"])
+async def test_a_size_that_was_heeded_is_in_status_at_once_so_that_the_one_before_can_be_named_again(
+    stage: Stage, signals: str
+) -> None:
+    """An order is a `spec.replicas` other than the one that status remembers."""
+    template, tuning = {**TEMPLATE, "metadata": AT_ONCE}, {"replicas": {"min": 1, "max": 20}}
+    first, second = (5, 2) if signals == "known" else (2, 5)
+    stage.apply(template=template, tuning=tuning, replicas=first)
+    await stage.settle()
+    stage.apply(template=template, tuning=tuning, replicas=second)
+    if signals == "just gone":
+        stage.agents.values = {}
+        kill_after(stage.api, 1)
+        assert await ticks_until_killed(stage, 1)
+        stage.start()
+    await stage.tick()
+    assert stage.deployment()["spec"]["replicas"] == second
+    stage.apply(template=template, tuning=tuning, replicas=first)
+    stage.start()
+    await stage.tick(4)
+    assert stage.deployment()["spec"]["replicas"] == first

@@ -163,6 +163,19 @@ def test_a_signal_is_news_when_somebody_has_to_mend_it(health: Health) -> None:
     assert status_document.is_worth_a_write(new, old) == (health in {Health.EMPTY, Health.INVALID})
 
 
+@pytest.mark.parametrize(
+    "order", [{"manual_replicas": 0}, {"manual_is_law": True}, {"open_order": 1}, {"stopped": True}]
+)
+def test_what_a_person_ordered_is_written_once_and_is_not_put_off(order: dict[str, Any]) -> None:
+    old = build(inputs())
+    later = inputs(old, now=START + 15)
+    done = outcome(later, memory=replace(outcome(later).memory, **order))
+    shown = status_document.shown(later, done, "f1")
+    assert status_document.is_worth_a_write(shown, old)
+    assert status_document.is_urgent(shown, old)
+    assert not status_document.is_worth_a_write(shown, status_document.whole(shown, later, done))
+
+
 def test_idle_and_fresh_are_both_known() -> None:
     old = build(inputs())
     idle = observe(START + 15, service_time=Health.IDLE, error_ratio=Health.IDLE)

@@ -19,6 +19,8 @@ MOST_CHANGES: Final = 40
 """Newest changes of replicas that are kept; older ones are folded into the oldest of them."""
 _REBUILT: Final = frozenset({"needs", "known_since", "last_minutes"})
 """Windows are rebuilt from Prometheus; `known_since` starts anew, so that a full window passes before any saving."""
+_ORDERS: Final = ("manual_replicas", "manual_is_law", "open_order", "stopped")
+"""A size counts as named where it differs from these: with stale ones a restart repeats an order, or misses one."""
 _OPEN_SLOTS: Final = 1.3
 """Workers over the runs that version 1 sized a pod for."""
 _VERSION: Final = "version"
@@ -48,6 +50,17 @@ def stored(status: Mapping[str, Any]) -> Memory:
     """The memory that a status holds; an empty one where it holds none."""
     core = (status.get("memory") or {}).get("core")
     return decode(core) if isinstance(core, Mapping) else _DEFAULT
+
+
+def orders(memory: Memory) -> dict[str, Any]:
+    """The part of `encode` that tells which sizes people have named."""
+    return {name: value for name in _ORDERS if (value := getattr(memory, name)) != getattr(_DEFAULT, name)}
+
+
+def stored_orders(status: Mapping[str, Any]) -> dict[str, Any]:
+    """The same as a status holds it, without the time that it takes to read all of the memory."""
+    core = (status.get("memory") or {}).get("core")
+    return {name: core[name] for name in _ORDERS if name in core} if isinstance(core, Mapping) else {}
 
 
 def decode(plain: Mapping[str, Any]) -> Memory:

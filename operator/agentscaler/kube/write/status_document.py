@@ -1,7 +1,7 @@
 """The status of an object: what it says, and whether that is worth a write. Pure.
 
-It is written with a decision that moves something, a condition or a count of pods; never for a number that drifts.
-Signals and other numbers that drift are refreshed when something else causes a write.
+It is written with a decision that moves something, a person's order, a condition or a count of pods; never for a number
+that drifts. Signals and other numbers that drift are refreshed when something else causes a write.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _LASTING: Final = {str(Health.EMPTY), str(Health.INVALID)}
 
 
 def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
-    """What decides whether a status is worth a write: all but the core's memory, and not cut to size yet.
+    """What decides whether a status is worth a write: of the core's memory only orders, and not cut to size yet.
 
     Args:
         inputs: The object in this tick.
@@ -67,7 +67,7 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
         "lastDecision": old.get("lastDecision"),
         "records": old.get("records"),
         "signals": _signals(inputs.observation) if decision is not None else old.get("signals"),
-        "memory": _template(fingerprint) if decision is not None else old.get("memory"),
+        "memory": _memory(outcome, fingerprint) if decision is not None else old.get("memory"),
         "effective": inputs.effective,
         "lastRestartTime": _restart_time(inputs, outcome),
     }
@@ -81,7 +81,7 @@ def whole(shown: dict[str, Any], inputs: Inputs, outcome: Outcome) -> dict[str, 
     """The whole status of now, out of what is shown. It may leave out more, to keep its size, and never says more."""
     if _decides(inputs, outcome) is None:
         return _within_size(shown)
-    memory = {"core": stored_memory.encode(outcome.memory), **shown.get("memory", {})}
+    memory = {**shown["memory"], "core": stored_memory.encode(outcome.memory)}
     return _within_size({**shown, "memory": memory})
 
 
@@ -91,10 +91,11 @@ def is_worth_a_write(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
 
 
 def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
-    """Whether a change is told even while writes are scarce: a flip that matters, a move of a running service."""
+    """Whether it is told even while writes are scarce: a flip that matters, a move of a running service, an order."""
     flips = [_statuses(each) for each in (new, old)]
     moved = new.get("lastDecision") != old.get("lastDecision") and bool(old.get("appliedGeneration"))
-    return moved or flips[0] != flips[1]
+    ordered = stored_memory.stored_orders(old) not in ({}, stored_memory.stored_orders(new))
+    return moved or ordered or flips[0] != flips[1]
 
 
 @lru_cache(maxsize=4096)
@@ -107,9 +108,9 @@ def _decides(inputs: Inputs, outcome: Outcome) -> Decision | None:
     return None if status_conditions.nothing_done(inputs, outcome) else inputs.decision
 
 
-def _template(fingerprint: str) -> dict[str, Any]:
-    """Of `status.memory`: the fingerprint of the template that we applied."""
-    return {"template": fingerprint} if fingerprint else {}
+def _memory(outcome: Outcome, fingerprint: str) -> dict[str, Any]:
+    """Of `status.memory`: what people have ordered, and the fingerprint of the template that we applied."""
+    return {"core": stored_memory.orders(outcome.memory)} | ({"template": fingerprint} if fingerprint else {})
 
 
 def _signature(status: Mapping[str, Any]) -> list[Any]:
@@ -123,6 +124,7 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
         {name: health.get(name) in _LASTING for name in map(str, _WATCHED)},
         "" if diagnosis in _CALM else diagnosis,
         (status.get("memory") or {}).get("template"),
+        stored_memory.stored_orders(status),
         *(
             status.get(key)
             for key in (

@@ -9,6 +9,7 @@ from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Problem, problem_of
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import STATUS_MANAGER, Body
+from agentscaler.kube.stored import stored_memory
 from agentscaler.kube.watch.store import Store
 from agentscaler.kube.write import status_conditions, status_document
 from agentscaler.kube.write.reconciliation import Event, Inputs, Outcome
@@ -83,7 +84,8 @@ def _stands(inputs: Inputs, outcome: Outcome) -> bool:
     """Whether status may go on to say that all signals are known."""
     metrics = status_conditions.metrics_as_told(inputs)
     moved = inputs.decision is not None and outcome.moved(inputs.decision)
-    return metrics is not None and bool(metrics.status) and not moved and outcome.problem is None
+    ordered = stored_memory.orders(outcome.memory) != stored_memory.stored_orders(inputs.record.status)
+    return metrics is not None and bool(metrics.status) and not (moved or ordered) and outcome.problem is None
 
 
 def _transitions(new: Body, old: Body) -> list[Event]:
