@@ -137,6 +137,12 @@ def learn_kills(
     return replace(pod_limit, may_lose=may_lose, most_workers=most, killed_at=max(fresh))
 
 
+def _line_of_now(s: Scene) -> tuple[float, float] | None:
+    """Bytes of a pod, and of a run as large as runs are now; None while they are not known."""
+    line = fitted_line(s.memory.learned.memory, s.memory.learned.run_bytes)
+    return line and (line[0], max(line[1], s.last_minutes.grown_run_bytes))
+
+
 def _least_cache(s: Scene) -> float:
     """What of the cache workers cannot push aside."""
     bounds, holds = s.policy.cache.max_bytes, s.value(SignalName.CACHE_BYTES)
@@ -150,15 +156,14 @@ def fit(s: Scene) -> int | None:
 
     The CPU may stop growth and takes nothing of the present workers: how much runs take changes by the minute.
     """
-    learned, budget = s.memory.learned, s.memory_budget_bytes
-    most, line = s.memory.pod_limit.most_workers, fitted_line(learned.memory, learned.run_bytes)
+    most, line, budget = s.memory.pod_limit.most_workers, _line_of_now(s), s.memory_budget_bytes
     if budget is None or line is None:
         sure = _surely_fit(s)
         if budget is not None and sure and (s.value(SignalName.MEMORY_MEAN_BYTES) or 0.0) > budget:
             return int(min(most, sure))  # runs hold too much, whatever a pod without them holds
         start = max(s.policy.workers.initial or 0, s.workers_in_force or 0, sure)
         return None if most >= NO_CAP and not start else int(min(most, start))
-    base, run, cache_bytes = line[0], max(line[1], s.last_minutes.grown_run_bytes), _least_cache(s)
+    (base, run), cache_bytes = line, _least_cache(s)
     if budget - base - cache_bytes < run:  # fewer runs mend nothing
         given = s.policy.workers.initial
         return max(int(min(most, given / 2 if given else s.workers_in_force or 1)), 1)
@@ -171,15 +176,14 @@ def fit(s: Scene) -> int | None:
 
 def fit_beside_a_rare_run(s: Scene) -> int | None:
     """The most runs beside which a rare one stays below the limit; None while that is not known."""
-    learned, limit = s.memory.learned, s.target.memory_limit_bytes
-    line = fitted_line(learned.memory, learned.run_bytes)
+    learned, line, limit = s.memory.learned, _line_of_now(s), s.target.memory_limit_bytes
     if line is None or limit is None or s.memory_budget_bytes is None:
         return None
     free = limit - line[0] - _least_cache(s)
     seen, largest = learned.memory_excess_bytes, TAIL_SHARE * free
     unseen = largest * (1.0 - learned.memory.n * s.policy.interval_seconds / TAIL_SHOWS_SECONDS)
     tail = max(seen, min(TAIL_FACTOR * seen, largest), unseen)
-    return int(max(free - tail, 0.0) / max(line[1], s.last_minutes.grown_run_bytes))
+    return int(max(free - tail, 0.0) / line[1])
 
 
 def _surely_fit(s: Scene) -> int:
@@ -196,6 +200,5 @@ def _surely_fit(s: Scene) -> int:
 
 def room(s: Scene, workers: int) -> int | None:
     """Bytes that so many runs leave of the memory objective; None while that is not known."""
-    learned, budget = s.memory.learned, s.memory_budget_bytes
-    line = fitted_line(learned.memory, learned.run_bytes)
+    line, budget = _line_of_now(s), s.memory_budget_bytes
     return None if line is None or budget is None else int(budget - line[0] - workers * line[1])

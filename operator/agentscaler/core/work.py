@@ -60,8 +60,10 @@ def look(
     if surge:
         lead = max(now - at, 0.0) + memory.learned.start_up_seconds
         waiting = queued + max(_growth(work, GROWTH_SECONDS), 0.0) * lead
-        # Calls that hang take longer than the mean of ten minutes says.
-        takes = max(service, running / ending) if ending else inf
+        # Calls that hang take longer than the mean of ten minutes says. Where more runs end than before none hang: the
+        # rate of the last minute only lags behind the load.
+        rises = ending > (seen.value(SignalName.REQUEST_RATE_300) or inf)
+        takes = service if rises else max(service, running / ending) if ending else inf
         slots = waiting * min(takes / CLEARS_SECONDS, 1.0) * _share_without_pods(target, memory, now - lead)
         ahead = min(running + slots, SURGE_GROWTH * there)
     if now - surged_at < RATE_SECONDS:  # what the surge left is being worked off: only what arrives lasts
