@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
+import requests
+
 from e2e.kind import workload
 from e2e.kind.agents import PORTS
 from e2e.kind.cluster import NAME_LABEL
@@ -106,8 +108,11 @@ class Gated:
         return {pod["metadata"]["name"] for pod in self._cluster.ready_pods_of(self._namespace, self.name)}
 
     def metric(self, series: str) -> set[float]:
-        """The values of a series that the gates export."""
-        return {self._cluster.metric(self._namespace, pod, series, port=METRICS_PORT) for pod in self.ready()}
+        """The values of a series that the gates export; none where a pod has gone since it was listed."""
+        try:
+            return {self._cluster.metric(self._namespace, pod, series, port=METRICS_PORT) for pod in self.ready()}
+        except requests.RequestException:
+            return set()
 
     def busy(self) -> None:
         """Send it more runs than one pod can take."""
@@ -117,7 +122,10 @@ class Gated:
     def grows(self) -> None:
         """Wait until it has more workers in each pod, and another pod."""
         wait(lambda: self.seen.replicas == 2 == len(self.ready()), f"{self.name}: a second pod that is ready")
-        wait(lambda: min(self.metric("agent_worker_limit")) > WORKERS, f"{self.name}: more workers in each pod")
+        wait(
+            lambda: min(self.metric("agent_worker_limit"), default=0) > WORKERS,
+            f"{self.name}: more workers in each pod",
+        )
         print(f"{self.name}: 1 to 2 pods, workers {[each.workers for each in self.seen.written]}")
 
     def faults(self) -> dict[str, int]:

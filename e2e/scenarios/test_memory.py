@@ -14,7 +14,7 @@ from e2e.harness.process import wait_until
 from e2e.kind import operator, workload
 from e2e.kind.load import PodLoad
 from e2e.kind.timeline import Timeline
-from e2e.scenarios.steps import READY_SECONDS, restarts, wait_pods
+from e2e.scenarios.steps import POLL_SECONDS, READY_SECONDS, restarts, wait_pods
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import long_side_by_side
 
@@ -223,7 +223,8 @@ def test_a_pod_that_the_kernel_kills_gets_fewer_workers_until_it_lives(cluster: 
             except requests.RequestException:
                 return False  # between two kills
 
-        wait(lives, "a process that has done fifty runs")
+        # It may take five kills, and after each the kubelet waits twice as long.
+        wait_until(lives, 2 * READY_SECONDS, "a process that has done fifty runs", every_seconds=POLL_SECONDS)
         killed = restarts(cluster, namespace, name)
         print(f"{killed} kills; workers {[each.workers for each in seen.written]}")
     rules = [

@@ -40,8 +40,8 @@ LONGEST_GAP_SECONDS = 9.0
 SLEEPERS = 8
 SECOND = {"version": "2"}
 TUNING: dict[str, dict[str, Any]] = {
-    "replicas": {"min": 2, "max": 4, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
-    "workers": {"min": 2, "max": 6, "initial": 4},  # too few for two pods to take the higher rate alone
+    "replicas": {"min": 2, "max": 3, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
+    "workers": {"min": 2, "max": 5, "initial": 4},  # too few for two pods to take the higher rate alone
     "cache": {"min": "8Mi", "max": "32Mi"},  # memory, which may always take workers, is no matter here
 }
 

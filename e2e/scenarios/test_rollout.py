@@ -19,6 +19,8 @@ PODS = 4
 LEAST_AVAILABLE = 3  # the API server's default: a quarter may be away
 INTERVAL_SECONDS = 3600
 MOST_PODS = 60
+ONE_BY_ONE = {"scaleUp": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 5}]}}
+"""Else the first order may be all that is ever needed, and no second one is there to be held back."""
 
 
 def replica_sets(cluster: KindCluster, namespace: str, name: str) -> int:
@@ -104,7 +106,10 @@ def test_pods_that_no_node_takes_are_told_and_no_more_are_ordered(cluster: KindC
         name,
         template,
         objectives={"queueWait": {"quantile": "0.95", "targetMilliseconds": 3000}},
-        tuning={"replicas": {"min": 1, "max": MOST_PODS}, "workers": {"min": 2, "max": 4, "initial": 4}},
+        tuning={
+            "replicas": {"min": 1, "max": MOST_PODS, "behavior": ONE_BY_ONE},
+            "workers": {"min": 2, "max": 4, "initial": 4},
+        },
     )
     cluster.apply(workload.in_namespace(namespace, *workload.upstream(), workload.service(name), agd))
     wait_ready(cluster, namespace, name, 1)

@@ -25,6 +25,12 @@ def in_flight(cluster: KindCluster, namespace: str, pod: str) -> float:
     return cluster.metric(namespace, pod, "agent_inflight_requests")
 
 
+def wait_young_runs(cluster: KindCluster, namespace: str, pods: set[str]) -> None:
+    """Wait until each of the pods has a run with half of its time to go."""
+    begun = f'increase(agent_queue_wait_seconds_count{{namespace="{namespace}", pod="%s"}}[{RUN_SECONDS // 2}s])'
+    wait(lambda: all(cluster.value(begun % pod) for pod in pods), "a young run in each busy pod")
+
+
 def wait_left(cluster: KindCluster, namespace: str, name: str, count: int) -> set[str]:
     """Wait until so many pods are left that do not leave; their names."""
 
@@ -75,6 +81,7 @@ def test_idle_pods_leave_first_and_a_busy_one_finishes_what_it_began(cluster: Ki
         assert wait_left(cluster, namespace, name, 2) == busy
 
         wait_busy()
+        wait_young_runs(cluster, namespace, busy)
         scale(1)
         began = time.monotonic()
         (leaving,) = busy - wait_left(cluster, namespace, name, 1)

@@ -36,6 +36,8 @@ from tests.component.operator_service import (
 
 ROOT = Path(__file__).parents[2]
 TICK_SECONDS = 1
+BUSY = 12.0
+"""Runs a second for which a `growing` service needs all three pods, also when its first queue has gone."""
 RIVAL: Json = {
     "apiVersion": "autoscaling/v2",
     "kind": "HorizontalPodAutoscaler",

@@ -12,11 +12,10 @@ from e2e.harness.cluster import ControlPlane
 from e2e.harness.process import PATIENCE_SECONDS, wait_until
 from tests.component.operator_proxy import Fault
 from tests.component.operator_service import NAMESPACE
-from tests.component.operator_stage import Stage, growing, shared_stage
+from tests.component.operator_stage import BUSY, Stage, growing, shared_stage
 
 KILLS = 5
 LEAST_LIFE_SECONDS, MOST_LIFE_SECONDS = 0.5, 3.0
-SPIKE = 6.0
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +29,7 @@ def test_an_operator_killed_five_times_in_a_spike_ends_at_full_capacity_and_neve
     service.until_serving()
     since = time.time()
     moments = random.Random(since)
-    service.load(SPIKE)
+    service.load(BUSY)
     for _ in range(KILLS):
         killed_at = time.time() + moments.uniform(LEAST_LIFE_SECONDS, MOST_LIFE_SECONDS)
         wait_until(lambda at=killed_at: time.time() >= at, MOST_LIFE_SECONDS + 1, "the moment of the kill")  # type: ignore[misc]  # mypy cannot infer lambdas with defaults
@@ -54,7 +53,7 @@ def test_a_spike_puts_workers_in_force_and_patches_replicas(stage: Stage) -> Non
     service = growing(stage, "spiky")
     service.until_serving()
     service.until(lambda: (service.replicas, service.metric("agent_worker_limit")) == (1, [2]), "the first settings")
-    service.load(SPIKE)
+    service.load(BUSY)
     service.until(lambda: service.tuning["workers"]["maxConcurrent"] > 2, "more workers in tuning.json")
     service.until(lambda: any(limit > 2 for limit in service.metric("agent_worker_limit")), "more workers in force")
     service.until_size(3)
@@ -85,7 +84,7 @@ def test_an_api_server_that_was_away_costs_nothing_and_edits_are_followed_again(
 def test_nothing_shrinks_while_series_and_then_prometheus_are_gone_though_the_load_falls(stage: Stage) -> None:
     service = growing(stage, "spiky")
     service.until_condition("Ready", "True")
-    service.load(SPIKE)
+    service.load(BUSY)
     service.until_size(3)
     service.until_serving(3)
     since = time.time()

@@ -163,10 +163,12 @@ def test_a_pod_that_is_killed_for_memory_gets_fewer_workers_until_it_lives(
 
     careless.until(lambda: bool(told()), "a record, which follows the write")
     assert told()[0].startswith("pods are killed for memory")
-    # Eight at once have killed every process before. Each kill takes a share of them, and the next start comes later.
-    forty_done = 2 * PATIENCE_SECONDS
-    careless.until(lambda: careless.lowest("agent_queue_wait_seconds_count") >= 40, "forty runs in a pod", forty_done)
-    assert careless.highest("agent_worker_limit") < 8
+
+    def lives() -> bool:
+        """Eight at once have killed every process. Six are at the limit: such a pod may die while it is asked."""
+        return careless.lowest("agent_queue_wait_seconds_count") >= 40 and careless.highest("agent_worker_limit") < 8
+
+    careless.until(lives, "forty runs in a pod with fewer workers", 2 * PATIENCE_SECONDS)
     careless.load(0)
 
 

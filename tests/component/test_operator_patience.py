@@ -13,7 +13,7 @@ import pytest
 
 from e2e.harness.cluster import ControlPlane
 from tests.component.operator_service import NAMESPACE, Service, template
-from tests.component.operator_stage import Stage, contested, growing, shared_stage
+from tests.component.operator_stage import BUSY, Stage, contested, growing, shared_stage
 
 PLAYED = template(real=False)
 """Pods without a process: nothing is known of them, so that sizes move by order only."""
@@ -22,7 +22,6 @@ LEAST_NIGHT = timedelta(seconds=20)
 LONGEST_NIGHT_SECONDS = 80.0
 LONG = 180.0
 """Three times the window of signals, which must have passed before anything shrinks."""
-BUSY = 6.0
 
 
 @pytest.fixture(scope="module")
