@@ -160,26 +160,25 @@ def test_one_run_keeps_two_slots_however_many_were_late() -> None:
 
 @pytest.mark.parametrize(("ending", "needed"), [(40.0, 12), (10.0, 30), (0.0, 55)])
 def test_a_queue_of_short_runs_needs_few_slots_unless_they_have_begun_to_hang(ending: float, needed: int) -> None:
-    loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
-    rates = {"request_rate_60": ending, "request_rate_300": 40.0}
-    assert steady(loop, 1, 40.0, queue_depth=400.0, service_time=1.0, **rates).needed == needed
+    loop = Loop(replace(FIXED, replicas=replace(FIXED.replicas, min=5, max=5)))
+    assert steady(loop, 20, 40.0, queue_depth=400.0, service_time=1.0, request_rate_60=ending).needed == needed
 
 
 def test_short_runs_that_come_to_an_idle_service_do_not_get_a_slot_each() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=1, ready_replicas=1))
     steady(loop, 20, 0.0, request_rate_60=Health.IDLE)
     # Forty runs of a second have ended since the last scrape, and as many were left: there is work for two pods.
-    first = steady(loop, 1, 8.0, queue_depth=40.0, request_rate_60=40 / 60, request_rate_300=40 / 300, service_time=1.0)
+    first = steady(loop, 1, 8.0, queue_depth=40.0, request_rate_60=40 / 60, service_time=1.0)
     assert 2 <= first.settings.replicas <= 4
 
 
-def test_the_cache_gives_way_to_runs_that_have_grown_no_later_than_workers() -> None:
-    loop = Loop(replace(WIDE, workers=WorkerPolicy(min=2, max=8, initial=8)), memory=KNOWN)
-    assert cache_bytes(steady(loop, 400, 4.0)) > 128 * MEBIBYTE
-    held = (150 + 32 + 4 * 100) * MEBIBYTE
-    larger = steady(loop, 1, 4.0, memory_mean_bytes=held, memory_max_bytes=held)
-    assert workers(larger) == 6
-    assert cache_bytes(larger) <= (820 - 150 - 6 * 99) * MEBIBYTE
+@pytest.mark.parametrize(("runs", "gives_way"), [(6.0, True), (1.0, False)])
+def test_the_cache_gives_way_to_runs_that_have_grown_and_not_to_a_single_one(runs: float, gives_way: bool) -> None:
+    policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
+    loop = Loop(policy, memory=KNOWN)
+    before, held = cache_bytes(steady(loop, 400, runs)), (150 + 32 + runs * 100) * MEBIBYTE
+    after = cache_bytes(steady(loop, 1, runs, memory_mean_bytes=held, memory_max_bytes=held))
+    assert after < before / 2 if gives_way else after == before
 
 
 def test_a_queue_that_has_gone_needs_no_pod() -> None:

@@ -199,6 +199,10 @@ def _surely_fit(s: Scene) -> int:
 
 
 def room(s: Scene, workers: int) -> int | None:
-    """Bytes that so many runs leave of the memory objective; None while that is not known."""
-    line, budget = _line_of_now(s), s.memory_budget_bytes
-    return None if line is None or budget is None else int(budget - line[0] - workers * line[1])
+    """Bytes that so many runs leave of the memory objective; None while that is not known.
+
+    Runs that have grown count as far as they are there: it may be a single one, and a cache comes back slowly.
+    """
+    line, budget = fitted_line(s.memory.learned.memory, s.memory.learned.run_bytes), s.memory_budget_bytes
+    grown = min(s.value(SignalName.IN_FLIGHT_MAX) or 0.0, workers) * s.last_minutes.grown_run_bytes
+    return None if line is None or budget is None else int(budget - line[0] - max(workers * line[1], grown))

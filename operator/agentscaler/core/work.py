@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import pairwise
 from math import inf, sqrt
 
 from agentscaler.core.memory import LastMinutes, Memory, Sample
@@ -60,10 +61,8 @@ def look(
     if surge:
         lead = max(now - at, 0.0) + memory.learned.start_up_seconds
         waiting = queued + max(_growth(work, GROWTH_SECONDS), 0.0) * lead
-        # Calls that hang take longer than the mean of ten minutes says. Where more runs end than before none hang: the
-        # rate of the last minute only lags behind the load.
-        rises = ending > (seen.value(SignalName.REQUEST_RATE_300) or inf)
-        takes = service if rises else max(service, running / ending) if ending else inf
+        # Calls that hang take longer than the mean of ten minutes says: Little's law over the last minute tells it.
+        takes = max(service, _mean_running(work, running) / ending) if ending else inf
         slots = waiting * min(takes / CLEARS_SECONDS, 1.0) * _share_without_pods(target, memory, now - lead)
         ahead = min(running + slots, SURGE_GROWTH * there)
     if now - surged_at < RATE_SECONDS:  # what the surge left is being worked off: only what arrives lasts
@@ -77,6 +76,12 @@ def _share_without_pods(target: Target, memory: Memory, since: float) -> float:
     """Of a queue. Pods that no scrape shows at work yet take their part, or each scrape would order them again."""
     ordered = sum(c.amount for c in memory.changes if c.amount > 0 and c.at > since - GROWTH_SECONDS / 2)
     return max(1.0 - ordered / max(target.replicas, 1), 0.0)
+
+
+def _mean_running(work: tuple[Sample, ...], running: float) -> float:
+    """Over the minute that rates tell of. What was above the runs of now has waited; what nobody saw counts nothing."""
+    area = sum(min(before.value, running) * (after.at - before.at) for before, after in pairwise(work))
+    return area / max(work[-1].at - work[0].at, RATE_SECONDS)
 
 
 def _growth(work: tuple[Sample, ...], seconds: float) -> float:
