@@ -33,9 +33,8 @@ def services(stage: Stage) -> dict[Fault, Service]:
     found = {fault: growing(stage, name, prometheus=fault) for fault, name in names.items()}
     for service in found.values():
         service.until_condition("MetricsAvailable", "True")
-        service.load(
-            2, memory_factor=0.01
-        )  # runs of the usual size do not fit into "heavy", and would take its workers
+        # Runs of the usual size do not fit into "heavy", and would take its workers.
+        service.load(2, memory_factor=0.01)
     return found
 
 
