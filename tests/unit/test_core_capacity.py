@@ -248,8 +248,8 @@ def test_a_surge_needs_slots_for_its_queue_and_for_what_it_grows_by_until_pods_a
 
 def test_while_runs_wait_workers_double_with_each_scrape() -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    loop.tick()
-    assert [workers(loop.tick(queue_depth=200.0)) for _ in range(3)] == [10, 20, 30]
+    steady(loop, 1, 2.0)
+    assert [workers(steady(loop, 1, 2.0, queue_depth=200.0)) for _ in range(3)] == [10, 20, FITS]
 
     loop = Loop(WIDE, memory=KNOWN)
     loop.tick()
@@ -266,7 +266,7 @@ def test_without_a_line_workers_go_when_the_mean_pod_is_above_its_objective() ->
 
 def test_the_cache_has_what_workers_leave() -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    decision = loop.ticks(200)
+    decision = steady(loop, 200, 2.0)
     line = fitted_line(decision.memory.learned.memory, 0.0)
     assert line is not None
     held = line[0] + workers(decision) * line[1] + cache_bytes(decision)

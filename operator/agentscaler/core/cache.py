@@ -36,9 +36,10 @@ def tune_cache(s: Scene, d: Draft) -> Draft:
     if s.policy.cache.mode is Mode.OFF or s.is_paused:
         return d
     cache = d.settings.cache
-    size = _what_workers_leave(s, d)
-    if size is not None and cache.max_bytes is not None and size < (1.0 - LEAST_CHANGE / 2) * cache.max_bytes:
-        return _moved(d, replace(cache, max_bytes=size), Reason.MEMORY_LIMITED, "workers need the memory")
+    most, size = _what_workers_leave(s, d, surely=False), _what_workers_leave(s, d, surely=True)
+    if most is not None and cache.max_bytes is not None and most < (1.0 - LEAST_CHANGE / 2) * cache.max_bytes:
+        less = max(size or 0, int(most / GROWTH))  # doubt takes no more than one step gives back
+        return _moved(d, replace(cache, max_bytes=less), Reason.MEMORY_LIMITED, "workers need the memory")
     if not misses or hits < LEAST_HIT_RATIO or s.now - s.memory.cache_changed_at < SETTLED_SECONDS:
         return d
     if size is not None and cache.max_bytes is not None:
@@ -54,14 +55,14 @@ def tune_cache(s: Scene, d: Draft) -> Draft:
     return _moved(d, longer, Reason.CACHE_EXPIRING, "entries expire about as often as the cache misses")
 
 
-def _what_workers_leave(s: Scene, d: Draft) -> int | None:
+def _what_workers_leave(s: Scene, d: Draft, *, surely: bool) -> int | None:
     """Inside the user's bounds; None while nobody knows what runs need."""
     bounds, workers = s.policy.cache.max_bytes, d.settings.workers
     if bounds is None:
         return None
     if s.memory_budget_bytes is None:
         return bounds.max  # without a limit of memory the user's bound is all there is
-    left = None if workers is None else room(s, workers)
+    left = None if workers is None else room(s, workers, surely=surely)
     return None if left is None else bounds.clamped(left)
 
 

@@ -10,6 +10,8 @@ of a pod that it kills.
 
 from __future__ import annotations
 
+from math import sqrt
+
 from agentscaler.core.memory import Learned, Moments, PodLimit
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Mode
@@ -19,6 +21,9 @@ from agentscaler.core.values import replace
 
 LEAST_SAMPLES, LEAST_SPREAD_RUNS, LEAST_RUN_BYTES = 8.0, 0.4, 1024.0
 """Samples, and deviation of runs per pod, below which a line says nothing; a slope below the third is noise."""
+DOUBT = 2.0
+"""What fits `surely` does so if a run holds so many standard errors more. Workers and cache grow to that, and give way
+only where the line itself says so: noise moves neither to and fro."""
 HALF_LIFE_SECONDS = 3600.0
 TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
 """After so long without another one kills take no workers, either."""
@@ -79,7 +84,7 @@ def fitted_line(m: Moments, known_run_bytes: float) -> tuple[float, float] | Non
     """
     if m.n < LEAST_SAMPLES:
         return None
-    variance = m.xx / m.n - (m.x / m.n) ** 2
+    variance = m.xx / m.n - (m.x / m.n) * (m.x / m.n)
     slope = known_run_bytes
     if variance >= LEAST_SPREAD_RUNS**2:
         slope = (m.xy / m.n - (m.x / m.n) * (m.y / m.n)) / variance
@@ -151,23 +156,34 @@ def _least_cache(s: Scene) -> float:
     return float(bounds.min)
 
 
-def fit(s: Scene) -> int | None:
-    """The most runs that surely fit into a pod, once the cache has given way; None while that is not known.
+def _lines(s: Scene, line: tuple[float, float], *, surely: bool) -> tuple[tuple[float, float], ...]:
+    """The line; `surely` adds the steepest one that noise may hide, which meets it at the usual runs."""
+    if not surely:
+        return (line,)
+    m, slope = s.memory.learned.memory, s.memory.learned.run_bytes or line[1]
+    xx, xy, yy = m.xx - m.x * m.x / m.n, m.xy - m.x * m.y / m.n, m.yy - m.y * m.y / m.n
+    unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (m.n - 2.0)
+    more = DOUBT * sqrt(unexplained / max(m.n * LEAST_SPREAD_RUNS**2, xx))
+    return line, (line[0] - more * m.x / m.n, line[1] + more)
+
+
+def fit(s: Scene, *, surely: bool = False) -> int | None:
+    """The most runs that fit into a pod, once the cache has given way; None while that is not known.
 
     The CPU may stop growth and takes nothing of the present workers: how much runs take changes by the minute.
     """
     most, line, budget = s.memory.pod_limit.most_workers, _line_of_now(s), s.memory_budget_bytes
     if budget is None or line is None:
-        sure = _surely_fit(s)
+        sure = _fit_without_a_line(s)
         if budget is not None and sure and (s.value(SignalName.MEMORY_MEAN_BYTES) or 0.0) > budget:
             return int(min(most, sure))  # runs hold too much, whatever a pod without them holds
-        start = max(s.policy.workers.initial or 0, s.workers_in_force or 0, sure)
+        start = max(s.policy.workers.initial or 0, s.workers_in_force or 0, sure if _has_use_for_slots(s) else 0)
         return None if most >= NO_CAP and not start else int(min(most, start))
     (base, run), cache_bytes = line, _least_cache(s)
     if budget - base - cache_bytes < run:  # fewer runs mend nothing
         given = s.policy.workers.initial
         return max(int(min(most, given / 2 if given else s.workers_in_force or 1)), 1)
-    most = min(most, (budget - base - cache_bytes) / run)
+    most = min(most, *((budget - base - cache_bytes) / run for base, run in _lines(s, line, surely=surely)))
     cores, running = s.value(SignalName.CPU_CORES), s.value(SignalName.IN_FLIGHT)
     if s.target.cpu_limit_cores and cores and running and running >= 1:
         most = min(most, max(CPU_SHARE * s.target.cpu_limit_cores * running / cores, s.workers_in_force or 0))
@@ -186,7 +202,19 @@ def fit_beside_a_rare_run(s: Scene) -> int | None:
     return int(max(free - tail, 0.0) / line[1])
 
 
-def _surely_fit(s: Scene) -> int:
+def _has_use_for_slots(s: Scene) -> bool:
+    """Whether more would spare a wait or a pod. Without this question each lucky scrape would open another one.
+
+    Advice does not stay as workers do: it would follow each scrape, so it is given only while runs wait.
+    """
+    if s.work is None:
+        return False
+    pods, running = s.current.replicas, s.work.running
+    tight = pods > max(s.policy.replicas.min, 1) or running + sqrt(running) > pods * (s.workers_in_force or 0)
+    return s.work.queued > 0 or (tight and s.policy.workers.mode is Mode.AUTO)
+
+
+def _fit_without_a_line(s: Scene) -> int:
     """Runs that fit as long as no line is known: a run holds less than all that its pod holds, over its runs.
 
     Without a limit of memory the user's bound is all there is, and kills tell when it is too much: then more runs are
@@ -198,11 +226,13 @@ def _surely_fit(s: Scene) -> int:
     return int(min(budget * running / s.serving_pods / mean, s.policy.workers.max)) if mean and running else 0
 
 
-def room(s: Scene, workers: int) -> int | None:
+def room(s: Scene, workers: int, *, surely: bool = False) -> int | None:
     """Bytes that so many runs leave of the memory objective; None while that is not known.
 
     Runs that have grown count as far as they are there: it may be a single one, and a cache comes back slowly.
     """
     line, budget = fitted_line(s.memory.learned.memory, s.memory.learned.run_bytes), s.memory_budget_bytes
     grown = min(s.value(SignalName.IN_FLIGHT_MAX) or 0.0, workers) * s.last_minutes.grown_run_bytes
-    return None if line is None or budget is None else int(budget - line[0] - max(workers * line[1], grown))
+    if line is None or budget is None:
+        return None
+    return int(budget - max(line[0] + grown, *(base + workers * run for base, run in _lines(s, line, surely=surely))))

@@ -34,7 +34,6 @@ class Moments:
     xx: float = 0.0
     xy: float = 0.0
     yy: float = 0.0
-    """Only an older operator reads it, after a roll-back."""
 
 
 @dataclass(frozen=True)

@@ -47,7 +47,7 @@ def diagnose(s: Scene) -> Diagnosis:
     if s.memory.replicas_before_outage and hides_demand(s):
         return Diagnosis.DEPENDENCY_BOUND
     if work.surge:
-        more = min(fit(s) or 0, s.policy.workers.max) > workers
+        more = min(fit(s, surely=True) or 0, s.policy.workers.max) > workers
         return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
     if work.running == 0 and s.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
         return Diagnosis.IDLE

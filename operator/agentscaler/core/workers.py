@@ -20,9 +20,9 @@ DEFAULT_WORKERS = 8
 
 
 def size_pods(s: Scene, d: Draft) -> Draft:
-    """Workers grow to the most runs that fit; until that is known the start value holds. Only limits take them away."""
+    """Workers grow to the most runs that surely fit. Only limits take them away."""
     p, now = s.policy.workers, d.settings.workers
-    fits = fit(s) if s.work is not None and p.mode is not Mode.OFF else None  # what nobody sees is held
+    fits = fit(s, surely=True) if s.work is not None and p.mode is not Mode.OFF else None  # what nobody sees is held
     if fits is None or now is None:
         return d
     worth = WORTH_A_RESTART if s.target.restart_delivery else WORTH_A_CHANGE

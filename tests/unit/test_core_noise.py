@@ -1,0 +1,53 @@
+"""Noise on the signals moves no setting to and fro: each change is a write, and for some agents a restart."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from itertools import groupby
+from typing import Any
+
+import pytest
+
+from agentscaler.core.policy import Mode, WorkerPolicy
+from agentscaler.core.target import Target
+from tests.worlds import MEBIBYTE, POLICY, Loop, cache_bytes, workers
+
+FITS = 34
+"""Runs of 40 MiB beside a base of 200 MiB and the smallest cache, in 80 % of 2 GiB."""
+SEEDS = range(10)
+
+
+def settings_of_an_hour(runs: float, seed: int) -> list[tuple[int, int]]:
+    """Workers and cache after each change, where runs and memory are told give or take a tenth."""
+    chance = random.Random(seed)
+    policy = replace(POLICY, interval_seconds=15, workers=WorkerPolicy(min=1, max=64, initial=8))
+    loop, limit = Loop(policy, Target(1, 1, memory_limit_bytes=2048 * MEBIBYTE)), 8
+    for _ in range(240):
+        pods = loop.target.replicas
+        each = min(runs * chance.uniform(0.9, 1.1) / pods, limit)
+        held = (200 + 32 + 40 * each) * MEBIBYTE * chance.uniform(0.9, 1.1)
+        memory: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held}
+        limit = workers(loop.tick(seconds=15, in_flight=each * pods, in_flight_max=each, worker_limit=limit, **memory))
+    return [settings for settings, _ in groupby((workers(each), cache_bytes(each)) for each in loop.decisions)]
+
+
+@pytest.mark.parametrize("runs", [2.0, 3.0, 4.0])
+def test_a_steady_load_that_has_slots_enough_changes_nothing(runs: float) -> None:
+    [(limit, _)] = settings_of_an_hour(runs, seed=0)
+    assert limit == 8
+
+
+def test_advice_does_not_follow_each_scrape() -> None:
+    policy = replace(POLICY, workers=WorkerPolicy(mode=Mode.RECOMMEND, min=1, max=64, initial=8))
+    loop = Loop(policy, Target(1, 1, memory_limit_bytes=2048 * MEBIBYTE))
+    advice = {loop.tick(in_flight=runs, worker_limit=8).recommended.workers for runs in (5.2, 5.8) * 20}
+    assert advice == {8}
+    assert (loop.tick(in_flight=8, worker_limit=8, queue_depth=4).recommended.workers or 0) > 8
+
+
+def test_workers_come_to_what_fits_from_below_and_settings_come_to_rest() -> None:
+    hours = [settings_of_an_hour(12.0, seed) for seed in SEEDS]
+    assert max(limit for hour in hours for limit, _ in hour) <= 1.15 * FITS
+    assert min(hour[-1][0] for hour in hours) >= 0.8 * FITS
+    assert sum(map(len, hours)) <= 11 * len(hours)
