@@ -62,7 +62,7 @@ def pitfalls() -> Stage:
     stage.agent(pod("web-api"), in_flight=2)
     stage.agent(pod("healthy"), namespace="elsewhere", in_flight=50)
     stage_restarted(stage, pod("reset"))
-    for workload, value in (("nan", float("nan")), ("negative", -1.0)):
+    for workload, value in (("nan", float("nan")), ("negative", -1.0), ("rounded", -1e-12)):
         stage.gauge("agent_inflight_requests", value, at(pod(workload)))
         stage.counter("agent_requests_total", 1.0, {**at(pod(workload)), "status": "success"})
     stage.agent(pod("rare"), rate=0.1)

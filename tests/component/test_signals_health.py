@@ -30,6 +30,7 @@ WORKLOADS: Final = (
     "reset",
     "nan",
     "negative",
+    "rounded",
     "rare",
     "failing",
     "hanging",
@@ -174,6 +175,10 @@ def test_old_pods_that_left_no_mark_are_not_taken_for_fresh_ones(seen: dict[str,
     assert rolling.signal(SignalName.REQUEST_RATE_300).value == pytest.approx(2.0, rel=0.02)
     for name in (SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_300, SignalName.ERROR_RATIO):
         assert rolling.signal(name).health is Health.PARTIAL
+
+
+def test_what_rounding_left_below_zero_is_zero(seen: dict[str, Observation]) -> None:
+    assert seen["rounded"].value(SignalName.IN_FLIGHT) == 0.0
 
 
 @pytest.mark.parametrize("workload", ["nan", "negative"])

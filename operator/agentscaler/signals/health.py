@@ -179,6 +179,7 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
     health, detail, observed_at = _source_state(view, reading)
     if value < -TOLERANCE or value > reading.most + TOLERANCE:
         return Signal(None, Health.INVALID, observed_at, f"{value:g} is not possible")
+    value = max(value, 0.0)  # what rounding left below zero: the core takes roots
     if reading.partial and health is not Health.STALE:
         health, detail = Health.PARTIAL, reading.partial
     if health is None:
