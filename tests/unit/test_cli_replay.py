@@ -57,6 +57,13 @@ def test_one_record_gives_the_same_decision(tmp_path: Path) -> None:
     assert record().decision.summary in result.stdout
 
 
+def test_a_field_that_memory_has_gained_since_the_record_is_no_difference() -> None:
+    plain = changed()
+    del plain["decision"]["memory"]["last_minutes"]["grown_since"]
+    result = invoke(json.dumps(plain))
+    assert result.exit_code == 0, result.output
+
+
 def test_the_operators_own_log_lines_are_read(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.INFO, logger="agentscaler"):
         ring = Records()

@@ -69,7 +69,7 @@ def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_obj
         runs = {"in_flight": 5.0 * loop.target.replicas, "in_flight_max": 5.0}
         return runs | {"memory_mean_bytes": held, "memory_max_bytes": held}
 
-    larger = loop.tick(**with_runs_of(60))
+    larger = loop.ticks(2, **with_runs_of(60))
     assert 5 <= workers(larger) <= (819 - 150 - 64) / 60
     assert workers(loop.tick(**with_runs_of(20))) < 1.5 * workers(larger), "one scrape with few runs tells little"
     assert workers(loop.ticks(60, **with_runs_of(20))) > 15, "they come back with the memory"
@@ -92,6 +92,42 @@ def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **v
         seen |= {"worker_limit": Health.EMPTY, "in_flight": runs, "in_flight_max": runs / pods}
         decision = loop.tick(**(seen | values))
     return decision
+
+
+def test_memory_that_tells_of_a_spike_before_its_runs_do_takes_no_workers() -> None:
+    loop = Loop(WIDE, memory=KNOWN)
+    for runs in (2.0, 10.0, 3.0):
+        before = workers(steady(loop, 100, runs))
+    held = (150 + 32 + 15 * 20) * MEBIBYTE
+    early = observe(loop.now + 5, in_flight=3.0, pods_reporting=1.0, memory_mean_bytes=held, memory_max_bytes=held)
+    decisions = [loop.tick(early), loop.tick(early), steady(loop, 1, 15.0)]
+    assert min(map(workers, decisions)) >= before - 1
+
+
+def test_runs_that_have_grown_count_at_once_where_a_pod_is_above_its_objective() -> None:
+    loop = Loop(WIDE, memory=KNOWN)
+    for runs in (2.0, 10.0, 5.0):
+        steady(loop, 100, runs)
+    assert workers(steady(loop, 1, 5.0, memory_mean_bytes=900 * MEBIBYTE, memory_max_bytes=900 * MEBIBYTE)) == 4
+
+
+def test_runs_that_seem_larger_get_no_more_workers_and_an_idle_scrape_does_not_clear_them() -> None:
+    policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
+    loop = Loop(policy, memory=KNOWN)
+    for runs in (1.0, 8.0, 6.0):
+        steady(loop, 100, runs)
+    loop.policy, held = replace(policy, workers=WIDE.workers), (150 + 32 + 6 * 90) * MEBIBYTE
+    large: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held, "queue_depth": 50.0}
+    decisions = [steady(loop, 1, 6.0, **large), steady(loop, 1, 0.0), steady(loop, 1, 6.0, **large)]
+    assert list(map(workers, decisions)) == [8, 8, 6]
+
+
+def test_memory_that_lags_behind_a_lull_takes_few_workers() -> None:
+    loop = Loop(replace(WIDE, replicas=replace(WIDE.replicas, max=1)), memory=KNOWN)
+    for runs in (2.0, 15.0):
+        before = workers(steady(loop, 100, runs))
+    held = (150 + 32 + 15 * 20) * MEBIBYTE
+    assert workers(steady(loop, 2, 3.0, memory_mean_bytes=held, memory_max_bytes=held)) >= 0.75 * before
 
 
 def test_room_for_a_rare_run_is_made_by_pods_and_the_workers_stay_open() -> None:
@@ -177,7 +213,7 @@ def test_the_cache_gives_way_to_runs_that_have_grown_and_not_to_a_single_one(run
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
     loop = Loop(policy, memory=KNOWN)
     before, held = cache_bytes(steady(loop, 400, runs)), (150 + 32 + runs * 100) * MEBIBYTE
-    after = cache_bytes(steady(loop, 1, runs, memory_mean_bytes=held, memory_max_bytes=held))
+    after = cache_bytes(steady(loop, 2, runs, memory_mean_bytes=held, memory_max_bytes=held))
     assert after < before / 2 if gives_way else after == before
 
 

@@ -38,11 +38,16 @@ def test_a_steady_load_that_has_slots_enough_changes_nothing(runs: float) -> Non
     assert limit == 8
 
 
+def test_a_young_service_whose_load_moves_has_workers_open_before_its_first_spike() -> None:
+    loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, min=2)))
+    assert [workers(loop.tick(in_flight=runs, in_flight_max=runs / 2)) for runs in (2.0, 4.0)] == [4, 5]
+
+
 def test_advice_does_not_follow_each_scrape() -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=Mode.RECOMMEND, min=1, max=64, initial=8))
     loop = Loop(policy, Target(1, 1, memory_limit_bytes=2048 * MEBIBYTE))
-    advice = {loop.tick(in_flight=runs, worker_limit=8).recommended.workers for runs in (5.2, 5.8) * 20}
-    assert advice == {8}
+    for runs in (5.2, 5.8) * 20:
+        assert loop.tick(in_flight=runs, in_flight_max=runs, worker_limit=8).recommended.workers == 8
     assert (loop.tick(in_flight=8, worker_limit=8, queue_depth=4).recommended.workers or 0) > 8
 
 

@@ -121,6 +121,7 @@ def replayed(plain: dict[str, Any]) -> Replayed:
         ) from error
     recorded, again = plain["decision"], to_json(replace(record, decision=decide(*record.inputs())))["decision"]
     if plain.get("memory_version") == VERSION:
+        recorded = recorded | {"memory": to_json(record)["decision"]["memory"]}  # a field that is new has its default
         told = {key: value for key, value in again.items() if key in recorded or key != "forecast"}  # no log has it
         return Replayed(record, tuple(_differences("decision", recorded, told)))
     decided = [{key: each[key] for key in ("settings", "recommended", "reason")} for each in (recorded, again)]

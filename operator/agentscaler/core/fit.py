@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from math import sqrt
 
-from agentscaler.core.memory import Learned, Moments, PodLimit
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.memory import LastMinutes, Learned, Moments, PodLimit
+from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Scene
 from agentscaler.core.target import Target
@@ -37,7 +37,7 @@ KILL_SETTLES_SECONDS, NEWS_SECONDS = 20.0, 300.0
 """What is killed so soon after a cut had not begun with it, the second where it comes by a restart. A pod tells of its
 last kill for ever: one that is older than the second is no news."""
 GROWN, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
-"""Where pods hold so many times what the line says, runs have grown: fewer fit at once. After them that fades."""
+"""Where pods hold so many times what the line says, runs have grown: fewer fit. After them that fades."""
 NO_CAP = PodLimit.most_workers
 CPU_SHARE = 0.9
 TAIL_FACTOR, TAIL_SHARE = 2.25, 0.62
@@ -77,6 +77,11 @@ def _cache_is_unknown(seen: Observation) -> bool:
     return SignalName.CACHE_BYTES in seen.signals and seen.value(SignalName.CACHE_BYTES) is None
 
 
+def _variance(m: Moments) -> float:
+    """Of the runs of a pod."""
+    return (m.xx - m.x * m.x / m.n) / m.n if m.n else 0.0
+
+
 def fitted_line(m: Moments, known_run_bytes: float) -> tuple[float, float] | None:
     """Least squares through the decayed pairs: bytes of a pod and of a run; None while they say too little.
 
@@ -84,8 +89,7 @@ def fitted_line(m: Moments, known_run_bytes: float) -> tuple[float, float] | Non
     """
     if m.n < LEAST_SAMPLES:
         return None
-    variance = m.xx / m.n - (m.x / m.n) * (m.x / m.n)
-    slope = known_run_bytes
+    variance, slope = _variance(m), known_run_bytes
     if variance >= LEAST_SPREAD_RUNS**2:
         slope = (m.xy / m.n - (m.x / m.n) * (m.y / m.n)) / variance
     if slope < LEAST_RUN_BYTES:
@@ -111,13 +115,25 @@ def run_of_now(line: tuple[float, float], seen: Observation) -> float:
     return (mean - beside_runs) / runs if grown else run
 
 
-def learn_growth(learned: Learned, seen: Observation, before: float, elapsed: float) -> float:
-    """Bytes of a run where runs have grown, else 0. It fades: a scrape with few runs does not tell that they shrank."""
-    line = fitted_line(learned.memory, learned.run_bytes)
+def learn_growth(s: Scene, elapsed: float) -> LastMinutes:
+    """Take in whether runs have grown. That fades: a scrape with few runs does not tell that they shrank.
+
+    Memory and runs may come from different scrapes, and then a spike or a lull looks like larger runs. So unless a pod
+    is above its objective, memory is shared among the usual runs at least, and has to be so an interval later, too.
+    """
+    last, line = s.last_minutes, fitted_line(s.memory.learned.memory, s.memory.learned.run_bytes)
     if line is None:
-        return 0.0
-    run = max(run_of_now(line, seen), before * 0.5 ** (elapsed / GROWN_HALF_LIFE_SECONDS))
-    return run if run > line[1] else 0.0
+        return replace(last, grown_run_bytes=0.0, grown_since=0.0)
+    run, running, urgent = run_of_now(line, s.observation), s.value(SignalName.IN_FLIGHT), s.memory_excess_bytes > 0
+    if running and s.work is not None and not (urgent or s.work.queued):
+        run *= running / max(running, min(s.work.lasting, s.serving_pods * (s.workers_in_force or 0)))
+    fading = last.grown_run_bytes * 0.5 ** (elapsed / GROWN_HALF_LIFE_SECONDS)
+    if max(run, fading) <= line[1]:
+        undecided = (running or 0.0) < s.serving_pods and s.now - last.grown_since < RATE_SECONDS
+        return replace(last, grown_run_bytes=0.0, grown_since=last.grown_since if undecided else 0.0)
+    since, counted_at = last.grown_since or s.now, s.observation.signal(SignalName.IN_FLIGHT).observed_at or s.now
+    lasts = counted_at > since and round(s.now - since) >= s.policy.interval_seconds
+    return replace(last, grown_run_bytes=max(run, fading) if urgent or lasts or fading else 0.0, grown_since=since)
 
 
 def learn_kills(
@@ -203,15 +219,14 @@ def fit_beside_a_rare_run(s: Scene) -> int | None:
 
 
 def _has_use_for_slots(s: Scene) -> bool:
-    """Whether more would spare a wait or a pod. Without this question each lucky scrape would open another one.
+    """Whether more may spare a wait or a pod. Under a load that stands still each lucky scrape would open another one.
 
     Advice does not stay as workers do: it would follow each scrape, so it is given only while runs wait.
     """
-    if s.work is None:
-        return False
-    pods, running = s.current.replicas, s.work.running
-    tight = pods > max(s.policy.replicas.min, 1) or running + sqrt(running) > pods * (s.workers_in_force or 0)
-    return s.work.queued > 0 or (tight and s.policy.workers.mode is Mode.AUTO)
+    fullest = s.value(SignalName.IN_FLIGHT_MAX) or 0.0
+    moves = _variance(s.memory.learned.memory) >= LEAST_SPREAD_RUNS**2
+    tight = s.current.replicas > max(s.policy.replicas.min, 1) or fullest + sqrt(fullest) >= (s.workers_in_force or 0)
+    return (s.work is not None and s.work.queued > 0) or ((moves or tight) and s.policy.workers.mode is Mode.AUTO)
 
 
 def _fit_without_a_line(s: Scene) -> int:

@@ -33,14 +33,13 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
     if not memory.replicas_before_outage:  # no reserve helps those that wait for a failing provider
         learned = replace(learned, lateness=count_late(learned.lateness, policy.objectives, seen, elapsed))
     work, last_minutes = look(policy, target, seen, replace(memory, learned=learned), now)
-    grown = learn_growth(learned, seen, last_minutes.grown_run_bytes, elapsed)
     called_at = now if seen.value(SignalName.UPSTREAM_CALL_RATE) else last_minutes.called_at
     known = _what_is_known(target, seen, certain=work.certain if work else None)
     blind = known in {Knowledge.UNKNOWN, Knowledge.DEAD} and target.replicas > 0
     memory = replace(
         memory,
         learned=learned,
-        last_minutes=replace(last_minutes, grown_run_bytes=grown, called_at=called_at),
+        last_minutes=replace(last_minutes, called_at=called_at),
         pod_limit=learn_kills(memory.pod_limit, target, seen, elapsed, workers),
         ended=count_ended(memory.ended, seen, min(elapsed, 2.0 * policy.interval_seconds)),
         blind_observations=memory.blind_observations + 1 if blind else 0,
@@ -48,6 +47,7 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
     memory, current = with_order(_with_times(memory, known, now), policy, target, live, now)
     careful = caution(policy.objectives, learned.lateness)
     s = Scene(policy, target, seen, memory, now, live, current, known, workers, work, careful)
+    s = replace(s, memory=replace(memory, last_minutes=learn_growth(s, elapsed)))
     if current.replicas != target.replicas:  # a person has named a size: what was there before counts no more
         s = _afresh(s, replace(s.last_minutes, peaks=()))
     before = replicas_before_outage(s)

@@ -84,6 +84,8 @@ class LastMinutes:
     """When a call to the provider last ended."""
     opened_at: float = 0.0
     """When workers were last added to the pods."""
+    grown_since: float = 0.0
+    """Since when pods have held more than their runs explain; 0 while they do not."""
     grown_run_bytes: float = 0.0
     """What a run holds while runs are larger than what has been learned; 0 while they are not."""
 

@@ -31,7 +31,8 @@ def size_pods(s: Scene, d: Draft) -> Draft:
     scraped_at = s.observation.signal(SignalName.IN_FLIGHT).observed_at or s.now
     shows_in = s.value(SignalName.SERVICE_TIME) if sized_for(s, now) == now else None  # once pods have the last step
     pause = 0.0 if surge else min(shows_in or inf, RATE_SECONDS)
-    may_grow = scraped_at > opened_at + pause
+    unsure = s.last_minutes.grown_since and not s.last_minutes.grown_run_bytes  # runs may have grown
+    may_grow = scraped_at > opened_at + pause and not unsure
     steps = max(int((SURGE_STEP if surge else STEP) * now), now + 1) if may_grow else now
     steps = steps if p.mode is Mode.AUTO else fits  # advice does not wait for what is not done
     wanted = min(fits, steps) if fits >= worth * now else now
