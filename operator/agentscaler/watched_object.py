@@ -10,11 +10,11 @@ from typing import Any, Final
 from agentscaler.api.conditions import Reason
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
+from agentscaler.core.learn import restore
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Mode, Policy
-from agentscaler.core.restore import restore
-from agentscaler.core.settings import Knob, Settings, with_knob
+from agentscaler.core.settings import Knob, without
 from agentscaler.core.target import Target
 from agentscaler.frameworks import choices
 from agentscaler.frameworks.effective import DEFAULTS
@@ -193,7 +193,7 @@ def _without(memory: Memory | None, absent: frozenset[Knob]) -> Memory | None:
         return memory
     settings = memory.settings
     for knob in absent:
-        settings = with_knob(settings, knob, Settings(settings.replicas))
+        settings = without(settings, knob)
     return memory if settings == memory.settings else replace(memory, settings=settings)
 
 

@@ -15,10 +15,10 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core import draft
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision, Step
+from agentscaler.core.learn import restore
 from agentscaler.core.memory import Learned, Memory, Moments
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Mode, Policy
-from agentscaler.core.restore import restore
 from agentscaler.core.schedules import heed_schedules
 from agentscaler.core.settings import Knob
 from agentscaler.core.target import Target
@@ -241,8 +241,8 @@ def test_what_is_remembered_stays_small(
         decision = decide(policy, shaken, wave, decision.memory, now)
         memory = decision.memory
     assert len(json.dumps(encode(memory), separators=(",", ":"))) <= 6 * 1024
-    assert len(memory.last_minutes.work) <= (75 + 5) / 5
-    assert all(now - later.at < 3600 for later in memory.last_minutes.peaks[1:])
+    assert len(memory.work) <= (75 + 5) / 5
+    assert all(now - later.at < 3600 for later in memory.peaks[1:])
     assert memory.cut_tokens >= 0
 
 

@@ -59,7 +59,7 @@ def test_one_record_gives_the_same_decision(tmp_path: Path) -> None:
 
 def test_a_field_that_memory_has_gained_since_the_record_is_no_difference() -> None:
     plain = changed()
-    del plain["decision"]["memory"]["last_minutes"]["grown_since"]
+    del plain["decision"]["memory"]["grown"]
     result = invoke(json.dumps(plain))
     assert result.exit_code == 0, result.output
 

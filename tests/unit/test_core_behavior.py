@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core.behavior import limited
-from agentscaler.core.memory import Change, Sample
-from agentscaler.core.modes import obey_modes
+from agentscaler.core import behavior as rate_policies
+from agentscaler.core.memory import Change, Memory, Sample
 from agentscaler.core.policy import (
     Behavior,
     BreakerPolicy,
@@ -24,9 +23,14 @@ from agentscaler.core.policy import (
 )
 from agentscaler.core.settings import Breaker, Cache, Settings
 from agentscaler.simulate.hpa_rule import stabilized
-from tests.worlds import MEBIBYTE, POLICY, TARGET, Loop
+from tests.worlds import LEARNED, MEBIBYTE, POLICY, TARGET, Loop
 
 NOW = 1000.0
+
+
+def limited(current: int, wanted: int, rules: ScalingRules, changes: tuple[Change, ...], now: float) -> int:
+    farthest = rate_policies.allowed(current, rules, changes, now, up=wanted > current)
+    return min(wanted, farthest) if wanted > current else max(wanted, farthest)
 
 
 def percent(value: int, period_seconds: int = 60) -> ScalingPolicy:
@@ -141,9 +145,9 @@ def test_a_knob_without_bounds_is_left_to_the_agent() -> None:
 
 @pytest.mark.parametrize(
     ("mode", "initial", "applied"),
-    [(Mode.AUTO, None, 9), (Mode.RECOMMEND, None, 4), (Mode.RECOMMEND, 6, 6), (Mode.OFF, None, 4), (Mode.OFF, 6, 6)],
+    [(Mode.AUTO, None, 5), (Mode.RECOMMEND, None, 4), (Mode.RECOMMEND, 6, 6), (Mode.OFF, None, 4), (Mode.OFF, 6, 6)],
 )
 def test_what_is_applied_of_a_recommendation_of_workers(mode: Mode, initial: int | None, applied: int | None) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=mode, min=2, max=32, initial=initial))
-    found = obey_modes(policy, Settings(2, 4), Settings(3, 9), keep_replicas=False)
-    assert found.workers == applied
+    loop = Loop(policy, memory=Memory(Settings(2, 4), learned=LEARNED))
+    assert loop.tick().settings.workers == applied

@@ -10,11 +10,11 @@ import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.decision import Decision
-from agentscaler.core.fit import fitted_line
+from agentscaler.core.footprint import fitted_line
+from agentscaler.core.learn import restore
 from agentscaler.core.memory import Lateness, Memory
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.policy import Behavior, Mode, ScalingRules, WorkerPolicy
-from agentscaler.core.restore import restore
 from agentscaler.core.target import Pod
 from agentscaler.kube.stored.stored_memory import decode, encode
 from tests.flow import BASE_BYTES, RUN_BYTES, Flow
@@ -303,7 +303,7 @@ def test_without_a_line_workers_go_when_the_mean_pod_is_above_its_objective() ->
 def test_the_cache_has_what_workers_leave() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     decision = steady(loop, 200, 2.0)
-    line = fitted_line(decision.memory.learned.memory, 0.0)
+    line = fitted_line(decision.memory.learned)
     assert line is not None
     held = line[0] + workers(decision) * line[1] + cache_bytes(decision)
     assert 0.9 <= held / (0.8 * 1024 * MEBIBYTE) <= 1.01
@@ -386,3 +386,31 @@ def test_a_restart_in_the_middle_of_a_load_keeps_its_pods() -> None:
     kept = decode(encode(flow.memory))
     flow.memory = restore(flow.policy, flow.target, tuple(flow.seen[-40:]), kept, in_force=flow.memory.settings)
     assert flow.run(15).settings.replicas >= before.settings.replicas
+
+
+def test_workers_grow_no_further_than_the_cpu_feeds_and_busier_runs_take_none() -> None:
+    loop = Loop(WIDE, replace(TARGET, cpu_limit_cores=1.0), KNOWN)
+    assert workers(steady(loop, 130, 2.0, cpu_cores=0.17)) == 10, "0.085 cores each, in 90 % of one"
+    assert workers(steady(loop, 20, 2.0, cpu_cores=0.5)) == 10
+
+
+@pytest.mark.parametrize(("by_restart", "opened"), [(False, True), (True, False)])
+def test_pods_are_not_rolled_for_a_few_more_workers(by_restart: bool, opened: bool) -> None:
+    policy = replace(WIDE, workers=WorkerPolicy(min=2, max=32, initial=25))
+    loop = Loop(policy, replace(TARGET, restart_delivery=by_restart), KNOWN)
+    assert (workers(steady(loop, 60, 2.0)) > 25) is opened
+
+
+def test_a_rare_run_of_yesterday_keeps_no_pod() -> None:
+    learned = replace(LEARNED, memory_excess_bytes=600.0 * MEBIBYTE)
+    loop = Loop(WIDE, memory=Memory(learned=learned))
+    wary = steady(loop, 120, 60.0, seconds=60.0).settings.replicas
+    assert steady(loop, 24 * 60, 60.0, seconds=60.0).settings.replicas < wary
+
+
+def test_a_cache_that_evicts_grows_in_steps_that_have_time_to_fill_and_are_worth_a_delivery() -> None:
+    loop = Loop(replace(WIDE, workers=WorkerPolicy(min=12, max=12, initial=12)), memory=KNOWN)
+    steady(loop, 1, 2.0)
+    steady(loop, 600, 2.0, cache_eviction_rate=1.0, cache_miss_rate=2.0, cache_hit_ratio=0.3)
+    moves = [5 * tick for tick, each in enumerate(loop.decisions) if each.settings.cache != each.current.cache]
+    assert moves == [0, 420, 840], "what is left after two steps is less than a tenth more"

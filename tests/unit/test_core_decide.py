@@ -6,10 +6,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decision import Diagnosis
 from agentscaler.core.limits import Cause
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import Learned, Memory
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import (
     Behavior,
@@ -107,15 +109,21 @@ class TestDemand:
 
 class TestCache:
     def test_a_cache_that_evicts_grows_when_memory_allows(self) -> None:
-        loop = Loop()
+        loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)))
         loop.ticks(90)
         loop.memory = replace(loop.memory, learned=LEARNED)
         size = cache_bytes(loop.decisions[-1])
         decision = loop.tick(cache_bytes=float(size), cache_eviction_rate=1.0, cache_miss_rate=2.0, cache_hit_ratio=0.3)
         assert cache_bytes(decision) > size
 
+    def test_a_stray_eviction_or_expiry_changes_nothing(self) -> None:
+        loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)), memory=Memory(learned=LEARNED))
+        before = loop.ticks(90).settings.cache
+        stray = {"cache_eviction_rate": 0.01, "cache_expired_rate": 0.5, "cache_miss_rate": 2.0, "cache_hit_ratio": 0.3}
+        assert loop.ticks(1, **stray).settings.cache == before
+
     def test_entries_that_expire_live_longer(self) -> None:
-        loop = Loop()
+        loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)))
         loop.ticks(90)
         assert (
             loop.tick(cache_expired_rate=1.5, cache_miss_rate=2.0, cache_hit_ratio=0.3).settings.cache.ttl_seconds
@@ -246,6 +254,12 @@ class TestPodsOnTheirWay:
         decision = loop.tick(**(SPIKE | {"queue_depth": 100.0}))
         assert decision.settings.replicas == 3
         assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING
+
+    @pytest.mark.parametrize(("start_up_seconds", "grows"), [(30.0, False), (300.0, True)])
+    def test_pods_that_always_take_long_are_waited_for(self, start_up_seconds: float, grows: bool) -> None:
+        loop = Loop(memory=Memory(learned=Learned(start_up_seconds=start_up_seconds)))
+        loop.target = replace(TARGET, replicas=3, ready_replicas=2, pods=(Pod("p3", created_at=START - 400),))
+        assert (loop.tick(**FLOOD).settings.replicas > 3) is grows
 
     def test_start_up_is_learned_from_pods(self) -> None:
         loop = Loop()

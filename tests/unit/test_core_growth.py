@@ -75,7 +75,7 @@ class TestPartialOutage:
         loop, _ = self.begun(0.3)
         assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 80
         loop, _ = self.begun(0.8)
-        assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 20
+        assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 30
 
     def test_a_breaker_that_trips_at_once_does_not_make_a_whole_outage_look_like_a_part(self) -> None:
         """Two failures a second pass it in the first seconds; then it is open, and hardly a call is made."""
@@ -104,7 +104,7 @@ class TestPartialOutage:
         assert decision.diagnosis is Diagnosis.DEPENDENCY_BOUND
         assert decision.settings.replicas == factor * before
 
-    @pytest.mark.parametrize(("refused", "threshold"), [(0.5, 50), (10.0, 20)])
+    @pytest.mark.parametrize(("refused", "threshold"), [(0.5, 50), (10.0, 30)])
     def test_one_breaker_of_many_that_trips_does_not_tighten_the_others(self, refused: float, threshold: int) -> None:
         loop = Loop()
         loop.ticks(60, **BUSY, upstream_call_rate=40.0)

@@ -6,40 +6,44 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core.memory import Lateness
-from agentscaler.core.objectives import count_late, late_share
+from agentscaler.core.learn import look_around
+from agentscaler.core.memory import Lateness, Learned, Memory
 from agentscaler.core.observation import Health
-from agentscaler.core.policy import Objectives, QuantileObjective
-from tests.worlds import observe
+from agentscaler.core.policy import Objectives, Policy, QuantileObjective
+from tests.worlds import START, TARGET, observe
 
-OBJECTIVES = Objectives(queue_wait=QuantileObjective(0.99, 1.0))
+PROMISED = Policy(interval_seconds=60, objectives=Objectives(queue_wait=QuantileObjective(0.99, 1.0)))
 HOUR = 3600.0
 
 
-def after(hours: float, wait: float, lateness: Lateness | None = None, rate: float = 4.0) -> Lateness:
-    lateness = lateness or Lateness()
-    for _ in range(round(hours * 240)):
-        lateness = count_late(lateness, OBJECTIVES, observe(queue_wait=wait, request_rate_60=rate), 15.0)
-    return lateness
+def after_a_minute(before: Lateness, policy: Policy = PROMISED, **values: float | Health) -> Lateness:
+    memory = Memory(learned=Learned(lateness=before))
+    return look_around(policy, TARGET, observe(START, **values), memory, START).memory.learned.lateness
+
+
+def late_share(**values: float | Health) -> float:
+    counted = after_a_minute(Lateness(), PROMISED, **values)
+    return counted.late / counted.runs
 
 
 @pytest.mark.parametrize(("wait", "share"), [(0.0, 0.0), (1.0, 0.0), (2.0, 0.04), (1000.0, 0.5)])
 def test_the_share_of_late_runs_follows_from_the_quantile(wait: float, share: float) -> None:
-    assert late_share(OBJECTIVES, observe(queue_wait=wait)) == pytest.approx(share)
+    assert late_share(queue_wait=wait) == pytest.approx(share)
 
 
 def test_the_share_of_late_runs_is_as_counted_where_it_is_known() -> None:
     """Half of a minute's runs may wait for a backlog of four seconds: no tail of a power law."""
-    assert late_share(OBJECTIVES, observe(queue_wait=4.0, late_ratio=0.5)) == 0.5
-    assert late_share(OBJECTIVES, observe(queue_wait=4.0, late_ratio=Health.EMPTY)) == pytest.approx(0.16)
+    assert late_share(queue_wait=4.0, late_ratio=0.5) == 0.5
+    assert late_share(queue_wait=4.0, late_ratio=Health.EMPTY) == pytest.approx(0.16)
 
 
 def test_what_is_not_known_or_not_promised_teaches_nothing() -> None:
-    before = after(1, 5.0)
-    assert count_late(before, OBJECTIVES, observe(queue_wait=Health.STALE), 15.0) == before
-    assert count_late(before, OBJECTIVES, observe(queue_wait=9.0, request_rate_60=Health.ERROR), 15.0) == before
-    assert count_late(before, replace(OBJECTIVES, queue_wait=None), observe(queue_wait=9.0), 15.0) == before
+    before = Lateness(runs=1000.0, late=100.0, seconds=HOUR)
+    assert after_a_minute(before, queue_wait=9.0) != before
+    assert after_a_minute(before, queue_wait=Health.STALE) == before
+    assert after_a_minute(before, queue_wait=9.0, request_rate_60=Health.ERROR) == before
+    assert after_a_minute(before, replace(PROMISED, objectives=Objectives()), queue_wait=9.0) == before
 
 
 def test_what_is_remembered_of_years_is_finite() -> None:
-    assert after(240, 0.1).seconds < 48 * HOUR
+    assert after_a_minute(Lateness(1e6, 0.0, 48 * HOUR), queue_wait=0.1).seconds < 48 * HOUR

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import Reason
+from agentscaler.core.learn import restore
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import ReplicaPolicy, WorkerPolicy
-from agentscaler.core.restore import restore
 from agentscaler.kube.stored.stored_memory import decode, encode
 from tests.worlds import POLICY, TARGET, Loop, blind, observe
 

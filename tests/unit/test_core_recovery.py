@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import Any
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.learn import restore
 from agentscaler.core.memory import Learned, Memory, Moments
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import Behavior, ReplicaPolicy, ScalingRules, WorkerPolicy
-from agentscaler.core.restore import restore
 from agentscaler.core.target import Pod
 from tests.flow import Flow
 from tests.worlds import (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agentscaler.core.learn import restore
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Behavior, ScalingRules
-from agentscaler.core.restore import restore
 from agentscaler.core.settings import Settings
 from tests.worlds import BUSY, POLICY, TARGET, Loop, observe
 

@@ -11,9 +11,10 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decision import Diagnosis
+from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import WorkerPolicy
-from agentscaler.core.settings import Cache
+from agentscaler.core.settings import Breaker, Cache, Settings
 from tests.worlds import (
     BUSY,
     LEARNED,
@@ -86,7 +87,7 @@ class TestDependency:
         decision = loop.ticks(20, in_flight=8.0, queue_depth=20.0, **down)
         assert decision.diagnosis is Diagnosis.DEPENDENCY_BOUND
         assert decision.settings.replicas == before
-        assert decision.settings.breaker.failure_rate_threshold_percent == 20
+        assert decision.settings.breaker.failure_rate_threshold_percent == 30, "three of ten calls"
         assert decision.settings.breaker.wait_duration_in_open_state_seconds == 30
         assert decision.settings.breaker.permitted_calls_in_half_open_state == 1, "one is enough to hear of it"
         decision = loop.ticks(4, in_flight=8.0, upstream_5xx_rate=1.0, upstream_429_rate=3.0, breaker_state=2.0)
@@ -106,11 +107,22 @@ class TestDependency:
 
     def test_after_two_calm_minutes_the_breaker_is_where_it_started(self) -> None:
         loop = Loop()
-        loop.ticks(40)
-        started = loop.decisions[-1].settings.breaker
+        started = loop.ticks(40).settings.breaker
         loop.ticks(40, upstream_5xx_rate=2.0)
         assert loop.ticks(20).settings.breaker != started
         assert loop.ticks(10).settings.breaker == started
+
+    def test_failures_that_come_in_waves_move_the_breaker_once(self) -> None:
+        loop = Loop()
+        loop.ticks(40)
+        tight = loop.ticks(30, upstream_5xx_rate=4.0).settings.breaker
+        for _ in range(3):
+            assert loop.ticks(18).settings.breaker == tight
+            loop.ticks(30, upstream_5xx_rate=4.0)
+
+    def test_a_breaker_that_an_older_version_has_started_is_not_written_anew(self) -> None:
+        older = Breaker(50, 30, 60, minimum_number_of_calls=15, permitted_calls_in_half_open_state=3)
+        assert Loop(memory=Memory(Settings(2, 4, breaker=older))).ticks(100).settings.breaker == older
 
     def test_more_runs_and_pods_that_would_only_earn_429s_do_not_come(self) -> None:
         loop = Loop(replace(POLICY, workers=WorkerPolicy(min=2, max=32, initial=10)))
@@ -226,5 +238,5 @@ def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
     assert loop.memory.settings is not None
     cache = Cache(cache_mebibytes * MEBIBYTE, 600)
     settings = replace(loop.memory.settings, workers=workers, cache=cache)
-    loop.memory = replace(loop.memory, learned=LEARNED, settings=settings, cache_changed_at=loop.now)
+    loop.memory = replace(loop.memory, learned=LEARNED, settings=settings, tuned_at=loop.now)
     return loop

@@ -12,7 +12,7 @@ import pytest
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, told
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Change, Lateness, Memory
+from agentscaler.core.memory import Change, Lateness, Memory, Sample
 from agentscaler.core.settings import Breaker, Cache, Settings
 from agentscaler.kube.stored import memory_versions, settings_file, stored_memory
 from agentscaler.kube.stored.decision_records import from_json
@@ -53,6 +53,16 @@ def test_fewer_workers_for_memory_stay_fewer() -> None:
     caps = {"worker_cap": 9, "kill_cap": {"workers": 5, "at": 1.0, "rest_seconds": 1.0}, "decided_at": START}
     loop = Loop(memory=stored_memory.decode(caps))
     assert workers(loop.tick(worker_limit=9.0)) == 5
+
+
+def test_the_last_minutes_in_a_record_of_the_third_version_are_read() -> None:
+    work = [{"at": START - 30, "value": 9.0}, {"at": START - 15, "value": 4.0}]
+    last = {"work": work, "surged_at": START - 20, "opened_at": START - 5, "grown_since": START, "grown_run_bytes": 7.0}
+    plain = json.loads((STORED / "record.json").read_text())
+    third = {"last_minutes": last | {"peaks": work}, "cache_changed_at": START - 99}
+    memory = from_json(plain | {"memory_version": 3, "memory": third}).memory
+    assert [(each.running, each.surge) for each in memory.work] == [(9.0, True), (4.0, False)]
+    assert (len(memory.peaks), memory.grown, memory.tuned_at) == (2, Sample(START, 7.0), START - 5)
 
 
 def test_the_first_version_can_read_what_is_written_now() -> None:

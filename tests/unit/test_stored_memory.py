@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from agentscaler.core.memory import Change, LastMinutes, Memory
+from agentscaler.core.memory import Change, Memory
 from agentscaler.kube.stored import stored_memory
 from tests.worlds import START, Loop
 
@@ -15,8 +15,9 @@ def test_memory_survives_status_but_for_what_prometheus_gives_back() -> None:
     loop.tick()
     memory = replace(loop.memory, changes=(Change(START, 3),), cut_tokens=7.0)
     back = stored_memory.decode(json.loads(json.dumps(stored_memory.encode(memory))))
-    assert memory.last_minutes != LastMinutes()
-    assert back == replace(memory, needs=(), known_since=None, last_minutes=LastMinutes())
+    assert memory.work
+    assert memory.peaks
+    assert back == replace(memory, needs=(), known_since=None, work=(), peaks=(), called_at=0.0)
 
 
 def test_a_long_history_of_changes_is_folded_and_forbids_no_less() -> None:

@@ -6,9 +6,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agentscaler.api.conditions import Condition, Reason
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import Memory, Work
 from agentscaler.core.settings import Knob, Settings
-from agentscaler.core.work import Work
 
 
 class Diagnosis(StrEnum):

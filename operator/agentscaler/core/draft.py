@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.decision import Kept, Step
-from agentscaler.core.limits import Cause, Limit
-from agentscaler.core.settings import Knob, Settings, describe
+from agentscaler.core.limits import Limit
+from agentscaler.core.settings import Breaker, Cache, Knob, Settings, describe, size_of, with_value
 from agentscaler.core.values import replace
 
 
@@ -23,60 +23,43 @@ class Draft:
     limits: tuple[Limit, ...] = ()
     """Weak ones, which whoever sized the knob knows of: the guards' come after them."""
     kept: tuple[Kept, ...] = ()
-    """What keeps knobs from what the work needs."""
-    told: tuple[tuple[Reason, str], ...] = ()
-    """What the condition ScalingLimited may say."""
-    ordered: bool = False
-    """Whether a person asks for this size: it has just been named, or a schedule leaves no more."""
+    told: tuple[Limit, ...] = ()
+    """Those that have acted, and of which the condition ScalingLimited speaks."""
 
-    def set(self, rule: str, knob: Knob, settings: Settings, reason: Reason, message: str) -> Draft:
-        """The draft with new settings and the step that says why; unchanged settings leave no trace."""
+    def set(self, rule: str, knob: Knob, value: int | Cache | Breaker, reason: Reason, message: str) -> Draft:
+        """The draft with another value of one knob, and the step that says why; the same value leaves no trace."""
+        settings = with_value(self.settings, knob, value)
         if settings == self.settings:
             return self
         step = Step(rule, knob, describe(self.settings, knob), describe(settings, knob), reason, message)
         return replace(self, settings=settings, steps=(*self.steps, step))
 
-    def replicas(self, rule: str, replicas: int, reason: Reason, message: str) -> Draft:
-        """Shorthand for the most moved knob."""
-        return self.set(rule, Knob.REPLICAS, replace(self.settings, replicas=replicas), reason, message)
 
-    def workers(self, rule: str, workers: int, reason: Reason, message: str) -> Draft:
-        """Shorthand."""
-        return self.set(rule, Knob.WORKERS, replace(self.settings, workers=workers), reason, message)
-
-
-def within(d: Draft, knob: Knob, limits: Iterable[Limit]) -> Draft:
+def within(d: Draft, knob: Knob, limits: tuple[Limit, ...]) -> Draft:
     """The draft with one knob inside its limits; where two disagree, the later one wins."""
-    now = d.settings
-    wanted = now.replicas if knob is Knob.REPLICAS else now.workers if knob is Knob.WORKERS else now.cache.max_bytes
+    wanted = size_of(d.settings, knob)
     if wanted is None:
         return d
     found = [limit for limit in (*d.limits, *limits) if limit.knob is knob]
     acts = list(_acts(wanted, found))
-    for limit, before, value in acts:
-        d = d.set(limit.cause.label, knob, _with(now, knob, value), limit.cause.reason, limit.why)
-        told = (*d.told, (limit.cause.reason, limit.condition)) if limit.tells else d.told
-        d = replace(d, told=told, ordered=d.ordered or (limit.cause is Cause.SCHEDULE and value < before))
+    if not acts:
+        return d
+    for limit, value in acts:
+        d = d.set(limit.cause.label, knob, value, limit.cause.reason, limit.why)
+    kept, told = [], [limit for limit, _ in acts if limit.tells]
     # The limit that has the last word, then the one that would have it without that one, and so on.
-    while acts:
-        last, _, value = acts[-1]
-        if value == wanted:
-            break
-        d = replace(d, kept=(*d.kept, Kept(knob, last.cause.label, value, last.cause.reason, last.why)))
+    while acts and acts[-1][1] != wanted:
+        last, value = acts[-1]
+        kept.append(Kept(knob, last.cause.label, value, last.cause.reason, last.why))
         found = [limit for limit in found if limit.cause is not last.cause]
         acts = list(_acts(wanted, found))
-    return d
+    return replace(d, kept=(*d.kept, *kept), told=(*d.told, *told))
 
 
-def _acts(value: int, limits: Iterable[Limit]) -> Iterator[tuple[Limit, int, int]]:
-    """Each limit that moves the value, from where and to where."""
+def _acts(value: int, limits: list[Limit]) -> Iterator[tuple[Limit, int]]:
+    """Each limit that moves the value, and to where."""
     for limit in limits:
-        if (kept := limit.clamped(value)) != value:
-            yield limit, value, kept
-            value = kept
-
-
-def _with(settings: Settings, knob: Knob, value: int) -> Settings:
-    if knob is Knob.CACHE:
-        return replace(settings, cache=replace(settings.cache, max_bytes=value))
-    return replace(settings, replicas=value) if knob is Knob.REPLICAS else replace(settings, workers=value)
+        if limit.least is not None and value < limit.least:
+            yield limit, (value := limit.least)
+        if limit.most is not None and value > limit.most:
+            yield limit, (value := limit.most)

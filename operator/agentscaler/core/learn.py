@@ -2,113 +2,45 @@
 
 from __future__ import annotations
 
-from agentscaler.core.breaker import watch_provider
-from agentscaler.core.fit import learn_growth, learn_kills, learn_memory
-from agentscaler.core.memory import LastMinutes, Memory, PodLimit, Sample
-from agentscaler.core.objectives import caution, count_ended, count_late
+from agentscaler.core.fit import learn_kills
+from agentscaler.core.footprint import learn_footprint, watch_growth
+from agentscaler.core.memory import Memory, Sample, with_last_minutes
+from agentscaler.core.modes import heed_orders, named_size
+from agentscaler.core.objectives import count_ended, count_late
 from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
-from agentscaler.core.orders import with_order
 from agentscaler.core.pods import learn_start_up
 from agentscaler.core.policy import Policy
-from agentscaler.core.replicas import replicas_before_outage
+from agentscaler.core.provider import watch_provider
+from agentscaler.core.replicas import note_needs, note_outage
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
-from agentscaler.core.work import look
-
-PART_SECONDS = 60.0
-"""Beyond the learned start-up: for so long a pod may be Ready and not scraped yet, or scraped and leaving."""
+from agentscaler.core.work import measure_work
 
 
 def look_around(policy: Policy, target: Target, seen: Observation, memory: Memory, now: float) -> Scene:
     """Work out once what everybody looks at, and take this tick into memory."""
-    memory = _with_clock(memory, policy, target, now)
-    # What happened before the minute that rates tell of is not known.
-    elapsed = min(now - memory.decided_at if memory.decided_at else policy.interval_seconds, RATE_SECONDS)
-    reported = seen.value(SignalName.WORKER_LIMIT)
-    live = replace(memory.settings or Settings(target.replicas), replicas=target.replicas)
-    workers = live.workers if live.workers is not None else (int(reported) if reported else None)
-    learned = learn_memory(learn_start_up(memory.learned, target), seen, elapsed)
-    if not memory.replicas_before_outage:  # no reserve helps those that wait for a failing provider
-        learned = replace(learned, lateness=count_late(learned.lateness, policy.objectives, seen, elapsed))
-    work, last_minutes = look(policy, target, seen, replace(memory, learned=learned), now)
-    called_at = now if seen.value(SignalName.UPSTREAM_CALL_RATE) else last_minutes.called_at
-    known = _what_is_known(target, seen, certain=work.certain if work else None)
-    blind = known in {Knowledge.UNKNOWN, Knowledge.DEAD} and target.replicas > 0
-    memory = replace(
-        memory,
-        learned=learned,
-        last_minutes=replace(last_minutes, called_at=called_at),
-        pod_limit=learn_kills(memory.pod_limit, target, seen, elapsed, workers),
-        ended=count_ended(memory.ended, seen, min(elapsed, 2.0 * policy.interval_seconds)),
-        blind_observations=memory.blind_observations + 1 if blind else 0,
-    )
-    memory, current = with_order(_with_times(memory, known, now), policy, target, live, now)
-    careful = caution(policy.objectives, learned.lateness)
-    s = Scene(policy, target, seen, memory, now, live, current, known, workers, work, careful)
-    s = replace(s, memory=replace(memory, last_minutes=learn_growth(s, elapsed)))
-    if current.replicas != target.replicas:  # a person has named a size: what was there before counts no more
-        s = _afresh(s, replace(s.last_minutes, peaks=()))
-    before = replicas_before_outage(s)
-    if memory.replicas_before_outage and not before:  # calls that hung in the last minute are no demand
-        s = _afresh(s, s.last_minutes)
-    return replace(s, memory=replace(watch_provider(s), replicas_before_outage=before))
+    gap = now - memory.decided_at if memory.decided_at else policy.interval_seconds
+    live = replace(memory.settings or Settings(0), replicas=target.replicas)
+    named = named_size(policy, memory)
+    current = live if named is None else replace(live, replicas=named)
+    value, known = {name: seen.value(name) for name in seen.signals}.get, _knowledge(target, seen)
+    s = Scene(policy, target, seen, memory, now, min(max(gap, 0.0), RATE_SECONDS), value, known, live, current)
+    s = replace(s, memory=_after(gap, s))
+    for learn in (learn_start_up, learn_footprint, count_late):
+        s = replace(s, memory=replace(s.memory, learned=learn(s)))
+    # In this order: an order or the end of an outage makes past work void, and what follows `measure_work` reads it.
+    notes = (_note_knowledge, learn_kills, count_ended, heed_orders, watch_provider, note_outage, measure_work)
+    for note in (*notes, watch_growth, note_needs):
+        s = replace(s, memory=note(s))
+    return s
 
 
-def _afresh(s: Scene, last_minutes: LastMinutes) -> Scene:
-    """The scene with the work of this scrape alone."""
-    alone = replace(s.memory, last_minutes=replace(last_minutes, work=(), surged_at=0.0))
-    work, last_minutes = look(s.policy, s.target, s.observation, alone, s.now)
-    return replace(s, work=work, memory=replace(s.memory, last_minutes=last_minutes))
-
-
-def _with_clock(memory: Memory, policy: Policy, target: Target, now: float) -> Memory:
-    """After a time in which nothing was decided, nothing is known of it: a full window passes before any saving.
-
-    The API server may have been away, or the spec refused; the size of now counts as needed, as after a restart. Where
-    the clock went back, nothing that was noted in its future may hold or free anything.
-    """
-    gap = now - memory.decided_at if memory.decided_at else 0.0
-    if gap < 0:
-        pod_limit = memory.pod_limit
-        return replace(
-            memory,
-            decided_at=now,
-            known_since=None,
-            partial_since=None,
-            needs=(),
-            changes=(),
-            last_minutes=LastMinutes(),
-            pod_limit=PodLimit(pod_limit.most_workers, pod_limit.may_lose, min(pod_limit.killed_at, now), now),
-            cache_changed_at=min(memory.cache_changed_at, now),
-            upstream_bad_since=None,
-            upstream_calm_since=None,
-        )
-    if gap <= max(2 * policy.interval_seconds, policy.window_seconds):
-        return memory
-    needs = (*memory.needs, Sample(now, float(target.replicas)))
-    return replace(memory, known_since=None, partial_since=None, needs=needs)
-
-
-def _with_times(memory: Memory, knowledge: Knowledge, now: float) -> Memory:
-    """Since when demand has been known, or known in part."""
-    partial = None
-    if knowledge is Knowledge.PARTIAL:
-        partial = now if memory.partial_since is None else memory.partial_since
-    # A pod that comes or leaves holds while it does. A part that stays away is a gap like any other.
-    passing = partial is not None and now - partial <= memory.learned.start_up_seconds + PART_SECONDS
-    known = None
-    if knowledge is Knowledge.KNOWN or passing:
-        known = now if memory.known_since is None else memory.known_since
-    return replace(memory, known_since=known, partial_since=partial)
-
-
-def _what_is_known(target: Target, seen: Observation, *, certain: bool | None) -> Knowledge:
-    """What the signals of this tick allow. `certain`: whether all of the demand was told; None: nothing was."""
+def _knowledge(target: Target, seen: Observation) -> Knowledge:
     if seen.value(SignalName.TARGETS) and seen.value(SignalName.TARGETS_UP) == 0:
         return Knowledge.DEAD
-    if certain is None:
+    if seen.at_least(SignalName.IN_FLIGHT) is None:
         return Knowledge.UNKNOWN
     if 2 * sum(pod.was_ready for pod in target.pods) >= max(target.replicas, 2):
         return Knowledge.PARTIAL  # most pods have lost readiness: nobody sends them the work that there is
@@ -116,6 +48,48 @@ def _what_is_known(target: Target, seen: Observation, *, certain: bool | None) -
     if reporting is not None and reporting < min(target.ready_replicas, target.replicas):
         return Knowledge.PARTIAL  # a pod that nobody scrapes is not an idle one
     # A queue that the framework does not export is not one that is missing.
-    queue = seen.value(SignalName.QUEUE_DEPTH) is not None or SignalName.QUEUE_DEPTH not in seen.signals
-    whole = certain and queue and seen.value(SignalName.REQUEST_RATE_60) is not None
-    return Knowledge.KNOWN if whole else Knowledge.PARTIAL
+    told = (SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_60, *({SignalName.QUEUE_DEPTH} & seen.signals.keys()))
+    return Knowledge.PARTIAL if None in map(seen.value, told) else Knowledge.KNOWN
+
+
+def _after(gap: float, s: Scene) -> Memory:
+    """Of a time in which nothing was decided nothing is known: a full window passes before any saving.
+
+    The size of now counts as needed then, as it does for the HPA where there is no history. Where the clock went back,
+    nothing that was noted in its future may hold or free anything.
+    """
+    memory = s.memory
+    if gap < 0:
+        kills = replace(memory.pod_limit, killed_at=min(memory.pod_limit.killed_at, s.now), cut_at=s.now)
+        memory = replace(with_last_minutes(memory, Memory()), pod_limit=kills, changes=(), tuned_at=s.now)
+        memory = replace(memory, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
+    away = gap > max(2 * s.policy.interval_seconds, s.policy.window_seconds)
+    if away or not memory.needs:
+        memory = replace(memory, needs=(*memory.needs, Sample(s.now, float(s.target.replicas))))
+    return replace(memory, known_since=None, partial_since=None) if away else memory
+
+
+def _note_knowledge(s: Scene) -> Memory:
+    """A pod that comes or leaves is not scraped for a while. A part that stays away is a gap like any other."""
+    memory = s.memory
+    partial = (memory.partial_since or s.now) if s.knowledge is Knowledge.PARTIAL else None
+    passing = partial is not None and s.now - partial <= memory.learned.start_up_seconds + RATE_SECONDS
+    known = (memory.known_since or s.now) if s.knowledge is Knowledge.KNOWN or passing else None
+    blind = memory.blind_observations + 1 if s.is_blind and s.target.replicas else 0
+    return replace(memory, known_since=known, partial_since=partial, blind_observations=blind)
+
+
+def restore(
+    policy: Policy, target: Target, history: tuple[Observation, ...], stored: Memory, in_force: Settings | None = None
+) -> Memory:
+    """After a restart: the memory under which no pod goes earlier than it would have.
+
+    `history` is what Prometheus still knows, oldest first: only its work is news to what status has `stored`. The
+    settings `in_force` in the pods weigh more than status, which may be a decision older.
+    """
+    memory = stored = replace(stored, settings=in_force or stored.settings)
+    for past in history:
+        s = look_around(policy, target, past, memory, past.evaluated_at)
+        memory = replace(with_last_minutes(stored, s.memory), decided_at=s.now)
+    needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
+    return replace(with_last_minutes(stored, memory), needs=needs, known_since=None)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from agentscaler.api.conditions import Reason
 from agentscaler.core import provider
 from agentscaler.core.behavior import allowed
-from agentscaler.core.drain import cut_runs, pods_that_may_go
+from agentscaler.core.drain import cut_runs, idle_pods
 from agentscaler.core.fit import fit
 from agentscaler.core.objectives import budget_burns
 from agentscaler.core.observation import SignalName
@@ -21,7 +21,7 @@ from agentscaler.core.pods import late_pods
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import window
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import Knob, size_of
 
 ILL_GROWTH = 4
 """Replicas over those from before while the provider fails in part: calls that hang take workers from the others."""
@@ -31,9 +31,9 @@ class Cause(Enum):
     """Reason and words; then what a condition says, where the words hold numbers that drift."""
 
     RARE_RUN = Reason.MEMORY_LIMITED, "with more than {runs} runs a pod has no memory left for a rare large one"
-    RECENT_WORK = Reason.STABILIZED, "within the last {seconds:.0f} s {replicas} were needed"
+    RECENT_WORK = Reason.STABILIZED, "within the last {seconds:.0f} s {least} were needed"
     WAITING_RUNS = Reason.STABILIZED, "runs wait: the pods that were ordered for them stay"
-    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {replicas} would be full by chance, and soon be ordered again"
+    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {least} would be full by chance, and soon be ordered again"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "so small a change is not worth it"
     STILL_FITS = Reason.WITHIN_TOLERANCE, "the work still fits: pods come when hardly a slot is free"
     RUNNING_RUNS = Reason.DRAINING, "about {runs:.1f} runs would be cut with each pod: {grace:.0f} s of grace are short"
@@ -45,7 +45,7 @@ class Cause(Enum):
     UNKNOWN_TARGET = Reason.HOLDING_UNKNOWN, "the API server does not tell how the target is: nothing is taken away"
     SHORT_HISTORY = Reason.HOLDING_RECOVERY, "a full window of {seconds} s of signals comes before any saving"
     ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout is under way"
-    FALLBACK = Reason.FALLBACK, "demand has not been known for {times} observations: at least {replicas} pods"
+    FALLBACK = Reason.FALLBACK, "demand has not been known for {times} observations: at least {least} pods"
     MISSING_PODS = (
         Reason.PODS_NOT_COMING,
         "no more pods are ordered: {problem}",
@@ -74,8 +74,8 @@ class Cause(Enum):
         "schedule {names} sets {low}..{high} replicas",
         "demand asks for more than the {high} replicas that schedule {names} allows",
     )
-    MINIMUM = Reason.BOUNDED_MIN, "the minimum is {value}"
-    MAXIMUM = Reason.BOUNDED_MAX, "the maximum is {value}", "demand asks for more than the maximum of {value}"
+    MINIMUM = Reason.BOUNDED_MIN, "the minimum is {least}"
+    MAXIMUM = Reason.BOUNDED_MAX, "the maximum is {most}", "demand asks for more than the maximum of {most}"
     OTHER_WRITER = Reason.HOLDING_CONFLICT, "somebody else writes the size of the target"
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}: what is decided is advice"
 
@@ -90,29 +90,23 @@ class Limit(NamedTuple):
     """What one knob may be. Of the cache it bounds the size."""
 
     cause: Cause
-    knob: Knob
     least: int | None = None
     most: int | None = None
+    knob: Knob = Knob.REPLICAS
     numbers: Mapping[str, object] = {}
-    """For the words."""
+    """For the words, beside `least` and `most`."""
     tells: bool = False
     """Whether the condition ScalingLimited speaks of it where it acts."""
 
     @property
     def why(self) -> str:
         """In words, with numbers."""
-        return self.cause.words.format(**self.numbers)
+        return self.cause.words.format(least=self.least, most=self.most, **self.numbers)
 
     @property
     def condition(self) -> str:
         """In words that stay the same from tick to tick, or each tick would be a write."""
-        return self.cause.told.format(**self.numbers)
-
-    def clamped(self, value: int) -> int:
-        """The value inside of it."""
-        if self.least is not None and value < self.least:
-            value = self.least
-        return self.most if self.most is not None and value > self.most else value
+        return self.cause.told.format(least=self.least, most=self.most, **self.numbers)
 
 
 def limits(s: Scene) -> tuple[Limit, ...]:
@@ -122,91 +116,71 @@ def limits(s: Scene) -> tuple[Limit, ...]:
 
 def _nothing_less(s: Scene, cause: Cause, **numbers: object) -> Iterator[Limit]:
     """Replicas and workers stay what they are at least. The cache may always give way: it holds nobody's work."""
-    now = s.current
-    yield Limit(cause, Knob.REPLICAS, least=now.replicas, numbers=numbers)
-    yield Limit(cause, Knob.WORKERS, least=now.workers, numbers=numbers)
+    yield Limit(cause, least=s.current.replicas, numbers=numbers)
+    yield Limit(cause, least=s.current.workers, knob=Knob.WORKERS, numbers=numbers)
 
 
 def running_runs(s: Scene) -> Iterator[Limit]:
     """No more pods go than the runs that may be cut with them allow; idle ones go free."""
-    each = cut_runs(s)
-    if each > 0:
-        numbers = {"runs": each, "grace": s.target.grace_seconds}
-        least = s.current.replicas - pods_that_may_go(s, each)
-        yield Limit(Cause.RUNNING_RUNS, Knob.REPLICAS, least=least, numbers=numbers)
+    if each := cut_runs(s):
+        least = s.current.replicas - idle_pods(s) - int(min(s.memory.cut_tokens / each, s.current.replicas))
+        yield Limit(Cause.RUNNING_RUNS, least=least, numbers={"runs": each, "grace": s.target.grace_seconds})
 
 
-def ill_provider(s: Scene) -> Iterator[Limit]:
-    """Calls that fail or hang look like less or more work, and are neither."""
+def failures(s: Scene) -> Iterator[Limit]:
+    """Calls that fail or hang look like less or more work, and are neither. Saving waits while the budget burns."""
     before, now = s.memory.replicas_before_outage, s.current.replicas
-    if before and not provider.hides_demand(s):  # nobody sees whether it is over: that stops no growth
-        yield Limit(Cause.UNKNOWN_DEMAND, Knob.REPLICAS, least=min(before, now))
-    elif before:
-        cause = Cause.THROTTLED if provider.is_throttled(s.observation) else Cause.FAILING_PROVIDER
-        most = max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now)
+    if before and provider.hides_demand(s):
+        cause = Cause.THROTTLED if provider.is_throttled(s) else Cause.FAILING_PROVIDER
         # 429s come in waves, as breakers open and close: pods that went would be ordered again in the next lull.
-        yield Limit(cause, Knob.REPLICAS, least=now if cause is Cause.THROTTLED else min(before, now))
-        yield Limit(cause, Knob.REPLICAS, most=most, tells=True)
-        yield Limit(cause, Knob.WORKERS, most=s.current.workers)
-
-
-def failing_runs(s: Scene) -> Iterator[Limit]:
-    """Saving waits while the error budget burns."""
-    if not s.memory.replicas_before_outage and budget_burns(s):
+        yield Limit(cause, least=now if cause is Cause.THROTTLED else min(before, now))
+        yield Limit(cause, most=max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now), tells=True)
+        yield Limit(cause, most=s.current.workers, knob=Knob.WORKERS)
+    elif before:  # nobody sees whether it is over: that stops no growth
+        yield Limit(Cause.UNKNOWN_DEMAND, least=min(before, now))
+    elif budget_burns(s):
         yield from _nothing_less(s, Cause.FAILING_RUNS)
 
 
-def unknown_demand(s: Scene) -> Iterator[Limit]:
-    """Unknown may hold or raise capacity, never lower it."""
+def unknown(s: Scene) -> Iterator[Limit]:
+    """Unknown may hold or raise capacity, never lower it. Saving waits for a full window and the end of a rollout."""
+    p, fallback = s.policy, s.policy.replicas.fallback
     if s.knowledge is not Knowledge.KNOWN:
         yield from _nothing_less(s, Cause.UNKNOWN_DEMAND)
-    if s.policy.replicas.external_target is not None and s.value(SignalName.EXTERNAL_DEMAND) is None:
-        yield Limit(Cause.UNKNOWN_BACKLOG, Knob.REPLICAS, least=s.current.replicas)
-
-
-def too_early(s: Scene) -> Iterator[Limit]:
-    """Saving waits for the API server, a full window of signals and the end of a rollout."""
+    if p.replicas.external_target is not None and s.value(SignalName.EXTERNAL_DEMAND) is None:
+        yield Limit(Cause.UNKNOWN_BACKLOG, least=s.current.replicas)
     if s.target.remembered:
         yield from _nothing_less(s, Cause.UNKNOWN_TARGET)
-    if s.known_for_seconds < s.policy.window_seconds:
-        yield from _nothing_less(s, Cause.SHORT_HISTORY, seconds=s.policy.window_seconds)
+    if s.known_for_seconds < p.window_seconds:
+        yield from _nothing_less(s, Cause.SHORT_HISTORY, seconds=p.window_seconds)
     if s.target.rolling_out:
         yield from _nothing_less(s, Cause.ROLLOUT)
-
-
-def fallback(s: Scene) -> Iterator[Limit]:
-    """After so many observations in a row without a known demand: the user's size, and never fewer than what runs."""
-    wanted = s.policy.replicas.fallback
-    if wanted is not None and s.memory.blind_observations >= wanted.failure_threshold:
-        numbers = {"times": wanted.failure_threshold, "replicas": wanted.replicas}
-        yield Limit(Cause.FALLBACK, Knob.REPLICAS, least=wanted.replicas, numbers=numbers)
+    if fallback is not None and s.memory.blind_observations >= fallback.failure_threshold:
+        yield Limit(Cause.FALLBACK, least=fallback.replicas, numbers={"times": fallback.failure_threshold})
 
 
 def missing_pods(s: Scene) -> Iterator[Limit]:
-    """Pods on their way are counted as if they were here, until they do not come: then no more are ordered.
-
-    In a rollout whose new pods do not come more pods still help: the version that works gets most of them.
-    """
-    problem = "" if s.target.old_ready_replicas else late_pods(s)
-    if problem:
+    """Where pods do not come no more are ordered; but in a rollout the version that works gets most of the new ones."""
+    if not s.target.old_ready_replicas and (problem := late_pods(s)):
         # The part after the colon counts nodes and seconds: it belongs to the words, not to a condition.
         numbers = {"problem": problem, "kind": problem.split(":")[0]}
-        yield Limit(Cause.MISSING_PODS, Knob.REPLICAS, most=s.current.replicas, numbers=numbers, tells=True)
+        yield Limit(Cause.MISSING_PODS, most=s.current.replicas, numbers=numbers, tells=True)
 
 
 def behavior(s: Scene) -> Iterator[Limit]:
     """The policies of `behavior`, with the HPA's meaning. Without `behavior` there is no rate limit."""
-    if s.policy.replicas.behavior is not None:
-        least, most = allowed(s.current.replicas, s.policy.replicas.behavior, s.memory.changes, s.now)
-        yield Limit(Cause.BEHAVIOR, Knob.REPLICAS, least=least, numbers={"replicas": least}, tells=True)
-        yield Limit(Cause.BEHAVIOR, Knob.REPLICAS, most=most, numbers={"replicas": most}, tells=True)
+    if (given := s.policy.replicas.behavior) is not None:
+        least = allowed(s.current.replicas, given.scale_down, s.memory.changes, s.now, up=False)
+        most = allowed(s.current.replicas, given.scale_up, s.memory.changes, s.now, up=True)
+        yield Limit(Cause.BEHAVIOR, least=least, numbers={"replicas": least}, tells=True)
+        yield Limit(Cause.BEHAVIOR, most=most, numbers={"replicas": most}, tells=True)
 
 
 def state(s: Scene) -> Iterator[Limit]:
     """A pod that goes takes its state along: only a person takes it away, by a size, a bound or a schedule."""
     if s.policy.state_in_memory:
-        order, least = s.memory.open_order, s.current.replicas
-        yield Limit(Cause.STATE, Knob.REPLICAS, least=least if order is None else min(least, order))
+        order, now = s.memory.open_order, s.current.replicas
+        yield Limit(Cause.STATE, least=now if order is None else min(now, order))
 
 
 def pause_of_one_direction(s: Scene) -> Iterator[Limit]:
@@ -214,61 +188,46 @@ def pause_of_one_direction(s: Scene) -> Iterator[Limit]:
     if s.policy.paused_scale_in:
         yield from _nothing_less(s, Cause.PAUSED_SCALE_IN)
     if s.policy.paused_scale_out:
-        now = s.current
-        yield Limit(Cause.PAUSED_SCALE_OUT, Knob.REPLICAS, most=now.replicas, tells=True)
-        yield Limit(Cause.PAUSED_SCALE_OUT, Knob.WORKERS, most=now.workers, tells=True)
-        yield Limit(Cause.PAUSED_SCALE_OUT, Knob.CACHE, most=now.cache.max_bytes)
+        for knob in _SIZES:
+            yield Limit(Cause.PAUSED_SCALE_OUT, most=size_of(s.current, knob), knob=knob, tells=knob is not Knob.CACHE)
 
 
 def memory(s: Scene) -> Iterator[Limit]:
     """Workers at most what fits, whatever else holds them; above the objective the cache gives way."""
-    if s.policy.workers.mode is not Mode.OFF:
-        fits, least = fit(s), max(s.policy.workers.min, 1)
-        if fits is not None:
-            cause = Cause.KILLS if fits >= int(s.memory.pod_limit.most_workers) else Cause.MEMORY
-            yield Limit(cause, Knob.WORKERS, most=fits, numbers={"runs": max(fits, least)})
-            yield Limit(Cause.LEAST_WORKERS, Knob.WORKERS, least=least, tells=True)
-    if s.memory_excess_bytes > 0:
-        yield Limit(Cause.MEMORY_PRESSURE, Knob.WORKERS, most=s.current.workers)
-        held = s.value(SignalName.CACHE_BYTES)
-        if held is not None:
-            yield Limit(Cause.MEMORY_PRESSURE, Knob.CACHE, most=max(int(held - s.memory_excess_bytes), 0))
+    if s.policy.workers.mode is not Mode.OFF and (fits := fit(s)) is not None:
+        cause = Cause.KILLS if fits >= int(s.memory.pod_limit.most_workers) else Cause.MEMORY
+        least = max(s.policy.workers.min, 1)
+        yield Limit(cause, most=fits, knob=Knob.WORKERS, numbers={"runs": max(fits, least)})
+        yield Limit(Cause.LEAST_WORKERS, least=least, knob=Knob.WORKERS, tells=True)
+    if excess := s.memory_excess_bytes:
+        yield Limit(Cause.MEMORY_PRESSURE, most=s.current.workers, knob=Knob.WORKERS)
+        if (held := s.value(SignalName.CACHE_BYTES)) is not None:
+            yield Limit(Cause.MEMORY_PRESSURE, most=max(int(held - excess), 0), knob=Knob.CACHE)
 
 
 def full_pause(s: Scene) -> Iterator[Limit]:
     """A pause of both directions stops everything, memory relief too: a person has taken over."""
-    if s.is_paused:
-        for knob, now in ((Knob.REPLICAS, s.current.replicas), (Knob.WORKERS, s.current.workers)):
-            yield Limit(Cause.PAUSED, knob, now, now)
-        yield Limit(Cause.PAUSED, Knob.CACHE, s.current.cache.max_bytes, s.current.cache.max_bytes)
+    for knob in _SIZES if s.is_paused else ():
+        yield Limit(Cause.PAUSED, size_of(s.current, knob), size_of(s.current, knob), knob)
 
 
 def bounds(s: Scene) -> Iterator[Limit]:
     """No knob ever leaves the user's bounds; those of a schedule have its name."""
-    low, high, workers = s.policy.replicas.min, s.policy.replicas.max, s.policy.workers
-    found = window(s.policy.replicas, s.now)
-    if found is not None:
-        numbers = {"names": ", ".join(found.names), "low": low, "high": high}
-        yield Limit(Cause.SCHEDULE, Knob.REPLICAS, least=low, numbers=numbers)
-        yield Limit(Cause.SCHEDULE, Knob.REPLICAS, most=high, numbers=numbers, tells=True)
-    else:
-        yield Limit(Cause.MINIMUM, Knob.REPLICAS, least=low, numbers={"value": low})
-        yield Limit(Cause.MAXIMUM, Knob.REPLICAS, most=high, numbers={"value": high}, tells=True)
-    yield Limit(Cause.MINIMUM, Knob.WORKERS, least=workers.min, numbers={"value": workers.min})
-    yield Limit(Cause.MAXIMUM, Knob.WORKERS, most=workers.max, numbers={"value": workers.max})
-    if s.policy.cache.max_bytes is not None:
-        size = s.policy.cache.max_bytes
-        yield Limit(Cause.MINIMUM, Knob.CACHE, least=size.min, numbers={"value": size.min})
-        yield Limit(Cause.MAXIMUM, Knob.CACHE, most=size.max, numbers={"value": size.max})
+    p, found = s.policy.replicas, window(s.policy.replicas, s.now)
+    numbers = {"names": ", ".join(found.names), "low": p.min, "high": p.max} if found else {}
+    yield Limit(Cause.SCHEDULE if found else Cause.MINIMUM, least=p.min, numbers=numbers)
+    yield Limit(Cause.SCHEDULE if found else Cause.MAXIMUM, most=p.max, numbers=numbers, tells=True)
+    for knob, given in ((Knob.WORKERS, s.policy.workers), (Knob.CACHE, s.policy.cache.max_bytes)):
+        if given is not None:
+            yield Limit(Cause.MINIMUM, least=given.min, knob=knob)
+            yield Limit(Cause.MAXIMUM, most=given.max, knob=knob)
 
 
+_SIZES = (Knob.REPLICAS, Knob.WORKERS, Knob.CACHE)
 GUARDS: tuple[Callable[[Scene], Iterator[Limit]], ...] = (
     running_runs,
-    ill_provider,
-    failing_runs,
-    unknown_demand,
-    too_early,
-    fallback,
+    failures,
+    unknown,
     missing_pods,
     behavior,
     state,

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from agentscaler.core.settings import Settings
+from agentscaler.core.values import replace
+
+RECENT_SECONDS, LASTING_SECONDS = 900.0, 3600.0
+"""So far back the last minutes reach; and what is summed up of a service fades within about so long."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One applied change of the replica count; the HPA's rate policies count these."""
+    """One applied change of the replica count; positive where pods were added."""
 
     at: float
     amount: int
-    """Positive: pods added; negative: pods removed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +39,7 @@ class Moments:
     yy: float = 0.0
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Lateness:
     """Runs that began, and those of them that began too late, in decayed sums of about a day."""
 
@@ -45,9 +48,34 @@ class Lateness:
     seconds: float = 0.0
 
 
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """Runs that ended, and those of them that failed, in decayed sums of about an hour."""
+
+    runs: float = 0.0
+    failed: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Work:
+    """The work at one scrape, counted in runs that each hold one worker."""
+
+    running: float
+    queued: float
+    lasting: float
+    """Mean of the last scrapes, or what has surely jumped above it. A queue does not last: it goes when pods come."""
+    ahead: float
+    """What is expected when new pods are ready; above `lasting` only in a surge, and while its runs go on."""
+    surge: bool
+    """Whether the queue would take longer than was promised."""
+    certain: bool
+    """False where a part was not reported: then it is a lower bound, good for growing only."""
+    at: float = 0.0
+
+
 @dataclass(frozen=True)
 class Learned:
-    """What holds for the service and not for the moment. Stands in status and survives a restart."""
+    """What holds for the service and not for the moment."""
 
     start_up_seconds: float = 30.0
     """From a pod's creation to Ready: a slow-moving high estimate."""
@@ -60,34 +88,6 @@ class Learned:
     """What a run holds, as last learned, for while the load is too steady to tell it; 0 while it is not known."""
     memory_excess_bytes: float = 0.0
     """How far the worst pod stood above the line through memory: a slowly decaying maximum (the tail)."""
-
-
-@dataclass(frozen=True, slots=True)
-class Ended:
-    """Runs that ended within about an hour, in exponentially decayed sums."""
-
-    runs: float = 0.0
-    failed: float = 0.0
-
-
-@dataclass(frozen=True)
-class LastMinutes:
-    """Work of the last minutes: a restart rebuilds it from Prometheus."""
-
-    work: tuple[Sample, ...] = ()
-    """Runs in the system, running and waiting, at the last scrapes."""
-    peaks: tuple[Sample, ...] = ()
-    """Slots that the work needed; each holds from its time to that of the next one."""
-    surged_at: float = 0.0
-    """When a queue last was too long."""
-    called_at: float = 0.0
-    """When a call to the provider last ended."""
-    opened_at: float = 0.0
-    """When workers were last added to the pods."""
-    grown_since: float = 0.0
-    """Since when pods have held more than their runs explain; 0 while they do not."""
-    grown_run_bytes: float = 0.0
-    """What a run holds while runs are larger than what has been learned; 0 while they are not."""
 
 
 @dataclass(frozen=True)
@@ -105,11 +105,19 @@ class PodLimit:
 
 @dataclass(frozen=True)
 class Memory:
-    """Carried from one decision to the next."""
+    """Carried from one decision to the next. It stands in status, but for the fields of `LAST_MINUTES`."""
 
     settings: Settings | None = None
     """What the last decision set; None before the first one."""
     decided_at: float = 0.0
+    tuned_at: float = 0.0
+    """When workers were last added, or the cache was changed: pods take a while to show what that does."""
+    changes: tuple[Change, ...] = ()
+    learned: Learned = Learned()
+    pod_limit: PodLimit = PodLimit()
+    ended: Ended = Ended()
+    cut_tokens: float = 0.0
+    """Runs that scale-in may cut now."""
 
     manual_replicas: int | None = None
     """`spec.replicas` as last heeded: a change of it restarts from that size once."""
@@ -122,30 +130,31 @@ class Memory:
     """Whether somebody scaled the Deployment itself to zero, where it stays until somebody writes another size."""
 
     known_since: float | None = None
-    """Since when demand has been known without a break; None while it is not."""
     partial_since: float | None = None
-    """Since when demand has been known in part only."""
+    """Since when demand has been known without a break, and since when in part only; None while it is not so."""
     blind_observations: int = 0
     """How many in a row have not told the demand, not even in part."""
-
-    learned: Learned = field(default_factory=Learned)
-    last_minutes: LastMinutes = field(default_factory=LastMinutes)
-    pod_limit: PodLimit = field(default_factory=PodLimit)
-    needs: tuple[Sample, ...] = ()
-    """Sizes that hold like needs of the work: of external demand, of calls that hang, or there or named at a start."""
-    changes: tuple[Change, ...] = ()
-    """Applied changes of replicas, for rate policies. Stands in status."""
-    cut_tokens: float = 0.0
-    """Runs that scale-in may cut now."""
-    ended: Ended = Ended()
-    """What became of the runs of the last hour: the long window of the error budget."""
-
+    upstream_bad_since: float | None = None
+    upstream_calm_since: float | None = None
+    """Since when the provider has been failing, and since when it has been seen well; None while it is not so."""
     replicas_before_outage: int = 0
     """The pods that work kept before a failing provider began to hide it; 0 while none does."""
-    upstream_bad_since: float | None = None
-    """Since when the provider has been failing; None while it is well."""
-    upstream_calm_since: float | None = None
-    """Since when it has been well after a failure; None when nothing is to be taken back."""
-    breaker_tripped: bool = False
-    """Whether a breaker was seen open in this outage."""
-    cache_changed_at: float = 0.0
+
+    work: tuple[Work, ...] = ()
+    peaks: tuple[Sample, ...] = ()
+    """Slots that the work needed; each holds from its time to that of the next one."""
+    needs: tuple[Sample, ...] = ()
+    """Sizes that hold like needs of the work: of external demand, of calls that hang, or there or named at a start."""
+    called_at: float = 0.0
+    """When a call to the provider last ended."""
+    grown: Sample | None = None
+    """Since when pods have held more than their runs explain, and the bytes of a run once that is sure; else 0."""
+
+
+LAST_MINUTES = ("known_since", "work", "peaks", "needs", "called_at", "grown")
+"""What a restart reads from Prometheus again, or begins anew."""
+
+
+def with_last_minutes(memory: Memory, source: Memory) -> Memory:
+    """The memory with the last minutes of another one."""
+    return replace(memory, **{name: getattr(source, name) for name in LAST_MINUTES})

@@ -1,79 +1,90 @@
-"""What is applied of what is recommended: modes, other hands on the size, and the ranges that no limit moves."""
+"""What people say of the knobs: sizes that they name, modes, and the ranges that no limit moves."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from agentscaler.core.decision import Kept
-from agentscaler.core.draft import Draft
 from agentscaler.core.limits import Cause
-from agentscaler.core.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range
+from agentscaler.core.memory import Memory, Sample
+from agentscaler.core.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range, ReplicaPolicy
 from agentscaler.core.scene import Scene
-from agentscaler.core.settings import Breaker, Cache, Knob, Settings
+from agentscaler.core.settings import Breaker, Cache, Knob, Settings, size_of
 from agentscaler.core.values import replace
 
 _Values = TypeVar("_Values", Cache, Breaker)
 
 
-def applied(s: Scene, recommended: Settings) -> Settings:
-    """What is to be in force: modes, a full pause and other hands on the size have their say."""
-    live, bounds = s.live, s.policy.replicas
+def named_size(policy: Policy, memory: Memory) -> int | None:
+    """`spec.replicas`, where it has been changed since the last decision in mode Auto: that starts from it, once."""
+    p = policy.replicas
+    return p.manual if p.mode is Mode.AUTO and memory.manual_replicas not in {None, p.manual} else None
+
+
+def heed_orders(s: Scene) -> Memory:
+    """Take note of `spec.replicas`, and of a Deployment that somebody has scaled to zero.
+
+    It is somebody's zero where the last decision left pods and no schedule takes them, or where an adopted Deployment
+    is found so. A zero of our own is none, also where the decision was lost on its way into status.
+    """
+    memory, p, target, named = s.memory, s.policy.replicas, s.target, named_size(s.policy, s.memory)
+    last = memory.settings if memory.decided_at else None  # without a decision they are those of a forerunner
+    by_hand = (last.replicas > 0 if last else target.adopted) and p.min > 0 and not target.sized_by_us
+    stopped = s.current.replicas == 0 and (memory.stopped or (by_hand and not target.conflict))
+    memory = replace(memory, stopped=stopped)
+    if named is not None:
+        memory = replace(memory, needs=(Sample(s.now, float(named)),))
+        if named != target.replicas:  # what was there before counts no more
+            memory = replace(memory, work=(), peaks=())
+        if named and s.is_paused:
+            return memory  # nothing moves now: the size stands when the pause ends. Zero does not wait for that.
+        memory = replace(memory, open_order=max(named, p.min))
+    # Of an object that is new only the schema's default may be a number that nobody wrote.
+    written = p.manual != (ReplicaPolicy.manual if memory.manual_replicas is None else memory.manual_replicas)
+    is_law = p.mode is not Mode.AUTO and (memory.manual_is_law or written)
+    return replace(memory, manual_replicas=p.manual, manual_is_law=is_law)
+
+
+def applied(s: Scene, advice: Settings) -> Settings:
+    """What is to be in force: in mode Auto the advice; else what the user wrote, or what is in force.
+
+    So whoever switches a knob off in the middle of a load keeps what carries it.
+    """
+    p, live = s.policy, s.live
     if s.is_stopped:
         return replace(live, replicas=0)
-    settings = obey_modes(s.policy, live, recommended, keep_replicas=not s.memory.manual_is_law)
-    if s.is_paused and bounds.mode is Mode.AUTO:
-        settings = replace(settings, replicas=min(max(live.replicas, bounds.min), bounds.max))
+    replicas = min(max(live.replicas, p.replicas.min), p.replicas.max) if s.is_paused else advice.replicas
+    if p.replicas.mode is not Mode.AUTO:
+        replicas = p.replicas.manual if s.memory.manual_is_law else live.replicas
     if s.target.conflict:
         # Two hands on one size: nothing is taken away, and what demand needs comes back when its time has come.
-        grown = max(settings.replicas, live.replicas) if s.target.may_grow else live.replicas
-        settings = replace(settings, replicas=grown)
-    return settings
+        replicas = max(replicas, live.replicas) if s.target.may_grow else live.replicas
+    workers = advice.workers if p.workers.mode is Mode.AUTO else p.workers.initial or live.workers
+    cache = advice.cache if p.cache.mode is Mode.AUTO else each_value(live.cache, p.cache, _written)
+    breaker = advice.breaker if p.breaker.mode is Mode.AUTO else each_value(live.breaker, p.breaker, _written)
+    return replace(advice, replicas=replicas, workers=workers, cache=cache, breaker=breaker)
 
 
-def kept_by_hand(s: Scene, d: Draft, settings: Settings) -> Iterator[Kept]:
+def kept_by_hand(s: Scene, advice: Settings, settings: Settings) -> Iterator[Kept]:
     """What stands above all limits: other hands on the size, and modes that do not act."""
-    advised, modes = d.settings, {Knob.REPLICAS: s.policy.replicas.mode, Knob.WORKERS: s.policy.workers.mode}
-    sizes = {Knob.REPLICAS: (advised.replicas, settings.replicas), Knob.WORKERS: (advised.workers, settings.workers)}
-    for knob, (wanted, value) in sizes.items():
-        if value is not None and value != wanted:
-            cause = Cause.OTHER_WRITER if s.target.conflict and modes[knob] is Mode.AUTO else Cause.MODE
-            yield Kept(knob, cause.label, value, cause.reason, cause.words.format(mode=modes[knob]))
+    for knob, mode in ((Knob.REPLICAS, s.policy.replicas.mode), (Knob.WORKERS, s.policy.workers.mode)):
+        if (value := size_of(settings, knob)) is not None and value != size_of(advice, knob):
+            cause = Cause.OTHER_WRITER if s.target.conflict and mode is Mode.AUTO else Cause.MODE
+            yield Kept(knob, cause.label, value, cause.reason, cause.words.format(mode=mode))
 
 
-def obey_modes(policy: Policy, current: Settings, recommended: Settings, *, keep_replicas: bool) -> Settings:
-    """Auto: the recommendation. Else what the user wrote, `spec.replicas` and `initial`, or what is in force.
-
-    So whoever switches a knob off in the middle of a load keeps what carries it. `keep_replicas`: nobody has written
-    `spec.replicas` for this mode.
-    """
-    settings = recommended
-    if policy.replicas.mode is not Mode.AUTO:
-        settings = replace(settings, replicas=current.replicas if keep_replicas else policy.replicas.manual)
-    if policy.workers.mode is not Mode.AUTO:
-        initial = policy.workers.initial
-        settings = replace(settings, workers=current.workers if initial is None else initial)
-    if policy.cache.mode is not Mode.AUTO:
-        settings = replace(settings, cache=_each(current.cache, policy.cache, _written))
-    if policy.breaker.mode is not Mode.AUTO:
-        settings = replace(settings, breaker=_each(current.breaker, policy.breaker, _written))
-    return settings
-
-
-def inside_ranges(policy: Policy, settings: Settings) -> Settings:
-    """The settings with cache and breaker inside the user's bounds."""
-    cache, breaker = _each(settings.cache, policy.cache, _inside), _each(settings.breaker, policy.breaker, _inside)
-    return replace(settings, cache=cache, breaker=breaker)
-
-
-def _each(values: _Values, policy: CachePolicy | BreakerPolicy, rule: Callable[[Range, Any], int | None]) -> _Values:
+def each_value(
+    values: _Values, policy: CachePolicy | BreakerPolicy, rule: Callable[[Range, int | None], int | None]
+) -> _Values:
     """Each value after a rule, with the policy's range of the same name; without a range it is left to the agent."""
     now = vars(values)
     return replace(values, **{name: r and rule(r, now[name]) for name, r in vars(policy).items() if name in now})
 
 
-def _inside(bounds: Range, value: int | None) -> int | None:
-    return None if value is None else bounds.clamped(value)
+def inside(values: _Values, policy: CachePolicy | BreakerPolicy) -> _Values:
+    """The values inside the user's ranges."""
+    return each_value(values, policy, lambda bounds, value: None if value is None else bounds.clamped(value))
 
 
 def _written(bounds: Range, value: int | None) -> int | None:

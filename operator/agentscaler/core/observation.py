@@ -8,6 +8,8 @@ from enum import StrEnum
 
 RATE_SECONDS = 60.0
 """So far the shortest rates look back."""
+BY_CHANCE = 2.0
+"""So many standard deviations of what is measured may be chance."""
 
 
 class Health(StrEnum):

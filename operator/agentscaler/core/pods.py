@@ -2,28 +2,24 @@
 
 from __future__ import annotations
 
-from agentscaler.core.memory import Learned
+from agentscaler.core.memory import RECENT_SECONDS, Learned
 from agentscaler.core.scene import Scene
-from agentscaler.core.target import Pod, Target
 from agentscaler.core.values import replace
 
-LONGEST_START_UP_SECONDS = 900.0
-"""A pod that took longer has lost readiness and found it again: its Ready time is not that of its start."""
 PATIENCE, LEAST_PATIENCE_SECONDS = 3.0, 120.0
 """So many start-ups, and so long at least, a pod is waited for."""
 
 
-def learn_start_up(learned: Learned, target: Target) -> Learned:
+def learn_start_up(s: Scene) -> Learned:
     """A high estimate: it rises half-way to a slower start at once, and falls a fifth of the way to a faster one."""
-    estimate, seen = learned.start_up_seconds, learned.start_up_seen_at
-    new = ((p.ready_at, p.created_at) for p in target.pods if p.ready_at is not None and not p.restarted)
+    estimate, seen = s.memory.learned.start_up_seconds, s.memory.learned.start_up_seen_at
+    new = ((p.ready_at, p.created_at) for p in s.target.pods if p.ready_at is not None and not p.restarted)
     for ready_at, created_at in sorted(new):
-        if ready_at <= seen:
-            continue
-        seen, took = ready_at, max(1.0, ready_at - created_at)
-        if took <= LONGEST_START_UP_SECONDS:
+        took = max(1.0, ready_at - created_at)
+        if ready_at > seen and took <= RECENT_SECONDS:  # one that took longer has lost readiness and found it again
             estimate += (took - estimate) * (0.5 if took > estimate else 0.2)
-    return replace(learned, start_up_seconds=estimate, start_up_seen_at=seen)
+        seen = max(seen, ready_at)
+    return replace(s.memory.learned, start_up_seconds=estimate, start_up_seen_at=seen)
 
 
 def late_pods(s: Scene) -> str:
@@ -32,21 +28,11 @@ def late_pods(s: Scene) -> str:
     A pod that is older than one that did become ready is a broken pod, and no sign that pods do not come; so is one
     of a batch of which most came. One that was ready and restarts has come.
     """
-    if s.target.ready_replicas >= s.target.replicas:
+    pods, patience = s.target.pods, max(LEAST_PATIENCE_SECONDS, PATIENCE * s.memory.learned.start_up_seconds)
+    came = max((pod.created_at for pod in pods if pod.ready_at is not None or pod.was_ready), default=0.0)
+    young = [pod for pod in pods if pod.created_at >= came]
+    missing = [pod for pod in young if pod.ready_at is None and not pod.was_ready]
+    if s.target.ready_replicas >= s.target.replicas or 2 * len(missing) < len(young):
         return ""
-    came = max((pod.created_at for pod in s.target.pods if _came(pod)), default=0.0)
-    young = [pod for pod in s.target.pods if pod.created_at >= came]
-    missing = [pod for pod in young if not _came(pod)]
-    if 2 * len(missing) < len(young):
-        return ""
-    patience = max(LEAST_PATIENCE_SECONDS, PATIENCE * s.memory.learned.start_up_seconds)
-    for pod in missing:
-        if pod.problem:
-            return pod.problem
-        if s.now - pod.created_at > patience:
-            return "pods have not become ready for far longer than others took"
-    return ""
-
-
-def _came(pod: Pod) -> bool:
-    return pod.ready_at is not None or pod.was_ready
+    late = (pod for pod in missing if pod.problem or s.now - pod.created_at > patience)
+    return next((pod.problem or "pods have not become ready for far longer than others took" for pod in late), "")

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from math import ceil
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
-from agentscaler.core.behavior import HPA_TOLERANCE
+from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
 from agentscaler.core.decision import Diagnosis, Step
 from agentscaler.core.draft import Draft
 from agentscaler.core.fit import fit
+from agentscaler.core.limits import Cause
+from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.pods import late_pods
 from agentscaler.core.policy import Mode
 from agentscaler.core.provider import hides_demand
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import unknown_zone
-from agentscaler.core.settings import Knob, Settings, describe, moved
+from agentscaler.core.settings import Settings, describe, moved
 
 QUEUE_SHARE = 0.1
 """Below this share of the latency, waiting is not what makes it long."""
@@ -54,22 +55,24 @@ def diagnose(s: Scene) -> Diagnosis:
     return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * s.serving_pods else Diagnosis.STEADY
 
 
-def conditions(s: Scene, d: Draft) -> tuple[Condition, ...]:
+def conditions(s: Scene, d: Draft, memory: Memory) -> tuple[Condition, ...]:
     """The conditions that follow from the decision alone. Messages hold no number that drifts."""
-    limited = Condition(
-        ConditionType.SCALING_LIMITED,
-        bool(d.told),
-        *(d.told[-1] if d.told else (Reason.WITHIN_RANGE, "nothing keeps the knobs from what demand asks for")),
-    )
-    return (_scaling_active(s, d), _metrics_available(s), limited, _objective_unreachable(s), *_stalled(s))
-
-
-def _stalled(s: Scene) -> Iterator[Condition]:
+    found = (_scaling_active(s, d), _metrics_available(s), _scaling_limited(s, d, memory), _objective_unreachable(s))
     if problem := late_pods(s):
         why = f"pods do not come: {problem.split(':')[0]}"
-        yield Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
-    elif mend := unknown_zone(s.policy):
-        yield Condition(ConditionType.STALLED, True, Reason.INVALID_SCHEDULE, mend)
+        return *found, Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
+    mend = unknown_zone(s.policy)
+    return (*found, Condition(ConditionType.STALLED, True, Reason.INVALID_SCHEDULE, mend)) if mend else found
+
+
+def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
+    kind = ConditionType.SCALING_LIMITED
+    if memory.open_order is not None or s.memory_excess_bytes:
+        cause = Cause.MEMORY_PRESSURE if memory.open_order is None else Cause.NAMED_SIZE
+        return Condition(kind, True, cause.reason, cause.told)
+    if d.told:
+        return Condition(kind, True, d.told[-1].cause.reason, d.told[-1].condition)
+    return Condition(kind, False, Reason.WITHIN_RANGE, "nothing keeps the knobs from what demand asks for")
 
 
 def _scaling_active(s: Scene, d: Draft) -> Condition:
@@ -115,9 +118,8 @@ def _metrics_available(s: Scene) -> Condition:
 
 def _objective_unreachable(s: Scene) -> Condition:
     kind, objective = ConditionType.OBJECTIVE_UNREACHABLE, s.policy.objectives.latency
-    latency, wait = s.value(SignalName.LATENCY), s.value(SignalName.QUEUE_WAIT)
-    late = objective is not None and latency is not None and latency > objective.target_seconds
-    if late and wait is not None and latency is not None and wait < QUEUE_SHARE * latency:
+    latency, wait = s.amount(SignalName.LATENCY), s.value(SignalName.QUEUE_WAIT)
+    if objective and latency > objective.target_seconds and wait is not None and wait < QUEUE_SHARE * latency:
         why = (
             "the runs themselves take longer than objectives.latency allows; "
             "no capacity mends that: make runs shorter or the objective longer"
@@ -126,49 +128,39 @@ def _objective_unreachable(s: Scene) -> Condition:
     return Condition(kind, False, Reason.REACHABLE, "no latency objective is broken by the service time alone")
 
 
-def main_reason(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> Reason:
-    """Why the most weighty knob moved; without a move, what held it."""
-    for knob in moved(s.live, settings):
-        steps = _causes(d, knob, s.live, settings)
-        return steps[0].reason if steps else Reason.MANUAL
-    if s.policy.replicas.manual == 0:
-        return Reason.SCALED_TO_ZERO
-    if s.is_paused:
-        return Reason.PAUSED
-    if s.target.conflict:
-        return Reason.HOLDING_CONFLICT
-    if settings.replicas == 0:
-        return Reason.SCALED_TO_ZERO
-    if s.is_blind:
-        return Reason.HOLDING_UNKNOWN
-    if diagnosis is Diagnosis.DEPENDENCY_BOUND:
-        return Reason.HOLDING_DEPENDENCY
-    return d.kept[0].reason if d.kept else Reason.STEADY
-
-
-def summary(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> str:
-    """`replicas 2 -> 5, workers 8 -> 16: 40 runs and 3 waiting need 5 replicas (...)`."""
-    moves, whys = [], []
+def reason_and_summary(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> tuple[Reason, str]:
+    """Why the most weighty knob moved, and `replicas 2 -> 5, workers 8 -> 16: 40 runs and 3 waiting need 5 (...)`."""
+    moves, causes = [], []
     for knob in moved(s.live, settings):
         before, after = (describe(each, knob) for each in (s.live, settings))
         moves.append(f"{knob} {'-' if before is None else before} -> {'-' if after is None else after}")
-        whys += [step.message for step in _causes(d, knob, s.live, settings)]
+        causes.append(_causes([step for step in d.steps if step.knob is knob], before, after))
     if not moves:
-        if settings.replicas == 0:
-            return "no change: no pods are wanted"
-        return f"no change: {QUIET[diagnosis]}" + (f"; {d.kept[0].message}" if d.kept else "")
-    return f"{', '.join(moves)}: {'; '.join(dict.fromkeys(whys)) or 'as the resource says'}"
+        why = QUIET[diagnosis] + (f"; {d.kept[0].message}" if d.kept else "")
+        return _what_holds(s, d, diagnosis), f"no change: {why if settings.replicas else 'no pods are wanted'}"
+    why = "; ".join(dict.fromkeys(step.message for steps in causes for step in steps)) or "as the resource says"
+    return causes[0][0].reason if causes[0] else Reason.MANUAL, f"{', '.join(moves)}: {why}"
 
 
-def _causes(d: Draft, knob: Knob, current: Settings, settings: Settings) -> list[Step]:
-    """The first step that moved the knob the way it went in the end, and the last one, which may have cut it."""
-    steps = [step for step in d.steps if step.knob is knob]
-    before, after = describe(current, knob), describe(settings, knob)
-    if not steps or not isinstance(before, int) or not isinstance(after, int):
+def _what_holds(s: Scene, d: Draft, diagnosis: Diagnosis) -> Reason:
+    """The first that fits."""
+    holds = (
+        (s.policy.replicas.manual == 0, Reason.SCALED_TO_ZERO),
+        (s.is_paused, Reason.PAUSED),
+        (s.target.conflict, Reason.HOLDING_CONFLICT),
+        (s.live.replicas == 0, Reason.SCALED_TO_ZERO),
+        (s.is_blind, Reason.HOLDING_UNKNOWN),
+        (diagnosis is Diagnosis.DEPENDENCY_BOUND, Reason.HOLDING_DEPENDENCY),
+    )
+    return next((reason for fits, reason in holds if fits), d.kept[0].reason if d.kept else Reason.STEADY)
+
+
+def _causes(steps: list[Step], before: int | str | None, after: int | str | None) -> list[Step]:
+    """Of a knob's steps the first that moved it the way it went in the end, and the last one, which may have cut it."""
+    if not isinstance(before, int) or not isinstance(after, int):
         return steps[-1:]
     same_way = [step for step in steps if isinstance(step.after, int) and (step.after > before) == (after > before)]
-    first = same_way[0] if same_way else steps[-1]
-    return [first] if first is steps[-1] else [first, steps[-1]]
+    return same_way[:1] + steps[-1:]
 
 
 def hpa_replicas(s: Scene, workers: int) -> int | None:
@@ -176,6 +168,8 @@ def hpa_replicas(s: Scene, workers: int) -> int | None:
     running, ready, bounds = s.value(SignalName.IN_FLIGHT), s.target.ready_replicas, s.policy.replicas
     if running is None or ready < 1:
         return None if running is None else s.target.replicas
-    ratio = round(1000 * running) // ready / round(700 * workers)  # the HPA counts in thousandths
+    ratio = (
+        round(1000 * min(running, MOST_REPLICAS * workers)) // ready / round(700 * workers)
+    )  # the HPA counts in thousandths
     wanted = s.target.replicas if abs(ratio - 1.0) <= HPA_TOLERANCE else ceil(ratio * ready)
     return min(max(wanted, bounds.min), bounds.max)

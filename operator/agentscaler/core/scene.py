@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from math import ceil
 
-from agentscaler.core.behavior import MOST_REPLICAS
-from agentscaler.core.memory import LastMinutes, Memory, Sample
+from agentscaler.core.memory import Memory, Work
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Mode, Policy
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Target
-from agentscaler.core.work import Work
 
 
 class Knowledge(StrEnum):
@@ -30,33 +27,30 @@ class Knowledge(StrEnum):
 
 @dataclass(frozen=True)
 class Scene:
-    """`memory` has already learned from this tick."""
+    """When sizes and limits see it, `memory` has learned from this tick."""
 
     policy: Policy
     target: Target
     observation: Observation
     memory: Memory
     now: float
-    live: Settings
-    """What is in force."""
-    current: Settings
-    """The same with a size that a person has just named."""
+    elapsed: float
+    """Seconds since the last decision, as far as rates look back: what happened before that is not known."""
+    value: Callable[[SignalName], float | None]
+    """The trusted value of a signal."""
     knowledge: Knowledge
-    workers_in_force: int | None
-    """The limit that pods work under now: what was set last, else what they report."""
-    work: Work | None
-    """None while it is not known."""
-    caution: float
-    """So many times the usual room is kept, for so many times as long: it follows from how many runs were late."""
+    live: Settings
+    current: Settings
+    """What is in force; and the same with a size that a person has just named."""
 
-    def value(self, name: SignalName) -> float | None:
-        """Short for the trusted value of a signal."""
-        return self.observation.value(name)
+    def amount(self, name: SignalName) -> float:
+        """The trusted value of a signal, or 0: where what is not known is to count for nothing."""
+        return self.value(name) or 0.0
 
     @property
-    def last_minutes(self) -> LastMinutes:
-        """What is remembered of the last minutes."""
-        return self.memory.last_minutes
+    def work(self) -> Work | None:
+        """That of now, once `measure_work` has taken it in; None while nothing is known of it."""
+        return None if self.is_blind else self.memory.work[-1]
 
     @property
     def is_blind(self) -> bool:
@@ -74,16 +68,19 @@ class Scene:
         return self.policy.paused_scale_in and self.policy.paused_scale_out
 
     @property
-    def memory_budget_bytes(self) -> float | None:
-        """What the memory objective leaves a pod to use; None without a limit or an objective."""
-        ratio, limit = self.policy.objectives.memory_ratio, self.target.memory_limit_bytes
-        return ratio * limit if ratio is not None and limit is not None else None
+    def scraped_at(self) -> float:
+        """When the running work was counted."""
+        return self.observation.signal(SignalName.IN_FLIGHT).observed_at or self.observation.evaluated_at
 
     @property
-    def memory_excess_bytes(self) -> float:
-        """What the worst pod holds above the memory objective; 0 where that is not known."""
-        worst, budget = self.value(SignalName.MEMORY_MAX_BYTES), self.memory_budget_bytes
-        return max(worst - budget, 0.0) if worst is not None and budget is not None else 0.0
+    def known_for_seconds(self) -> float:
+        """For how long signals have been known without a break."""
+        return 0.0 if self.memory.known_since is None else self.now - self.memory.known_since
+
+    @property
+    def workers_in_force(self) -> int:
+        """The limit that pods work under now: what was set last, else what they report; 0 where neither is known."""
+        return self.live.workers or int(self.amount(SignalName.WORKER_LIMIT))
 
     @property
     def serving_pods(self) -> int:
@@ -92,27 +89,13 @@ class Scene:
         return max(self.target.ready_replicas, old, 1)
 
     @property
-    def known_for_seconds(self) -> float:
-        """For how long signals have been known without a break."""
-        since = self.memory.known_since
-        return self.now - since if since is not None else 0.0
+    def memory_budget_bytes(self) -> float | None:
+        """What the memory objective leaves a pod to use; None without a limit or an objective."""
+        ratio, limit = self.policy.objectives.memory_ratio, self.target.memory_limit_bytes
+        return ratio * limit if ratio is not None and limit is not None else None
 
     @property
-    def external_replicas(self) -> int | None:
-        """Replicas for demand that stands elsewhere than in the agent; 0 where there is none by the user's word."""
-        target = self.policy.replicas.external_target
-        if target is None:
-            return 0
-        value = self.observation.at_least(SignalName.EXTERNAL_DEMAND)
-        return None if value is None else ceil(min(value / target, MOST_REPLICAS) - 1e-9)
-
-
-def replicas_for(runs: float, each: float) -> int:
-    """Replicas that hold so many runs, one at least."""
-    return max(ceil(min(runs / each, MOST_REPLICAS) - 1e-9), 1)
-
-
-def held(samples: tuple[Sample, ...], now: float, window: float) -> tuple[Sample, ...]:
-    """Those that held at some time of the window; each holds until the next one."""
-    older = bisect_right(samples, now - window, key=lambda sample: sample.at)
-    return samples[max(older - 1, 0) :] if window else ()
+    def memory_excess_bytes(self) -> float:
+        """What the worst pod holds above the memory objective; 0 where that is not known."""
+        budget = self.memory_budget_bytes
+        return 0.0 if budget is None else max(self.amount(SignalName.MEMORY_MAX_BYTES) - budget, 0.0)

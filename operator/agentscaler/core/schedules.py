@@ -16,8 +16,6 @@ from zoneinfo import ZoneInfo
 from agentscaler.core.policy import Policy, ReplicaPolicy, Schedule
 from agentscaler.core.values import replace
 
-DAY_MINUTES = 24 * 60
-
 
 @dataclass(frozen=True, slots=True)
 class Window:
@@ -40,22 +38,14 @@ def zone(name: str) -> tzinfo | None:
 
 
 def is_active(schedule: Schedule, now: float) -> bool:
-    """Whether the schedule holds; never in a time zone that is not known."""
+    """Whether the schedule holds, also one that began yesterday; never in a time zone that is not known."""
     where = zone(schedule.time_zone)
     if where is None:
         return False
-    today = datetime.fromtimestamp(now, where).date()
-    start, end = schedule.start_minute, schedule.end_minute
-    if end > start:
-        return _holds(schedule, where, today, end, now)
-    # One that began yesterday may last until today.
-    return any(_holds(schedule, where, day, end + DAY_MINUTES, now) for day in (today, today - timedelta(days=1)))
-
-
-def _holds(schedule: Schedule, where: tzinfo, day: date, end: int, now: float) -> bool:
-    if day.weekday() not in schedule.days:
-        return False
-    return _instant(day, schedule.start_minute, where) <= now < _instant(day, end, where)
+    today, start, end = datetime.fromtimestamp(now, where).date(), schedule.start_minute, schedule.end_minute
+    end = end if end > start else end + 24 * 60
+    days = (day for day in (today, today - timedelta(days=1)) if day.weekday() in schedule.days)
+    return any(_instant(day, start, where) <= now < _instant(day, end, where) for day in days)
 
 
 def _instant(day: date, minute: int, where: tzinfo) -> float:
@@ -87,13 +77,8 @@ def _given(values: Iterable[int | None]) -> list[int]:
 def heed_schedules(policy: Policy, replicas: int, now: float) -> Policy:
     """The policy with the bounds of now in the place of the ordinary ones.
 
-    A pause stretches them to the present size as far as any window reaches: what begins or ends during a pause moves
+    A pause stretches them to the present `replicas` as far as any window reaches: what begins or ends in a pause moves
     nothing in the direction that is paused.
-
-    Args:
-        policy: The effective policy.
-        replicas: What the target's spec asks for now.
-        now: Unix seconds.
     """
     bounds = policy.replicas
     if not bounds.schedules:

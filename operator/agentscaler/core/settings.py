@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Any
 
 from agentscaler.core.values import replace
 
@@ -62,9 +63,20 @@ class Settings:
 _FIELDS = {Knob.REPLICAS: "replicas", Knob.WORKERS: "workers", Knob.CACHE: "cache", Knob.CIRCUIT_BREAKER: "breaker"}
 
 
-def with_knob(settings: Settings, knob: Knob, source: Settings) -> Settings:
-    """The settings with one knob family taken from another set."""
-    return replace(settings, **{_FIELDS[knob]: getattr(source, _FIELDS[knob])})
+def with_value(settings: Settings, knob: Knob, value: int | Cache | Breaker | None) -> Settings:
+    """The settings with another value of one knob; of the cache a number is its size."""
+    new: Any = replace(settings.cache, max_bytes=value) if knob is Knob.CACHE and isinstance(value, int) else value
+    return replace(settings, **{_FIELDS[knob]: new})
+
+
+def without(settings: Settings, knob: Knob) -> Settings:
+    """The settings with one knob left to the agent."""
+    return with_value(settings, knob, getattr(Settings(settings.replicas), _FIELDS[knob]))
+
+
+def size_of(settings: Settings, knob: Knob) -> int | None:
+    """The number that limits bound: replicas, workers, or the bytes of the cache."""
+    return {Knob.REPLICAS: settings.replicas, Knob.WORKERS: settings.workers}.get(knob, settings.cache.max_bytes)
 
 
 def moved(before: Settings, after: Settings) -> list[Knob]:

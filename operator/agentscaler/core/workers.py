@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from math import inf
-
 from agentscaler.api.conditions import Reason
 from agentscaler.core.draft import Draft
 from agentscaler.core.fit import fit, fit_beside_a_rare_run
 from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Scene
+from agentscaler.core.settings import Knob
 
 WORTH_A_CHANGE, WORTH_A_RESTART = 1.08, 1.25
 """More workers are set from so many times those of now on; the second where only a restart brings them."""
@@ -17,35 +16,36 @@ STEP, SURGE_STEP = 1.35, 2.0
 """Workers grow by so much at a time, since what more runs take is seen before still more come: when a run has ended, or
 after a minute. They grow by the second number with each scrape where runs wait."""
 DEFAULT_WORKERS = 8
+"""Where neither the user nor the agent names any."""
 
 
 def size_pods(s: Scene, d: Draft) -> Draft:
-    """Workers grow to the most runs that surely fit. Only limits take them away."""
-    p, now = s.policy.workers, d.settings.workers
-    fits = fit(s, surely=True) if s.work is not None and p.mode is not Mode.OFF else None  # what nobody sees is held
-    if fits is None or now is None:
+    """Workers grow to the most runs that surely fit. Only limits take them away; what nobody sees is held."""
+    p, work = s.policy.workers, s.work
+    if p.mode is Mode.OFF:
         return d
-    worth = WORTH_A_RESTART if s.target.restart_delivery else WORTH_A_CHANGE
-    fits = min(max(fits, p.min), p.max)
-    surge, opened_at = s.work is not None and s.work.surge, s.last_minutes.opened_at
-    scraped_at = s.observation.signal(SignalName.IN_FLIGHT).observed_at or s.now
+    if d.settings.workers is None and not s.is_paused and (start := p.initial or s.workers_in_force):
+        d = d.set("first", Knob.WORKERS, min(max(start, p.min), p.max), Reason.INITIAL, "the start value")
+    now, fits = d.settings.workers, fit(s, surely=True)
+    if work is None or fits is None or now is None:
+        return d
+    fits, worth = min(max(fits, p.min), p.max), WORTH_A_RESTART if s.target.restart_delivery else WORTH_A_CHANGE
     shows_in = s.value(SignalName.SERVICE_TIME) if sized_for(s, now) == now else None  # once pods have the last step
-    pause = 0.0 if surge else min(shows_in or inf, RATE_SECONDS)
-    unsure = s.last_minutes.grown_since and not s.last_minutes.grown_run_bytes  # runs may have grown
-    may_grow = scraped_at > opened_at + pause and not unsure
-    steps = max(int((SURGE_STEP if surge else STEP) * now), now + 1) if may_grow else now
-    steps = steps if p.mode is Mode.AUTO else fits  # advice does not wait for what is not done
-    wanted = min(fits, steps) if fits >= worth * now else now
-    return d.workers("plan", wanted, Reason.ECONOMY, f"{fits} runs fit into a pod")
+    pause = 0.0 if work.surge else min(shows_in or RATE_SECONDS, RATE_SECONDS)
+    unsure = s.memory.grown is not None and not s.memory.grown.value  # runs may have grown
+    may_grow = s.scraped_at > s.memory.tuned_at + pause and not unsure
+    step = max(int((SURGE_STEP if work.surge else STEP) * now), now + 1) if may_grow else now
+    wanted = min(fits, step) if p.mode is Mode.AUTO else fits  # advice does not wait for what is not done
+    why = f"{fits} runs fit into a pod"
+    return d.set("plan", Knob.WORKERS, wanted, Reason.ECONOMY, why) if fits >= worth * now else d
 
 
 def sized_for(s: Scene, workers: int | None) -> int:
     """Workers that replicas may count on: what has not reached the pods does no work."""
-    mode, reported = s.policy.workers.mode, s.value(SignalName.WORKER_LIMIT)
-    fixed = mode is Mode.OFF or (mode is Mode.RECOMMEND and s.policy.replicas.mode is Mode.AUTO)
-    known = s.workers_in_force or s.policy.workers.initial or DEFAULT_WORKERS
-    found = known if fixed else workers or known
-    return max(min(found, int(reported)) if reported else found, 1)
+    p, reported = s.policy.workers, s.value(SignalName.WORKER_LIMIT)
+    fixed = p.mode is Mode.OFF or (p.mode is Mode.RECOMMEND and s.policy.replicas.mode is Mode.AUTO)
+    found = (None if fixed else workers) or s.workers_in_force or p.initial or DEFAULT_WORKERS
+    return max(min(found, int(reported or found)), 1)
 
 
 def usual_runs(s: Scene, workers: int | None) -> int:

@@ -46,7 +46,23 @@ def _sizes_follow_two_formulas(plain: Plain) -> None:
             holder.pop(name, None)
 
 
-STEPS: Final[tuple[Step, ...]] = (_orders_alone_are_law, _sizes_follow_two_formulas)
+def _last_minutes_stand_with_the_rest(plain: Plain) -> None:
+    """They were a value of their own, which records hold; workers and cache had a time each."""
+    last = plain.pop("last_minutes", {})
+    plain.pop("breaker_tripped", None)  # the signals tell it
+    if tuned_at := max(plain.pop("cache_changed_at", 0.0), last.get("opened_at", 0.0)):
+        plain["tuned_at"] = tuned_at
+    plain.update({name: last[name] for name in ("peaks", "called_at") if name in last})
+    if last.get("grown_since"):
+        plain["grown"] = {"at": last["grown_since"], "value": last["grown_run_bytes"]}
+    surged = [each for each in last.get("work", ()) if each["at"] <= last["surged_at"]][-1:]
+    for each in last.get("work", ()):
+        runs = dict.fromkeys(("running", "lasting", "ahead"), each["value"])
+        work = {**runs, "queued": 0.0, "surge": each in surged, "certain": True, "at": each["at"]}
+        plain.setdefault("work", []).append(work)
+
+
+STEPS: Final[tuple[Step, ...]] = (_orders_alone_are_law, _sizes_follow_two_formulas, _last_minutes_stand_with_the_rest)
 """The first one leads from what was written before there were versions to version 2."""
 VERSION: Final = len(STEPS) + 1
 

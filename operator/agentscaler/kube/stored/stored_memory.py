@@ -12,13 +12,11 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import LAST_MINUTES, Memory, with_last_minutes
 from agentscaler.kube.stored import memory_versions
 
 MOST_CHANGES: Final = 40
 """Newest changes of replicas that are kept; older ones are folded into the oldest of them."""
-_REBUILT: Final = frozenset({"needs", "known_since", "last_minutes"})
-"""Windows are rebuilt from Prometheus; `known_since` starts anew, so that a full window passes before any saving."""
 _ORDERS: Final = ("manual_replicas", "manual_is_law", "open_order", "stopped")
 """A size counts as named where it differs from these: with stale ones a restart repeats an order, or misses one."""
 _OPEN_SLOTS: Final = 1.3
@@ -36,7 +34,7 @@ def encode(memory: Memory) -> dict[str, Any]:
         folded, kept = changes[:-MOST_CHANGES], changes[-MOST_CHANGES:]
         amount = kept[0].amount + sum(each.amount for each in folded)
         changes = (replace(kept[0], amount=amount), *kept[1:])
-    kept_fields = {field.name for field in fields(Memory)} - _REBUILT
+    kept_fields = {field.name for field in fields(Memory)} - set(LAST_MINUTES)
     plain = _ADAPTER.dump_python(
         replace(memory, changes=changes), mode="json", include=kept_fields, exclude_defaults=True
     )
@@ -72,7 +70,7 @@ def decode(plain: Mapping[str, Any]) -> Memory:
         except ValidationError as error:
             _drop(rest, error.errors(include_url=False, include_context=False)[0]["loc"])
         else:
-            return replace(memory, **{name: getattr(_DEFAULT, name) for name in _REBUILT})
+            return with_last_minutes(memory, _DEFAULT)
 
 
 def _drop(plain: dict[str, Any], place: tuple[int | str, ...]) -> None:

@@ -1,0 +1,113 @@
+"""What a pod holds in memory: a base and so much for each run, a line through what pods have held.
+
+Two things stand above that line. A rare run fills one pod: that is the tail. Runs that have grown fill all of them.
+"""
+
+from __future__ import annotations
+
+from math import sqrt
+from typing import NamedTuple
+
+from agentscaler.core.memory import LASTING_SECONDS, Learned, Memory, Moments, Sample
+from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS, SignalName
+from agentscaler.core.scene import Scene
+from agentscaler.core.values import replace
+
+LEAST_SAMPLES, LEAST_SPREAD_RUNS, LEAST_RUN_BYTES = 8.0, 0.4, 1024.0
+"""Samples, and deviation of the runs of a pod, below which a line says nothing; a slope below the third is noise."""
+TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
+"""A rare run is remembered for about so long; after so long without another one, kills take no workers, either."""
+GROWN, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
+"""Where pods hold so many times what the line says, runs have grown: fewer fit. After them that fades."""
+
+
+class Line(NamedTuple):
+    """Bytes of a pod without runs and cache, and of a run."""
+
+    base: float
+    run: float
+
+
+def load_moves(m: Moments) -> bool:
+    """Whether the runs of a pod have varied enough to tell what one of them holds."""
+    return m.n > 0 and (m.xx - m.x * m.x / m.n) / m.n >= LEAST_SPREAD_RUNS**2
+
+
+def fitted_line(learned: Learned) -> Line | None:
+    """Least squares; None while the samples say too little. Under a steady load only the base is learned anew."""
+    m, slope = learned.memory, learned.run_bytes
+    if load_moves(m):
+        slope = (m.xy - m.x * m.y / m.n) / (m.xx - m.x * m.x / m.n)
+    known = m.n >= LEAST_SAMPLES and slope >= LEAST_RUN_BYTES
+    return Line(max((m.y - slope * m.x) / m.n, 0.0), slope) if known else None
+
+
+def steepest(line: Line, learned: Learned) -> Line:
+    """The steepest line that noise may hide; it meets the other one at the usual runs."""
+    m, slope = learned.memory, learned.run_bytes or line.run
+    xx, xy, yy = m.xx - m.x * m.x / m.n, m.xy - m.x * m.y / m.n, m.yy - m.y * m.y / m.n
+    unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (m.n - 2.0)
+    more = BY_CHANCE * sqrt(unexplained / max(m.n * LEAST_SPREAD_RUNS**2, xx))
+    return Line(line.base - more * m.x / m.n, line.run + more)
+
+
+def learn_footprint(s: Scene) -> Learned:
+    """Take in what pods hold."""
+    mean, worst = s.value(SignalName.MEMORY_MEAN_BYTES), s.value(SignalName.MEMORY_MAX_BYTES)
+    running, fullest = s.value(SignalName.IN_FLIGHT), s.value(SignalName.IN_FLIGHT_MAX)
+    learned, pods, cache = s.memory.learned, s.amount(SignalName.PODS_REPORTING), _cache_bytes(s)
+    if mean is None or worst is None or running is None or fullest is None or cache is None or pods < 1:
+        return learned
+    x, y, m, k = running / pods, max(mean - cache, 0.0), learned.memory, 0.5 ** (s.elapsed / LASTING_SECONDS)
+    sums = Moments(m.n * k + 1, m.x * k + x, m.y * k + y, m.xx * k + x * x, m.xy * k + x * y, m.yy * k + y * y)
+    line = fitted_line(replace(learned, memory=sums))
+    above = worst - cache - line.base - _run_of_now(s, line) * fullest if line else 0.0
+    tail = max(learned.memory_excess_bytes * 0.5 ** (s.elapsed / TAIL_HALF_LIFE_SECONDS), above)
+    return replace(learned, memory=sums, run_bytes=line.run if line else 0.0, memory_excess_bytes=tail)
+
+
+def _cache_bytes(s: Scene) -> float | None:
+    """0 where there is no cache; None where its size is not told: it would be taken for runs."""
+    return s.value(SignalName.CACHE_BYTES) if SignalName.CACHE_BYTES in s.observation.signals else 0.0
+
+
+def _run_of_now(s: Scene, line: Line) -> float:
+    """Bytes of a run: what runs hold now where they have grown, which the line of the last hour learns slowly.
+
+    A rare run fills one pod only, and lifts the mean of few: the other pods have to show it, too.
+    """
+    mean, running = s.amount(SignalName.MEMORY_MEAN_BYTES), s.amount(SignalName.IN_FLIGHT)
+    pods, cache = s.amount(SignalName.PODS_REPORTING), _cache_bytes(s)
+    if cache is None or not 1 <= pods <= running:
+        return line.run
+    worst, fullest = s.value(SignalName.MEMORY_MAX_BYTES) or mean, s.value(SignalName.IN_FLIGHT_MAX) or running / pods
+    groups = [(pods, running, mean * pods)]
+    if running - fullest >= pods - 1 > 0:
+        groups.append((pods - 1, running - fullest, mean * pods - worst))
+    grown = all(held > GROWN * ((line.base + cache) * count + line.run * runs) for count, runs, held in groups)
+    return (mean - line.base - cache) / (running / pods) if grown else line.run
+
+
+def watch_growth(s: Scene) -> Memory:
+    """Take in whether runs have grown. That fades: a scrape with few runs does not tell that they shrank.
+
+    Memory and runs may come from different scrapes, and then a spike or a lull looks like larger runs. So unless a pod
+    is above its objective, memory is shared among the usual runs at least, and has to be so an interval later, too.
+    """
+    line, last = fitted_line(s.memory.learned), s.memory.grown
+    if line is None:
+        return replace(s.memory, grown=None)
+    run, running, urgent = _run_of_now(s, line), s.amount(SignalName.IN_FLIGHT), s.memory_excess_bytes > 0
+    if running and s.work is not None and not (urgent or s.work.queued):
+        run *= running / max(running, min(s.work.lasting, s.serving_pods * s.workers_in_force))
+    since, fading = last.at if last else s.now, grown_run(s) * 0.5 ** (s.elapsed / GROWN_HALF_LIFE_SECONDS)
+    if max(run, fading) <= line.run:
+        undecided = last is not None and running < s.serving_pods and s.now - since < RATE_SECONDS
+        return replace(s.memory, grown=Sample(since, 0.0) if undecided else None)
+    lasts = s.scraped_at > since and round(s.now - since) >= s.policy.interval_seconds
+    return replace(s.memory, grown=Sample(since, max(run, fading) if urgent or lasts or fading else 0.0))
+
+
+def grown_run(s: Scene) -> float:
+    """Bytes of a run while runs surely are larger than the line says; else 0."""
+    return s.memory.grown.value if s.memory.grown else 0.0
