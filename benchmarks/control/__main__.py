@@ -58,7 +58,7 @@ def _section(part: Part, results: Results, tuned: dict[str, list[Entry]]) -> str
 
 
 def _judge(part: Part, results: Results) -> list[bars.Line]:
-    lines = bars.judge(results, part.bar)
+    lines = bars.judge(results, part.bar) if part.bar else []
     if part.outages:
         lines += bars.judge_outages(results, "agentscaler, fixed breaker")
     return lines
@@ -96,7 +96,7 @@ def main() -> None:
     headline = table.headline(headlines, [OURS.label, *(version.label for version in arguments.beside)])
     console.print(headline, markup=False, highlight=False, soft_wrap=True)
     if not (arguments.trace or arguments.part):
-        last = [*step.judge(step.steps(range(arguments.seeds))), step.decide_line()]
+        last = [*step.judge(step.steps(range(arguments.seeds))), step.decide_beside(arguments.beside)]
         for line in last:
             console.print(str(line), markup=False, highlight=False, soft_wrap=True)
         lines += last

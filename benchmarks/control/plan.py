@@ -23,7 +23,8 @@ class Part:
     title: str
     variant: Variant
     entries: tuple[Entry, ...]
-    bar: Bar
+    bar: Bar | None
+    """None where no policy can keep the promise: then it compares, and judges nothing."""
     tuned: tuple[str, ...] = ()
     outages: bool = False
     headline: bool = False
@@ -72,8 +73,6 @@ PARTS = (
         outages=True,
         headline=True,
     ),
-)
-MORE = (
     Part(
         "workers free, a cache in each pod",
         Variant(workers=Workers.FREE, cache_bytes=256 * 2**20, sticky=True),
@@ -85,9 +84,11 @@ MORE = (
         "workers free, a provider's limit of 500 calls a minute",
         Variant(workers=Workers.FREE, calls_per_minute=500),
         (OURS, HPA),
-        Bar(),
+        None,
         headline=True,
     ),
+)
+MORE = (
     Part(
         "workers free, outages",
         Variant(workers=Workers.FREE, outages=True),

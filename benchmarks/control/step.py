@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from operator import call
 
 import numpy as np
 
@@ -11,7 +13,9 @@ from agentscaler.simulate.model import Variant, Workers
 from agentscaler.simulate.product import Agentscaler
 from agentscaler.simulate.run import Case, play, prepare
 from benchmarks.control.bars import OURS, Line
+from benchmarks.control.cells import each
 from benchmarks.control.loads import calls
+from benchmarks.control.versions import Version
 
 STEP_AT = 1200.0
 LOOKED_AT_SECONDS = 1200.0
@@ -69,11 +73,21 @@ def judge(found: list[Step]) -> list[Line]:
     ]
 
 
+def decide_beside(versions: Sequence[Version]) -> Line:
+    """The time of `decide`, and right after it that of each other version: times follow the machine."""
+    ours, theirs = decide_line(), []
+    for version in versions:
+        with version.in_new_processes():
+            [line] = each(call, [decide_line], lambda: None, processes=1)
+        theirs.append(f"{version.label}: {line.measured}")
+    return replace(ours, measured="; ".join([ours.measured, *theirs]))
+
+
 def decide_line() -> Line:
     """The mean time of one decision on this machine now."""
     policy = Agentscaler()
     play(_case(0, Workers.FREE), policy)
-    each = 1000 * policy.decide_seconds / policy.decided
+    took = 1000 * policy.decide_seconds / policy.decided
     return Line(
-        f"decide takes at most {DECIDE_MILLISECONDS} ms", f"{each:.2f} ms on average", each <= DECIDE_MILLISECONDS
+        f"decide takes at most {DECIDE_MILLISECONDS} ms", f"{took:.2f} ms on average", took <= DECIDE_MILLISECONDS
     )

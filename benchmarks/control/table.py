@@ -80,8 +80,9 @@ def markdown(results: Results) -> str:
 
 
 def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
-    """A line for each variant and policy (none named: all); actions and reversals are those of the worst trace."""
+    """A line for each variant and policy (none named: all); actions and reversals of the worst trace, then means."""
     columns = ["variant", "core", "cost", "over the best pair", "traces above 1 %", "actions/h", "reversals/h"]
+    columns += ["violations %", "wasted calls %", "tokens billed %"]
     lines = [_line(columns), _line(["---"] * len(columns))]
     lines += [
         _line([each.title, policy, *_summed_up(each, policy)])
@@ -94,12 +95,17 @@ def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
 def _summed_up(results: Results, policy: str) -> list[str]:
     paired = Results(results.title, tuple(row for row in results.of(policy) if row.cost_ratio_hindsight))
     late = {trace: results.mean(policy, trace, lambda row: row.violation_percent) for trace in results.traces}
+    rows = results.of(policy)
+    billed = [row.tokens_billed_percent for row in rows if row.tokens_billed_percent is not None]
     return [
         f"{results.geometric(policy).value:.3f}",
         f"{paired.geometric(policy, lambda row: row.cost_ratio_hindsight or 1.0).value:.3f}" if paired.rows else "-",
         ", ".join(f"{trace} {percent:.2f}" for trace, percent in late.items() if percent > GATE_PERCENT) or "none",
         f"{results.worst(policy, lambda row: row.actions_per_hour)[1]:.1f}",
         f"{results.worst(policy, lambda row: row.reversals_per_hour)[1]:.1f}",
+        f"{np.mean(list(late.values())):.2f}",
+        f"{np.mean([row.wasted_calls_percent for row in rows]):.2f}",
+        f"{np.mean(billed):.1f}" if billed else "-",
     ]
 
 
