@@ -59,6 +59,7 @@ check: setup ## Lint, types, layers, drift of generated files, lines and links o
 	$(BIN)/lint-imports
 	$(BIN)/python -m agentscaler.api.crd --check
 	$(BIN)/python -m agentscaler.api.reference --check
+	$(BIN)/python -m agentscaler.api.contract --check
 	$(BIN)/python -m agentscaler.frameworks.docs --check
 	$(BIN)/python charts/values.py --check
 	$(BIN)/python charts/dashboard.py --check
@@ -68,9 +69,10 @@ format: setup ## Format the code
 	$(BIN)/ruff check --fix
 	$(BIN)/ruff format
 
-generate: setup ## Write the CRD, the reference, the frameworks' page, the chart's values and the dashboard
+generate: setup ## Write the CRD, the reference, the schema of tuning.json, the frameworks' page, the chart's values and the dashboard
 	$(BIN)/python -m agentscaler.api.crd
 	$(BIN)/python -m agentscaler.api.reference
+	$(BIN)/python -m agentscaler.api.contract
 	$(BIN)/python -m agentscaler.frameworks.docs
 	$(BIN)/python charts/values.py
 	$(BIN)/python charts/dashboard.py

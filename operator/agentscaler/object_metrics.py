@@ -4,51 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final
 
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from agentscaler.api.knob_values import KNOB_VALUES, Gauge
 from agentscaler.core.settings import Settings
 
-
-class _Gauge(NamedTuple):
-    """One knob.
-
-    Attributes:
-        name: After `agentscaler_object_`, with the unit.
-        text: What it is, for HELP.
-        knob: Its label in `agentscaler_object_knob`.
-        field: Its place in `Settings`, in the unit of `knob`; the value is None where it is left to the agent.
-        divisor: What makes the unit of `name` of it.
-    """
-
-    name: str
-    text: str
-    knob: str
-    field: str
-    divisor: float = 1
-
-
-_GAUGES: Final = (
-    _Gauge("replicas", "Pods", "replicas", "replicas"),
-    _Gauge("workers", "Runs at a time in one pod", "workers", "workers"),
-    _Gauge("cache_bytes", "Largest size of a pod's cache", "cacheBytes", "cache.max_bytes"),
-    _Gauge("cache_ttl_seconds", "Lifetime in the cache", "cacheTtlSeconds", "cache.ttl_seconds"),
-    _Gauge(
-        "breaker_failure_threshold_ratio",
-        "Share of failed calls, from 0 to 1, that opens the circuit breaker",
-        "failureRateThresholdPercent",
-        "breaker.failure_rate_threshold_percent",
-        divisor=100,
-    ),
-    _Gauge(
-        "breaker_wait_seconds",
-        "Time for which an open circuit breaker lets no call through",
-        "waitDurationInOpenStateSeconds",
-        "breaker.wait_duration_in_open_state_seconds",
-    ),
-)
+_GAUGES: Final = {
+    "replicas": Gauge("replicas", "Pods", "replicas"),
+    **{value.field: value.gauge for value in KNOB_VALUES if value.gauge is not None},
+}
+"""By the place in `Settings`; the value there is None where it is left to the agent."""
 
 
 class ObjectGauges(Collector):
@@ -80,17 +48,17 @@ class ObjectGauges(Collector):
             "Value in force of one object; its unit is that of the knob.",
             labels=["namespace", "name", "knob"],
         )
-        for gauge in _GAUGES:
+        for field, gauge in _GAUGES.items():
             family = GaugeMetricFamily(
                 f"agentscaler_object_{gauge.name}",
                 f"{gauge.text}; in force of one object.",
                 labels=["namespace", "name"],
             )
-            value_of = attrgetter(gauge.field)
+            value_of = attrgetter(field)
             for (namespace, of), settings in self._in_force.items():
                 value = value_of(settings)
                 if value is not None:
                     family.add_metric([namespace, of], value / gauge.divisor)
-                    every.add_metric([namespace, of, gauge.knob], value)
+                    every.add_metric([namespace, of, gauge.label], value)
             yield family
         yield every

@@ -51,6 +51,9 @@ def test_every_value_stands_in_the_contract_and_in_status() -> None:
     whole = Settings(1, 1, Cache(*[1] * len(fields(Cache))), Breaker(*[1] * len(fields(Breaker))), calls=1)
     jsonschema.validate(json.loads(settings_file.text(whole, 1)), SCHEMA)
     api.Settings.model_validate(settings_file.to_status(whole, 1))
+    assert settings_file.settings_of(settings_file.text(whole, 1)) == replace(whole, replicas=0), (
+        "give each field a row in api/knob_values.py"
+    )
 
 
 def test_the_file_is_the_one_of_the_contract_without_blanks() -> None:

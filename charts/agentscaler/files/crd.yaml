@@ -1104,26 +1104,27 @@ spec:
                         description: Size, a quantity.
                       ttlSeconds:
                         type: integer
-                        description: Lifetime of entries, in seconds.
+                        description: Age in seconds at which an entry is no longer used.
                   circuitBreaker:
                     description: Circuit breaker of one pod.
                     type: object
                     properties:
                       failureRateThresholdPercent:
                         type: integer
-                        description: Failure rate at which it opens, in percent.
+                        description: The breaker opens when at least this share of the calls in the window failed.
                       waitDurationInOpenStateSeconds:
                         type: integer
-                        description: How long it refuses, in seconds.
+                        description: How long an open breaker refuses before it tries again.
                       slidingWindowSeconds:
                         type: integer
-                        description: Age up to which calls count, in seconds.
+                        description: Age up to which finished calls count, the latest 30 at most.
                       minimumNumberOfCalls:
                         type: integer
-                        description: Fewer calls never open it.
+                        description: Fewer calls than this in the window never open the breaker; of more than 30, 30 count.
                       permittedCallsInHalfOpenState:
                         type: integer
-                        description: Trial calls after the wait.
+                        description: Trial calls after the wait. Their failure rate, against the same threshold, closes the
+                          breaker or opens it again.
                   maxConcurrentCalls:
                     type: integer
                     description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'
@@ -1150,26 +1151,27 @@ spec:
                         description: Size, a quantity.
                       ttlSeconds:
                         type: integer
-                        description: Lifetime of entries, in seconds.
+                        description: Age in seconds at which an entry is no longer used.
                   circuitBreaker:
                     description: Circuit breaker of one pod.
                     type: object
                     properties:
                       failureRateThresholdPercent:
                         type: integer
-                        description: Failure rate at which it opens, in percent.
+                        description: The breaker opens when at least this share of the calls in the window failed.
                       waitDurationInOpenStateSeconds:
                         type: integer
-                        description: How long it refuses, in seconds.
+                        description: How long an open breaker refuses before it tries again.
                       slidingWindowSeconds:
                         type: integer
-                        description: Age up to which calls count, in seconds.
+                        description: Age up to which finished calls count, the latest 30 at most.
                       minimumNumberOfCalls:
                         type: integer
-                        description: Fewer calls never open it.
+                        description: Fewer calls than this in the window never open the breaker; of more than 30, 30 count.
                       permittedCallsInHalfOpenState:
                         type: integer
-                        description: Trial calls after the wait.
+                        description: Trial calls after the wait. Their failure rate, against the same threshold, closes the
+                          breaker or opens it again.
                   maxConcurrentCalls:
                     type: integer
                     description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'
@@ -1295,26 +1297,28 @@ spec:
                               description: Size, a quantity.
                             ttlSeconds:
                               type: integer
-                              description: Lifetime of entries, in seconds.
+                              description: Age in seconds at which an entry is no longer used.
                         circuitBreaker:
                           description: Circuit breaker of one pod.
                           type: object
                           properties:
                             failureRateThresholdPercent:
                               type: integer
-                              description: Failure rate at which it opens, in percent.
+                              description: The breaker opens when at least this share of the calls in the window failed.
                             waitDurationInOpenStateSeconds:
                               type: integer
-                              description: How long it refuses, in seconds.
+                              description: How long an open breaker refuses before it tries again.
                             slidingWindowSeconds:
                               type: integer
-                              description: Age up to which calls count, in seconds.
+                              description: Age up to which finished calls count, the latest 30 at most.
                             minimumNumberOfCalls:
                               type: integer
-                              description: Fewer calls never open it.
+                              description: Fewer calls than this in the window never open the breaker; of more than 30, 30
+                                count.
                             permittedCallsInHalfOpenState:
                               type: integer
-                              description: Trial calls after the wait.
+                              description: Trial calls after the wait. Their failure rate, against the same threshold, closes
+                                the breaker or opens it again.
                         maxConcurrentCalls:
                           type: integer
                           description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'
@@ -1341,26 +1345,28 @@ spec:
                               description: Size, a quantity.
                             ttlSeconds:
                               type: integer
-                              description: Lifetime of entries, in seconds.
+                              description: Age in seconds at which an entry is no longer used.
                         circuitBreaker:
                           description: Circuit breaker of one pod.
                           type: object
                           properties:
                             failureRateThresholdPercent:
                               type: integer
-                              description: Failure rate at which it opens, in percent.
+                              description: The breaker opens when at least this share of the calls in the window failed.
                             waitDurationInOpenStateSeconds:
                               type: integer
-                              description: How long it refuses, in seconds.
+                              description: How long an open breaker refuses before it tries again.
                             slidingWindowSeconds:
                               type: integer
-                              description: Age up to which calls count, in seconds.
+                              description: Age up to which finished calls count, the latest 30 at most.
                             minimumNumberOfCalls:
                               type: integer
-                              description: Fewer calls never open it.
+                              description: Fewer calls than this in the window never open the breaker; of more than 30, 30
+                                count.
                             permittedCallsInHalfOpenState:
                               type: integer
-                              description: Trial calls after the wait.
+                              description: Trial calls after the wait. Their failure rate, against the same threshold, closes
+                                the breaker or opens it again.
                         maxConcurrentCalls:
                           type: integer
                           description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'

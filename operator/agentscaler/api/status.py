@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Field
+from pydantic import Field, GetPydanticSchema, create_model
+from pydantic.alias_generators import to_snake
 
+from agentscaler.api.knob_values import SECTIONS
 from agentscaler.api.rules import Checked, Model
 
 MAX_RECORDS = 10
@@ -40,28 +42,17 @@ class Condition(Model):
     """Generation of the spec that this condition is about."""
 
 
-class CacheSettings(Model):
-    """Cache of one pod."""
+def _values_of(section: str, words: str, **fields: Any) -> GetPydanticSchema:
+    """A section of `tuning.json` as a model; the cache's bytes stand in status as a quantity, among `fields`."""
+    values = (value for value in SECTIONS[section] if value.key != "maxBytes")
+    fields |= {to_snake(value.key): (int | None, Field(None, description=value.meaning)) for value in values}
+    model = create_model(section, __base__=Model, __doc__=words, **fields)
+    return GetPydanticSchema(lambda _, handler: handler(model))
 
-    size: Annotated[str, Field(max_length=24)] | None = None
-    """Size, a quantity."""
-    ttl_seconds: int | None = None
-    """Lifetime of entries, in seconds."""
 
-
-class BreakerSettings(Model):
-    """Circuit breaker of one pod."""
-
-    failure_rate_threshold_percent: int | None = None
-    """Failure rate at which it opens, in percent."""
-    wait_duration_in_open_state_seconds: int | None = None
-    """How long it refuses, in seconds."""
-    sliding_window_seconds: int | None = None
-    """Age up to which calls count, in seconds."""
-    minimum_number_of_calls: int | None = None
-    """Fewer calls never open it."""
-    permitted_calls_in_half_open_state: int | None = None
-    """Trial calls after the wait."""
+_SIZE = (Annotated[str, Field(max_length=24)] | None, Field(None, description="Size, a quantity."))
+_Cache = Annotated[Model, _values_of("cache", "Cache of one pod.", size=_SIZE)]
+_Breaker = Annotated[Model, _values_of("circuitBreaker", "Circuit breaker of one pod.")]
 
 
 class Settings(Model):
@@ -73,9 +64,9 @@ class Settings(Model):
     """Number of pods."""
     workers: int | None = None
     """Concurrent runs in one pod."""
-    cache: CacheSettings | None = None
+    cache: _Cache | None = None
     """Cache of one pod."""
-    circuit_breaker: BreakerSettings | None = None
+    circuit_breaker: _Breaker | None = None
     """Circuit breaker of one pod."""
     max_concurrent_calls: int | None = None
     """Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls."""

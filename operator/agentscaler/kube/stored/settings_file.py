@@ -4,28 +4,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import fields, replace
+from dataclasses import replace
 from functools import lru_cache
+from operator import attrgetter
 from typing import Any, Final
 
-from pydantic.alias_generators import to_camel
-
+from agentscaler.api.knob_values import KNOB_VALUES, SECTIONS
 from agentscaler.api.quantity import format_size, parse_size
 from agentscaler.core.settings import Breaker, Cache, Settings
 
-_NAMES: Final = {part: {each.name: to_camel(each.name) for each in fields(part)} for part in (Cache, Breaker)}
-"""Field of a part of the settings -> its name on the wire."""
+_GETTERS: Final = {section: {v.key: attrgetter(v.field) for v in values} for section, values in SECTIONS.items()}
 
 
 def text(settings: Settings, generation: int) -> str:
     """The canonical file: keys in the order of the contract, none for what is left to the agent."""
-    content: dict[str, Any] = {
-        "generation": generation,
-        "workers": _given({"maxConcurrent": settings.workers}),
-        "cache": _written(settings.cache),
-        "circuitBreaker": _written(settings.breaker),
-        "providers": _given({"maxConcurrentCalls": settings.calls}),
-    }
+    content = {"generation": generation, **{section: _written(settings, section) for section in SECTIONS}}
     return json.dumps(_given(content), separators=(",", ":"))
 
 
@@ -34,8 +27,7 @@ def settings_of(file: str) -> Settings | None:
     """The settings that a file of ours holds (replicas, which are in no file, as 0); None for any other text."""
     try:
         content = json.loads(file)
-        workers, calls = content.get("workers", {}), content.get("providers", {})
-        settings = _read(workers.get("maxConcurrent"), content, calls.get("maxConcurrentCalls"))
+        settings = _read(content)
         return settings if text(settings, content["generation"]) == file else None
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None
@@ -68,14 +60,14 @@ def _smaller(current: int | None, wanted: int | None) -> int | None:
 
 def to_status(settings: Settings, generation: int | None = None) -> dict[str, Any]:
     """The form that settings have in `status`: without what is left to the agent."""
-    cache = _written(settings.cache)
+    cache = _written(settings, "cache")
     size = cache.pop("maxBytes", None)
     parts: dict[str, Any] = {
         "generation": generation,
         "replicas": settings.replicas,
         "workers": settings.workers,
         "cache": _given({"size": None if size is None else format_size(size), **cache}),
-        "circuitBreaker": _written(settings.breaker),
+        "circuitBreaker": _written(settings, "circuitBreaker"),
         "maxConcurrentCalls": settings.calls,
     }
     return _given(parts)
@@ -83,25 +75,22 @@ def to_status(settings: Settings, generation: int | None = None) -> dict[str, An
 
 def from_status(status: Mapping[str, Any]) -> tuple[Settings, int]:
     """Settings (replicas as 0) and generation out of `status.settings`; generation 0 where there is none."""
-    settings = _read(status.get("workers"), status, status.get("maxConcurrentCalls"))
+    settings = _read({**status, "workers": {"maxConcurrent": status.get("workers")}, "providers": status})
     size = (status.get("cache") or {}).get("size")
     cache = replace(settings.cache, max_bytes=None if size is None else parse_size(size))
     return replace(settings, cache=cache), int(status.get("generation") or 0)
 
 
-def _written(part: Cache | Breaker) -> dict[str, int]:
-    return _given({name: getattr(part, field) for field, name in _NAMES[type(part)].items()})
+def _written(settings: Settings, section: str) -> dict[str, int]:
+    return _given({key: value_of(settings) for key, value_of in _GETTERS[section].items()})
 
 
-def _read(workers: int | None, parts: Mapping[str, Any], calls: int | None) -> Settings:
-    cache, breaker = parts.get("cache") or {}, parts.get("circuitBreaker") or {}
-    return Settings(
-        replicas=0,
-        workers=workers,
-        cache=Cache(**{field: cache.get(name) for field, name in _NAMES[Cache].items()}),
-        breaker=Breaker(**{field: breaker.get(name) for field, name in _NAMES[Breaker].items()}),
-        calls=calls,
-    )
+def _read(sections: Mapping[str, Any]) -> Settings:
+    parts: dict[str, dict[str, Any]] = {"": {}, "cache": {}, "breaker": {}}
+    for value in KNOB_VALUES:
+        part, _, name = value.field.rpartition(".")
+        parts[part][name] = (sections.get(value.section) or {}).get(value.key)
+    return Settings(0, cache=Cache(**parts["cache"]), breaker=Breaker(**parts["breaker"]), **parts[""])
 
 
 def _given(values: Mapping[str, Any]) -> dict[str, Any]:
