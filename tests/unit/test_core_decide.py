@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -279,9 +280,12 @@ class TestPodsOnTheirWay:
         assert decision.settings.replicas <= 2
 
 
-def test_every_cause_that_keeps_a_size_stands_in_the_docs() -> None:
+def test_every_cause_stands_in_the_docs_in_its_order_and_with_its_reason() -> None:
     page = (Path(__file__).parents[2] / "docs" / "decision.md").read_text(encoding="utf-8")
-    assert [cause.label for cause in Cause if f"`{cause.label}`" not in page] == []
+    rows = re.findall(r"^\| (`[a-z].*?`) \| (`[A-Z]\w+`.*?) \|", page, re.MULTILINE)
+    told = {label.strip("`"): reasons for labels, reasons in rows for label in labels.split(", ")}
+    assert list(told) == [cause.label for cause in Cause]
+    assert [cause for cause in Cause if f"`{cause.reason}`" not in told[cause.label]] == []
 
 
 def test_where_nothing_moves_the_cause_that_keeps_the_replicas_is_told_first() -> None:

@@ -31,8 +31,8 @@ def tune_breaker(s: Scene, d: Draft) -> Draft:
         return d
     threshold, wait = p.failure_rate_threshold_percent, p.wait_duration_in_open_state_seconds
     percent, seconds = threshold.start(50) if threshold else None, wait.start(30) if wait else None
-    given = {name: value for name, value in vars(d.settings.breaker).items() if value is not None}
-    now = replace(Breaker(percent, seconds, int(RATE_SECONDS), LEAST_CALLS, 1), **given)
+    first = Breaker(percent, seconds, int(RATE_SECONDS), LEAST_CALLS, permitted_calls_in_half_open_state=1)
+    now = replace(first, **{name: value for name, value in vars(d.settings.breaker).items() if value is not None})
     d = d.set("first", Knob.CIRCUIT_BREAKER, now, Reason.INITIAL, "start values")
     start = replace(now, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)
     if since is None:

@@ -23,7 +23,7 @@ class Draft:
     limits: tuple[Limit, ...] = ()
     """Weak ones, which whoever sized the knob knows of: the guards' come after them."""
     kept: tuple[Kept, ...] = ()
-    told: tuple[Limit, ...] = ()
+    limiting: tuple[Limit, ...] = ()
     """Those that have acted, and of which the condition ScalingLimited speaks."""
 
     def set(self, rule: str, knob: Knob, value: int | Cache | Breaker, reason: Reason, message: str) -> Draft:
@@ -46,14 +46,14 @@ def within(d: Draft, knob: Knob, limits: tuple[Limit, ...]) -> Draft:
         return d
     for limit, value in acts:
         d = d.set(limit.cause.label, knob, value, limit.cause.reason, limit.why)
-    kept, told = [], [limit for limit, _ in acts if limit.tells]
+    kept, limiting = [], [limit for limit, _ in acts if limit.tells]
     # The limit that has the last word, then the one that would have it without that one, and so on.
     while acts and acts[-1][1] != wanted:
         last, value = acts[-1]
         kept.append(Kept(knob, last.cause.label, value, last.cause.reason, last.why))
         found = [limit for limit in found if limit.cause is not last.cause]
         acts = list(_acts(wanted, found))
-    return replace(d, kept=(*d.kept, *kept), told=(*d.told, *told))
+    return replace(d, kept=(*d.kept, *kept), limiting=(*d.limiting, *limiting))
 
 
 def _acts(value: int, limits: list[Limit]) -> Iterator[tuple[Limit, int]]:

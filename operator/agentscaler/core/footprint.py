@@ -97,7 +97,7 @@ def watch_growth(s: Scene) -> Memory:
     line, last = fitted_line(s.memory.learned), s.memory.grown
     if line is None:
         return replace(s.memory, grown=None)
-    run, running, urgent = _run_of_now(s, line), s.amount(SignalName.IN_FLIGHT), s.memory_excess_bytes > 0
+    run, running, urgent = _run_of_now(s, line), s.amount(SignalName.IN_FLIGHT), s.bytes_above_objective > 0
     if running and s.work is not None and not (urgent or s.work.queued):
         run *= running / max(running, min(s.work.lasting, s.serving_pods * s.workers_in_force))
     since, fading = last.at if last else s.now, grown_run(s) * 0.5 ** (s.elapsed / GROWN_HALF_LIFE_SECONDS)

@@ -79,15 +79,15 @@ class Cause(Enum):
     OTHER_WRITER = Reason.HOLDING_CONFLICT, "somebody else writes the size of the target"
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}: what is decided is advice"
 
-    def __init__(self, reason: Reason, words: str, told: str = "") -> None:
+    def __init__(self, reason: Reason, words: str, steady_words: str = "") -> None:
         self.reason = reason
         self.words = words
-        self.told = told or words
+        self.steady_words = steady_words or words
         self.label = self.name.lower().replace("_", "-")
 
 
 class Limit(NamedTuple):
-    """What one knob may be. Of the cache it bounds the size."""
+    """What replicas or workers may be, or the size of the cache. The breaker has the user's ranges alone."""
 
     cause: Cause
     least: int | None = None
@@ -106,7 +106,7 @@ class Limit(NamedTuple):
     @property
     def condition(self) -> str:
         """In words that stay the same from tick to tick, or each tick would be a write."""
-        return self.cause.told.format(least=self.least, most=self.most, **self.numbers)
+        return self.cause.steady_words.format(least=self.least, most=self.most, **self.numbers)
 
 
 def limits(s: Scene) -> tuple[Limit, ...]:
@@ -199,7 +199,7 @@ def memory(s: Scene) -> Iterator[Limit]:
         least = max(s.policy.workers.min, 1)
         yield Limit(cause, most=fits, knob=Knob.WORKERS, numbers={"runs": max(fits, least)})
         yield Limit(Cause.LEAST_WORKERS, least=least, knob=Knob.WORKERS, tells=True)
-    if excess := s.memory_excess_bytes:
+    if excess := s.bytes_above_objective:
         yield Limit(Cause.MEMORY_PRESSURE, most=s.current.workers, knob=Knob.WORKERS)
         if (held := s.value(SignalName.CACHE_BYTES)) is not None:
             yield Limit(Cause.MEMORY_PRESSURE, most=max(int(held - excess), 0), knob=Knob.CACHE)

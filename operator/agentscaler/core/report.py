@@ -39,7 +39,7 @@ QUIET = {
 def diagnose(s: Scene) -> Diagnosis:
     """What limits the service now: the first that fits."""
     work, workers = s.work, s.workers_in_force or 1
-    if s.memory_excess_bytes > 0:
+    if s.bytes_above_objective > 0:
         return Diagnosis.MEMORY_BOUND
     if s.knowledge is Knowledge.DEAD:
         return Diagnosis.DEAD
@@ -67,12 +67,13 @@ def conditions(s: Scene, d: Draft, memory: Memory) -> tuple[Condition, ...]:
 
 def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
     kind = ConditionType.SCALING_LIMITED
-    if memory.open_order is not None or s.memory_excess_bytes:
+    if memory.open_order is not None or s.bytes_above_objective:
         cause = Cause.MEMORY_PRESSURE if memory.open_order is None else Cause.NAMED_SIZE
-        return Condition(kind, True, cause.reason, cause.told)
-    if d.told:
-        return Condition(kind, True, d.told[-1].cause.reason, d.told[-1].condition)
-    return Condition(kind, False, Reason.WITHIN_RANGE, "nothing keeps the knobs from what demand asks for")
+        return Condition(kind, True, cause.reason, cause.steady_words)
+    if d.limiting:
+        return Condition(kind, True, d.limiting[-1].cause.reason, d.limiting[-1].condition)
+    why = "no bound or policy is in the way; `agentscaler explain` names what keeps pods that the work does not need"
+    return Condition(kind, False, Reason.WITHIN_RANGE, why)
 
 
 def _scaling_active(s: Scene, d: Draft) -> Condition:

@@ -95,7 +95,7 @@ class Scene:
         return ratio * limit if ratio is not None and limit is not None else None
 
     @property
-    def memory_excess_bytes(self) -> float:
+    def bytes_above_objective(self) -> float:
         """What the worst pod holds above the memory objective; 0 where that is not known."""
         budget = self.memory_budget_bytes
         return 0.0 if budget is None else max(self.amount(SignalName.MEMORY_MAX_BYTES) - budget, 0.0)
