@@ -37,6 +37,7 @@ WITHOUT: dict[tuple[str, Variant], dict[str, dict[str, float]]] = {
         "fewer workers after kills": {"fit.KILL_KEEPS": 1.0},
     },
     ("outages", Variant(outages=True)): {
+        "the reserve": {"replicas.RESERVE": 0.0},
         "pods while a part of the calls fails": {"limits.ILL_GROWTH": 1},
     },
 }
