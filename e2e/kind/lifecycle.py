@@ -58,6 +58,9 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
             stack.enter_context(_created(engine, name, node, registry.kind_options))
         built = building.result()
         cluster = KindCluster(name, engine, registry, built, directory)
+        # kind's kube-proxy asks for no CPU and gets next to none on a busy node. Services then lead to pods that left
+        # ten seconds ago, and a scenario loses runs through no fault of the product.
+        cluster.kubectl("set", "resources", "--namespace=kube-system", "daemonset/kube-proxy", "--requests=cpu=50m")
         cluster.load_images(
             built.operator, f"{images.OPERATOR}:{images.VERSION}", built.agent, built.fastapi, built.prometheus
         )

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 PORT = 8080
 UPSTREAM = "model-provider"
 LEAVE_SECONDS = 8
-"""Until kube-proxy has heard that a pod leaves, also when it gets little CPU."""
+"""Until kube-proxy has heard that a pod leaves, also on a busy node."""
 HARDENED = {
     "allowPrivilegeEscalation": False,
     "readOnlyRootFilesystem": True,

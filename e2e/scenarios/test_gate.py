@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+import requests
+
 from e2e.harness.administrator import checked
 from e2e.kind import workload
 from e2e.kind.load import PodLoad
 from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.steps import change, other_than_ok, wait_ready
+from e2e.scenarios.steps import READY_SECONDS, change, other_than_ok, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import side_by_side
 
@@ -21,18 +23,23 @@ WORKERS = 3
 RATE = 2.6
 """A second, in sum. Two pods of three workers do 3: workers are full, and runs wait, most of the time."""
 GATE = "agentscaler-gate"
+END = ("bash", "-c", "kill 1; while : <>/dev/tcp/127.0.0.1/$PORT; do sleep 0.1; done")
+"""Ends the agent and waits until its port refuses: a run that it takes while it shuts is cut, behind any proxy."""
 
 
 def agent(image: str, **more: Any) -> dict[str, Any]:
     """A pod template without a hook, a port of metrics or a settings file."""
+    health = {"httpGet": {"path": "/health", "port": "http"}, "timeoutSeconds": 5}
     container = {
         **more,
         "name": "agent",
         "image": image,
         "env": [{"name": "RUN_SECONDS", "value": str(RUN_SECONDS)}],
         "ports": [{"name": "http", "containerPort": PORT}],
-        "readinessProbe": {"httpGet": {"path": "/health", "port": "http"}, "periodSeconds": 1, "timeoutSeconds": 5},
-        "livenessProbe": {"httpGet": {"path": "/health", "port": "http"}, "periodSeconds": 5, "timeoutSeconds": 5},
+        # On a busy node its start takes longer than the liveness probe waits, which would have it killed.
+        "startupProbe": {**health, "periodSeconds": 1, "failureThreshold": int(READY_SECONDS)},
+        "readinessProbe": {**health, "periodSeconds": 1},
+        "livenessProbe": {**health, "periodSeconds": 5},
         "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": "192Mi"}},
         "securityContext": workload.HARDENED,
     }
@@ -110,19 +117,19 @@ def test_new_runs_wait_while_the_agents_container_is_restarted(cluster: KindClus
     cluster.apply(workload.in_namespace(namespace, agd))
     (pod,) = wait_ready(cluster, namespace, name, 1)
     path = f"/api/v1/namespaces/{namespace}/pods/{pod}"
-    cluster.kubectl("exec", f"--namespace={namespace}", pod, "--container=agent", "--", "python", "-c", KILL)
 
     def statuses(kind: str) -> dict[str, int]:
         found = checked(cluster.request("GET", path)).get("status", {}).get(kind) or []
         return {each["name"]: each["restartCount"] for each in found}
 
-    def restarted() -> bool:
-        answer = cluster.http(namespace, f"pods/{pod}:{PORT}", "run", method="POST", body={})
+    def restarted(door: str) -> bool:
+        # The caller is more patient than the gate, so that it is the gate's answer that counts.
+        answer = requests.post(f"{door}/run", json={}, timeout=READY_SECONDS)
         assert answer.status_code == 200, answer.text
         return statuses("containerStatuses") == {"agent": 1}
 
-    wait(restarted, "a new container of the agent, and an answer to each run meanwhile")
+    with cluster.port_forward(namespace, f"pod/{pod}", PORT) as door:
+        # The command may die with its container.
+        cluster.kubectl("exec", f"--namespace={namespace}", pod, "--container=agent", "--", *END, check=False)
+        wait(lambda: restarted(door), "a new container of the agent, and an answer to each run meanwhile")
     assert statuses("initContainerStatuses") == {GATE: 0}
-
-
-KILL = "import os, signal; os.kill(1, signal.SIGTERM)"
