@@ -8,8 +8,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from agentscaler.core.decide import decide
+from agentscaler.core.decision import Kept
+from agentscaler.core.limits import Cause
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Observation
+from agentscaler.core.settings import Knob
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.stored.decision_records import DecisionRecord, Records, from_json, to_json
 from agentscaler.watched_object import inputs, record_of
@@ -54,6 +57,17 @@ def test_ticks_that_say_nothing_new_are_not_kept_but_the_newest_is_shown() -> No
     newest = replace(steady, now=START + 10)
     assert not records.add(newest)
     assert [each["now"] for each in records.of("ns", "one")] == [START, START + 10]
+
+
+def test_another_cause_is_kept_also_where_its_reason_is_the_same() -> None:
+    def held_by(cause: Cause) -> DecisionRecord:
+        made, kept = record(), Kept(Knob.REPLICAS, cause.label, 2, cause.reason, cause.words)
+        return replace(made, decision=replace(made.decision, settings=made.decision.current, kept=(kept,)))
+
+    records = Records()
+    causes = (Cause.UNKNOWN_DEMAND, Cause.UNKNOWN_DEMAND, Cause.UNKNOWN_BACKLOG)
+    assert len({cause.reason for cause in causes}) == 1
+    assert [records.add(held_by(cause)) for cause in causes] == [True, False, True]
 
 
 def moved(number: int, name: str = "one") -> DecisionRecord:

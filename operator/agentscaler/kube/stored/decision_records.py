@@ -191,4 +191,5 @@ def _says(record: DecisionRecord) -> tuple[Any, ...]:
     """What makes it different from the one that was kept before, even if it moves nothing."""
     decision = record.decision
     conditions = tuple((each.type, each.status, each.reason) for each in decision.conditions)
-    return record.uid, record.generation, decision.reason, conditions, bool(record.held)
+    cause = decision.kept[0].limit if decision.kept else None  # several have the same reason
+    return record.uid, record.generation, decision.reason, cause, conditions, bool(record.held)
