@@ -207,6 +207,27 @@ class TestModes:
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, mode=Mode.OFF, manual=7)))
         assert loop.tick(**SPIKE).settings.replicas == 7
 
+    @pytest.mark.parametrize("mode", [Mode.OFF, Mode.RECOMMEND])
+    @pytest.mark.parametrize("size", [1, 3])
+    def test_a_size_that_a_person_names_is_not_credited_to_the_advice(self, mode: Mode, size: int) -> None:
+        by_hand = replace(POLICY.replicas, mode=mode, manual=2)
+        loop = Loop(replace(POLICY, replicas=by_hand, workers=replace(POLICY.workers, mode=Mode.OFF)))
+        loop.ticks(20)
+        loop.policy = replace(loop.policy, replicas=replace(by_hand, manual=size))
+        decision = loop.tick(**FLOOD)
+        assert decision.recommended.replicas > 3
+        assert (decision.reason, decision.summary) == (Reason.MANUAL, f"replicas 2 -> {size}: as the resource says")
+
+    def test_a_move_by_hand_and_one_by_a_bound_are_both_told_and_sizes_of_caches_have_their_unit(self) -> None:
+        by_hand = replace(POLICY.workers, mode=Mode.OFF)
+        loop = Loop(replace(POLICY, workers=by_hand))
+        loop.tick()
+        cache = replace(POLICY.cache, max_bytes=Range(300 * MEBIBYTE, 512 * MEBIBYTE))
+        loop.policy = replace(POLICY, workers=replace(by_hand, initial=6), cache=cache)
+        assert loop.tick().summary == (
+            "workers 4 -> 6, cache 181Mi, 600s -> 300Mi, 600s: as the resource says; the minimum is 300Mi"
+        )
+
     def test_adopting_without_auto_leaves_the_size_until_the_resource_names_one(self) -> None:
         manual = replace(POLICY.replicas, mode=Mode.RECOMMEND, manual=1)
         adopted = replace(TARGET, replicas=5, ready_replicas=5, adopted=True)

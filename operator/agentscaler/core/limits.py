@@ -21,7 +21,7 @@ from agentscaler.core.pods import late_pods
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import window
-from agentscaler.core.settings import Knob, size_of
+from agentscaler.core.settings import Knob, in_mebibytes, size_of
 
 ILL_GROWTH = 4
 """Replicas over those from before while the provider fails in part: calls that hang take workers from the others."""
@@ -101,12 +101,16 @@ class Limit(NamedTuple):
     @property
     def why(self) -> str:
         """In words, with numbers."""
-        return self.cause.words.format(least=self.least, most=self.most, **self.numbers)
+        return self._filled(self.cause.words)
 
     @property
     def condition(self) -> str:
         """In words that stay the same from tick to tick, or each tick would be a write."""
-        return self.cause.steady_words.format(least=self.least, most=self.most, **self.numbers)
+        return self._filled(self.cause.steady_words)
+
+    def _filled(self, words: str) -> str:
+        shown = in_mebibytes if self.knob is Knob.CACHE else str
+        return words.format(least=shown(self.least), most=shown(self.most), **self.numbers)
 
 
 def limits(s: Scene) -> tuple[Limit, ...]:

@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agentscaler.core.settings import Knob
+
 
 class Mode(StrEnum):
     """What the operator may do with one knob."""
@@ -181,3 +183,8 @@ class Policy:
     """No knob is moved in the direction of less capacity (memory safety excepted)."""
     paused_scale_out: bool = False
     """No knob is moved in the direction of more capacity. `paused: true` sets both."""
+
+    @property
+    def modes(self) -> dict[Knob, Mode]:
+        """Of each knob."""
+        return dict(zip(Knob, (self.replicas.mode, self.workers.mode, self.cache.mode, self.breaker.mode), strict=True))

@@ -87,7 +87,7 @@ def _scaling_active(s: Scene, d: Draft) -> Condition:
         return Condition(kind, False, Reason.PAUSED, "tuning is paused; set spec.paused to false to go on")
     named = p.replicas.mode is Mode.AUTO or s.memory.manual_is_law
     size = "" if named else "; replicas stay as they are until somebody writes another number to spec.replicas"
-    modes = {p.replicas.mode, p.workers.mode, p.cache.mode, p.breaker.mode}
+    modes = p.modes.values()
     if Mode.AUTO not in modes:
         reason = Reason.RECOMMEND_ONLY if Mode.RECOMMEND in modes else Reason.SWITCHED_OFF
         return Condition(kind, False, reason, f"no knob is in mode Auto{size}")
@@ -131,16 +131,19 @@ def _objective_unreachable(s: Scene) -> Condition:
 
 def reason_and_summary(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> tuple[Reason, str]:
     """Why the most weighty knob moved, and `replicas 2 -> 5, workers 8 -> 16: 40 runs and 3 waiting need 5 (...)`."""
-    moves, causes = [], []
+    moves: list[str] = []
+    causes: list[tuple[Reason, str]] = []
     for knob in moved(s.live, settings):
         before, after = (describe(each, knob) for each in (s.live, settings))
         moves.append(f"{knob} {'-' if before is None else before} -> {'-' if after is None else after}")
-        causes.append(_causes([step for step in d.steps if step.knob is knob], before, after))
+        # In another mode than Auto the steps are advice, and what moves is a person's doing.
+        acts = s.policy.modes[knob] is Mode.AUTO or s.is_stopped
+        steps = _causes([step for step in d.steps if acts and step.knob is knob], before, after)
+        causes += [(step.reason, step.message) for step in steps] or [(Reason.MANUAL, "as the resource says")]
     if not moves:
         why = QUIET[diagnosis] + (f"; {d.kept[0].message}" if d.kept else "")
         return _what_holds(s, d, diagnosis), f"no change: {why if settings.replicas else 'no pods are wanted'}"
-    why = "; ".join(dict.fromkeys(step.message for steps in causes for step in steps)) or "as the resource says"
-    return causes[0][0].reason if causes[0] else Reason.MANUAL, f"{', '.join(moves)}: {why}"
+    return causes[0][0], f"{', '.join(moves)}: {'; '.join(dict.fromkeys(words for _, words in causes))}"
 
 
 def _what_holds(s: Scene, d: Draft, diagnosis: Diagnosis) -> Reason:

@@ -27,7 +27,7 @@ class Cache:
 
     def __str__(self) -> str:
         """`256Mi, 900s`."""
-        return f"{_shown(self.max_bytes and self.max_bytes / 2**20, 'Mi')}, {_shown(self.ttl_seconds, 's')}"
+        return f"{in_mebibytes(self.max_bytes)}, {_shown(self.ttl_seconds, 's')}"
 
 
 @dataclass(frozen=True)
@@ -88,6 +88,11 @@ def describe(settings: Settings, knob: Knob) -> int | str | None:
     """The value of one knob, for people and records."""
     value = getattr(settings, _FIELDS[knob])
     return value if value is None or isinstance(value, int) else str(value)
+
+
+def in_mebibytes(size: int | None) -> str:
+    """`256Mi`, of so many bytes."""
+    return _shown(size and size / 2**20, "Mi")
 
 
 def _shown(value: float | None, unit: str) -> str:
