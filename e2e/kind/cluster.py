@@ -137,10 +137,12 @@ class KindCluster(Administrator):
         finally:
             self.request("DELETE", f"/api/v1/namespaces/{name}")
 
-    def wait_rolled_out(self, namespace: str, name: str, timeout_seconds: float = READY_SECONDS) -> None:
-        """Wait until a Deployment has only pods of its present template, all of them ready."""
+    def wait_rolled_out(
+        self, namespace: str, name: str, timeout_seconds: float = READY_SECONDS, *, of_kind: str = "deployment"
+    ) -> None:
+        """Wait until a workload has only pods of its present template, all of them ready."""
         argument = f"--timeout={timeout_seconds:.0f}s"
-        self.kubectl("rollout", "status", f"deployment/{name}", f"--namespace={namespace}", argument)
+        self.kubectl("rollout", "status", f"{of_kind}/{name}", f"--namespace={namespace}", argument)
 
     def agent_deployment(self, namespace: str, name: str) -> dict[str, Any]:
         """An AgentDeployment as it is now."""
@@ -243,7 +245,7 @@ class KindCluster(Administrator):
         )
         process.start()
         try:
-            wait_until(partial(_forwards, process), 30, f"the port-forward to {target}")
+            wait_until(partial(_forwards, process), READY_SECONDS, f"the port-forward to {target}")
             yield f"http://127.0.0.1:{local}"
         finally:
             process.stop()

@@ -64,10 +64,11 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
         cluster.load_images(
             built.operator, f"{images.OPERATOR}:{images.VERSION}", built.agent, built.fastapi, built.prometheus
         )
-        with stage("Prometheus and cluster DNS"):
+        with stage("Prometheus, cluster DNS and kube-proxy"):
             cluster.apply(PROMETHEUS.read_text().replace("@IMAGE@", built.prometheus))
             cluster.wait_rolled_out("monitoring", "prometheus")
             cluster.wait_rolled_out("kube-system", "coredns")
+            cluster.wait_rolled_out("kube-system", "kube-proxy", of_kind="daemonset")
         if holds:
             mark.write(READY)
             mark.flush()

@@ -23,7 +23,7 @@ WORKERS = 3
 RATE = 2.6
 """A second, in sum. Two pods of three workers do 3: workers are full, and runs wait, most of the time."""
 GATE = "agentscaler-gate"
-END = ("bash", "-c", "kill 1; while : <>/dev/tcp/127.0.0.1/$PORT; do sleep 0.1; done")
+END = ("bash", "-c", "kill 1; while : <>/dev/tcp/127.0.0.1/$PORT; do sleep 0.1; done 2>/dev/null")
 """Ends the agent and waits until its port refuses: a run that it takes while it shuts is cut, behind any proxy."""
 
 
@@ -128,8 +128,9 @@ def test_new_runs_wait_while_the_agents_container_is_restarted(cluster: KindClus
         assert answer.status_code == 200, answer.text
         return statuses("containerStatuses") == {"agent": 1}
 
+    of_the_gate, where = statuses("initContainerStatuses")[GATE], (f"--namespace={namespace}", pod)
     with cluster.port_forward(namespace, f"pod/{pod}", PORT) as door:
-        # The command may die with its container.
-        cluster.kubectl("exec", f"--namespace={namespace}", pod, "--container=agent", "--", *END, check=False)
-        wait(lambda: restarted(door), "a new container of the agent, and an answer to each run meanwhile")
-    assert statuses("initContainerStatuses") == {GATE: 0}
+        ended = cluster.kubectl("exec", *where, "--container=agent", "--", *END, check=False)  # may die with the agent
+        wait(lambda: restarted(door), f"a new container of the agent, and an answer to each run ({ended.stderr=})")
+    assert "runs wait" in cluster.kubectl("logs", *where, f"--container={GATE}").stdout
+    assert statuses("initContainerStatuses") == {GATE: of_the_gate}
