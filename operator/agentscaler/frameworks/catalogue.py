@@ -117,6 +117,14 @@ CATALOGUE: Final[Mapping[S, Source]] = {
 }
 """In the order in which records list them."""
 
+
+def carried_by(metric: str) -> tuple[S, ...]:
+    """The signals of one field of `Metrics`: what holds for a metric holds for each of them."""
+    return tuple(name for name, source in CATALOGUE.items() if source.metric == metric)
+
+
+OF_THE_QUEUE: Final = carried_by("queue_depth")
+
 IN_STATUS: Final = (
     S.QUEUE_WAIT,
     S.LATENCY,

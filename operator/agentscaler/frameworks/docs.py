@@ -220,7 +220,8 @@ def _origin(source: Source) -> str:
     """Its metric, and what is made of it."""
     carried = getattr(CONTRACT, source.metric, None) or ()
     names = " else ".join(f"`{_selector(each)}`" for each in (carried if isinstance(carried, tuple) else (carried,)))
-    made = names and f"{'rate of' if source.window else _PODS[source.pods]} {names}"
+    of_pods = "" if source.window and source.pods == "sum" else f"{_PODS[source.pods]} "
+    made = names and f"{of_pods}{'rate of ' if source.window else ''}{names}"
     first, *rest = filter(None, (made, source.about))
     return "; ".join([f"{first} over {source.window} s" if source.window else first, *rest])
 

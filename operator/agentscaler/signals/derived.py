@@ -11,6 +11,7 @@ from math import inf
 from typing import Final
 
 from agentscaler.core.observation import Health, Signal, SignalName
+from agentscaler.frameworks.catalogue import OF_THE_QUEUE
 from agentscaler.signals.readings import Reading
 from agentscaler.signals.templates import ANSWERING, REQUEST_RATES
 
@@ -27,11 +28,10 @@ def derive(signals: dict[SignalName, Signal], readings: Mapping[SignalName, Read
     if signals[SignalName.IN_FLIGHT].health is Health.EMPTY and (work := running_work(signals)) is not None:
         signals[SignalName.IN_FLIGHT] = work
         foreign = True
-    queue = readings.get(SignalName.QUEUE_DEPTH)
-    if queue is None or signals[SignalName.QUEUE_DEPTH].health is not Health.EMPTY:
-        return
-    if queue.elsewhere or (foreign and queue.scope == 0):
-        del signals[SignalName.QUEUE_DEPTH]
+    for name in OF_THE_QUEUE:
+        queue = readings.get(name)
+        if queue and signals[name].health is Health.EMPTY and (queue.elsewhere or (foreign and queue.scope == 0)):
+            del signals[name]
 
 
 def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from agentscaler.core.observation import SignalName as S
-from agentscaler.frameworks.catalogue import CATALOGUE
+from agentscaler.frameworks.catalogue import CATALOGUE, OF_THE_QUEUE, carried_by
 from agentscaler.frameworks.preset import OF_CONTAINERS, OF_GATES
 from agentscaler.signals import external
 from agentscaler.signals.errors import QueryError, TooManyQueries
@@ -24,7 +24,7 @@ _NOT_EXPORTED: Final = "no metric carries it: neither the framework preset nor a
 NO_SERIES: Final = "no series"
 """What the detail of a signal begins with that nobody exports."""
 
-_OPTIONAL: Final = frozenset({S.QUEUE_DEPTH, S.CACHE_BYTES})
+_OPTIONAL: Final = frozenset({*OF_THE_QUEUE, *carried_by("cache_bytes")})
 """An agent may have no queue and no cache: where no metric carries them there is none, rather than an unknown one."""
 
 Place = tuple[int, str]
@@ -139,7 +139,7 @@ def readings_of(
                 absent=_absent(plan, draft, known=known),
                 error=error,
                 partial=partial,
-                elsewhere=shared and draft.signal is S.QUEUE_DEPTH and draft.scope == 0,
+                elsewhere=shared and draft.signal in OF_THE_QUEUE and draft.scope == 0,
                 simple=draft.kind is Kind.PLAIN and draft.sources == (PRESET,) and not error and not partial,
             )
         )

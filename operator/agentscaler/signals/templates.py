@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from agentscaler.core.observation import SignalName as S
-from agentscaler.frameworks.catalogue import CATALOGUE
+from agentscaler.frameworks.catalogue import CATALOGUE, carried_by
 from agentscaler.frameworks.preset import Metric, MetricKind, Metrics
 from agentscaler.signals import containers
 from agentscaler.signals.item import BUCKETS, Item, along, quantile_row, window_row
@@ -19,7 +19,11 @@ LOST_AFTER_SECONDS: Final = 300
 ANSWERING: Final = "answering"
 """Row of the pods that answer their scrape."""
 _UP: Final = Metric("up", MetricKind.GAUGE)
-REQUEST_RATES: Final = tuple((name, source.window) for name, source in CATALOGUE.items() if source.metric == "requests")
+REQUEST_RATES: Final = sorted(
+    ((name, CATALOGUE[name].window) for name in carried_by("requests") if CATALOGUE[name].pods == "sum"),
+    key=lambda each: each[1],
+)
+"""Those of the whole object, with their windows, the shortest first."""
 
 
 @dataclass(frozen=True, slots=True)

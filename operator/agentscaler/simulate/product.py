@@ -38,8 +38,9 @@ BUCKETS_SECONDS = 60.0
 RATES = tuple(
     (name, source.metric, source.window)
     for name, source in CATALOGUE.items()
-    if source.window and source.metric in COUNTERS
+    if source.window and source.metric in COUNTERS and source.pods == "sum"
 )
+"""A scrape has the sum of each counter, not what single pods have counted."""
 GAUGES = (
     *(
         (name, column, MEGABYTE if source.unit == "bytes" else 1.0)

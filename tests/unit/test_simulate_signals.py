@@ -1,0 +1,39 @@
+"""The simulator gives the core what the core reads: else the benchmarks would judge another decision than ours."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from agentscaler import core
+from agentscaler.core.decide import decide
+from agentscaler.core.observation import Observation, SignalName
+from agentscaler.simulate import product
+from agentscaler.simulate.model import GIBIBYTE, Variant, Workers
+from agentscaler.simulate.recording import Trace
+from agentscaler.simulate.run import Timeline, play, prepare
+
+NOT_SIMULATED = {
+    SignalName.LATENCY: "no objective of the simulated service is about it",
+    SignalName.EXTERNAL_DEMAND: "all work comes as requests",
+}
+
+
+def test_the_simulator_has_every_signal_that_the_core_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    sources = "".join(path.read_text() for path in Path(core.__file__).parent.glob("*.py"))
+    read = {SignalName[name] for name in re.findall(r"\bSignalName\.([A-Z_0-9]+)", sources)}
+    given: set[SignalName] = set()
+
+    def noting(policy: Any, target: Any, observation: Observation, *rest: Any) -> Any:
+        given.update(observation.signals)
+        return decide(policy, target, observation, *rest)
+
+    monkeypatch.setattr(product, "decide", noting)
+    trace = Trace("steady", np.arange(120.0), 120.0, service_seconds=np.full(120, 6.0))
+    case = prepare(trace, Variant(workers=Workers.FREE, cache_bytes=GIBIBYTE), 0, reference=False)
+    play(case, product.Agentscaler(), Timeline())
+    assert read - given == NOT_SIMULATED.keys()
