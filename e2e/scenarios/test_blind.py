@@ -151,7 +151,10 @@ def test_nothing_shrinks_while_series_or_prometheus_are_away(cluster: KindCluste
         known = time.time()
         with (
             Timeline(cluster, namespace, name) as seen,
-            PodLoad(cluster, namespace, name, rate_per_second=PEAK, max_duration_seconds=3600) as load,
+            # The first pod has the whole peak until the others have started, and needs minutes for such a queue.
+            PodLoad(
+                cluster, namespace, name, rate_per_second=PEAK, max_duration_seconds=3600, timeout_seconds=READY_SECONDS
+            ) as load,
         ):
             wait_until(lambda: seen.replicas > 1, READY_SECONDS, "more replicas")
             wait(lambda: len(cluster.ready_pods_of(namespace, name)) == seen.replicas, "its pods")

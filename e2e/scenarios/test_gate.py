@@ -23,6 +23,7 @@ WORKERS = 3
 RATE = 2.6
 """A second, in sum. Two pods of three workers do 3: workers are full, and runs wait, most of the time."""
 GATE = "agentscaler-gate"
+UVICORN = ("uvicorn", "agent:app", "--host=0.0.0.0")
 END = ("bash", "-c", "kill 1; while : <>/dev/tcp/127.0.0.1/$PORT; do sleep 0.1; done 2>/dev/null")
 """Ends the agent and waits until its port refuses: a run that it takes while it shuts is cut, behind any proxy."""
 
@@ -94,7 +95,9 @@ def test_no_run_is_lost_in_a_restart_a_scale_in_and_without_the_gate_again(
         first = [pod["metadata"]["name"] for pod in cluster.ready_pods_of(namespace, name)]
         change(cluster, namespace, name, {"template": {"metadata": {"annotations": {"restarted": "once"}}}})
         second = renewed(first, 2)
-        change(cluster, namespace, name, {"gate": None})
+        # Alone, uvicorn would close idle connections after 5 s, at times under a caller that has just taken one.
+        patient = agent(cluster.images.fastapi, command=[*UVICORN, f"--port={PORT}", "--timeout-keep-alive=600"])
+        change(cluster, namespace, name, {"gate": None, "template": patient})
         renewed(second, 2)
         deployment = cluster.deployment(namespace, name)["spec"]["template"]["spec"]
         assert not deployment.get("initContainers")
@@ -110,7 +113,7 @@ def test_new_runs_wait_while_the_agents_container_is_restarted(cluster: KindClus
     name = "sick"
     agd = workload.agent_deployment(
         name,
-        agent(cluster.images.fastapi, command=["uvicorn", "agent:app", "--host=0.0.0.0", "--port=$(PORT)"]),
+        agent(cluster.images.fastapi, command=[*UVICORN, "--port=$(PORT)"]),
         gate={"portVariable": "PORT", **SMALL_GATE},
         tuning={"replicas": {"mode": "Off"}, "workers": {"mode": "Off", "initial": WORKERS}},
     )

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import queue
 import threading
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+import psutil
 import pytest
 
 from e2e.kind import artefacts, operator
@@ -28,7 +28,10 @@ RELEASE = {
 }
 """What these scenarios ask of the operator's release: a standby, and the server above."""
 AT_ONCE = 6
-"""More pods than these scenarios have would start too slowly on two cores."""
+"""At most: more pods than these scenarios have would not find room on a node of two cores."""
+BUSY_PERCENT, LOOK_SECONDS = 75.0, 5.0
+"""On a machine that is busier one more scenario gains no time, and starves the pods of the others: they then take
+minutes to start. A look is long enough to see the pods of the scenario that began last."""
 _SCENARIO = "side_by_side"
 _LONG = "long"
 _SLOW = "slow"
@@ -64,41 +67,48 @@ def long_side_by_side(scenario: Scenario) -> Callable[..., None]:
     return test
 
 
+def has_cpu_to_spare() -> bool:
+    """Watch the machine for a while; whether it can carry another scenario."""
+    return psutil.cpu_percent(interval=LOOK_SECONDS) < BUSY_PERCENT
+
+
 class Together:
-    """Runs scenarios at the same time.
+    """Runs scenarios at the same time, as many as the machine can carry.
 
     Attributes:
         cluster: With the operator in it.
     """
 
-    def __init__(self, cluster: KindCluster, scenarios: Iterable[Scenario]) -> None:
+    def __init__(
+        self, cluster: KindCluster, scenarios: Iterable[Scenario], has_room: Callable[[], bool] = has_cpu_to_spare
+    ) -> None:
         """Begin the first of them.
 
         Args:
             cluster: With the operator in it.
             scenarios: What to play, in this order.
+            has_room: Whether one more may begin beside the others. It takes its time, and is asked until it says so.
         """
         self.cluster = cluster
-        self._futures: dict[Any, Future[None]] = {}
-        self._waiting: queue.SimpleQueue[Scenario] = queue.SimpleQueue()
-        for scenario in scenarios:
-            self._futures[scenario] = Future()
-            self._waiting.put(scenario)
-        for _ in range(min(AT_ONCE, len(self._futures))):
-            # Daemons: nothing waits for them after Ctrl-C.
-            threading.Thread(target=self._play_all, daemon=True).start()
+        self._futures: dict[Scenario, Future[None]] = {scenario: Future() for scenario in scenarios}
+        # Daemons: nothing waits for them after Ctrl-C.
+        threading.Thread(target=self._begin_all, args=(has_room,), daemon=True).start()
 
     def result_of(self, scenario: Scenario) -> None:
         """Wait for the end of a scenario; what it raised is raised here."""
         self._futures[scenario].result()
 
-    def _play_all(self) -> None:
-        while True:
-            try:
-                scenario = self._waiting.get_nowait()
-            except queue.Empty:
-                return
-            self._play(scenario)
+    def _begin_all(self, has_room: Callable[[], bool]) -> None:
+        begun: list[Future[None]] = []
+
+        def playing() -> int:
+            return sum(not each.done() for each in begun)
+
+        for scenario, future in self._futures.items():
+            while playing() and not (has_room() and playing() < AT_ONCE):
+                pass
+            begun.append(future)
+            threading.Thread(target=self._play, args=(scenario,), daemon=True).start()
 
     def _play(self, scenario: Scenario) -> None:
         future = self._futures[scenario]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, cast
 
@@ -30,6 +31,11 @@ class FakeCluster:
 CLUSTER = cast("KindCluster", FakeCluster())
 
 
+def quiet() -> bool:
+    time.sleep(0.001)
+    return True
+
+
 @pytest.fixture
 def collected(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     names: list[str] = []
@@ -51,9 +57,29 @@ def test_as_many_run_at_once_as_are_allowed_and_the_others_follow() -> None:
         return rendezvous
 
     scenarios = [scenario() for _ in range(2 * AT_ONCE)]
-    running = Together(CLUSTER, scenarios)
+    running = Together(CLUSTER, scenarios, quiet)
     for each in scenarios:
         running.result_of(each)
+
+
+def test_on_a_busy_machine_one_begins_when_the_one_before_it_has_ended() -> None:
+    looks, happened = threading.Semaphore(0), []
+
+    def busy() -> bool:
+        looks.release()
+        return not quiet()
+
+    def first(_: KindCluster, __: str) -> None:
+        assert all(looks.acquire(timeout=10) for _ in range(3))
+        happened.append("the first ends")
+
+    def second(_: KindCluster, __: str) -> None:
+        happened.append("the second begins")
+
+    running = Together(CLUSTER, [first, second], busy)
+    running.result_of(first)
+    running.result_of(second)
+    assert happened == ["the first ends", "the second begins"]
 
 
 def test_what_a_scenario_raises_is_raised_in_its_own_test_and_its_artefacts_are_kept(collected: list[str]) -> None:
@@ -63,7 +89,7 @@ def test_what_a_scenario_raises_is_raised_in_its_own_test_and_its_artefacts_are_
     def good(_: KindCluster, __: str) -> None:
         pass
 
-    running = Together(CLUSTER, [bad, good])
+    running = Together(CLUSTER, [bad, good], quiet)
     running.result_of(good)
     with pytest.raises(ValueError, match="no pod came"):
         running.result_of(bad)
