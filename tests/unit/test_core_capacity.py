@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
 from itertools import pairwise
 from typing import Any
@@ -62,7 +63,7 @@ def test_workers_grow_in_steps_to_the_most_that_fit_and_stay_there_whatever_the_
 
 def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_objective() -> None:
     loop = Loop(WIDE, memory=KNOWN)
-    loop.ticks(130)
+    steady(loop, 130, 2.0)
 
     def with_runs_of(mebibytes: float) -> dict[str, Any]:
         held = (150 + 32 + 5 * mebibytes) * MEBIBYTE
@@ -109,6 +110,84 @@ def test_runs_that_have_grown_count_at_once_where_a_pod_is_above_its_objective()
     for runs in (2.0, 10.0, 5.0):
         steady(loop, 100, runs)
     assert workers(steady(loop, 1, 5.0, memory_mean_bytes=900 * MEBIBYTE, memory_max_bytes=900 * MEBIBYTE)) == 4
+
+
+def full_pod(loop: Loop, runs: int, mebibytes: float, waiting: float = 8.0) -> int:
+    """The only pod has so many runs and holds so much; its workers after that."""
+    held = mebibytes * MEBIBYTE
+    seen: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held, "cache_bytes": 0.0}
+    seen |= {"in_flight": runs, "in_flight_max": runs, "queue_depth": waiting, "worker_limit": Health.EMPTY}
+    return workers(loop.tick(**seen))
+
+
+def small_pod() -> Loop:
+    """One pod of 256 MiB, of which the objective leaves 166, with eight workers at first and at most."""
+    policy = replace(
+        POLICY,
+        objectives=replace(POLICY.objectives, memory_ratio=0.65),
+        replicas=replace(POLICY.replicas, max=1),
+        workers=WorkerPolicy(min=1, max=8, initial=8),
+    )
+    target = replace(TARGET, replicas=1, ready_replicas=1, memory_limit_bytes=256 * MEBIBYTE)
+    return Loop(replace(policy, cache=replace(POLICY.cache, mode=Mode.OFF)), target)
+
+
+@pytest.mark.parametrize("ticks_a_step", [3, 8, 40])
+@pytest.mark.parametrize("seed", range(3))
+def test_workers_that_give_way_to_growing_runs_do_not_teach_that_runs_hold_nothing(
+    ticks_a_step: int, seed: int
+) -> None:
+    """While they keep memory level, a pod holds as much with three runs as it did with eight."""
+    loop, chance, limit = small_pod(), random.Random(seed), 8
+
+    def tick(runs: int, size: float, waiting: float) -> int:
+        held = 38 + sum(size * chance.uniform(0.75, 1.35) for _ in range(runs))
+        assert held < 256, f"{runs} runs of {size:.0f} MiB have the pod killed"
+        return full_pod(loop, runs, held, waiting)
+
+    sizes = [6 * 1.23**step for step in range(9)]
+    for _ in range(20):
+        limit = tick(chance.randint(4, 8), sizes[0], 0)
+    for size in (*sizes, *sizes[-1:] * 5):
+        for _ in range(ticks_a_step):
+            limit = tick(limit, size, 8)
+    for _ in range(20):  # a lull, in which workers open as far as the line says
+        limit = tick(chance.randint(0, 2), sizes[-1], 0)
+    for _ in range(10):
+        limit = tick(limit, sizes[-1], 8)
+    assert 3 <= limit <= 4
+
+
+def test_workers_that_follow_runs_down_and_up_again_do_not_teach_it_either() -> None:
+    loop = small_pod()
+    loop.policy = replace(loop.policy, workers=WorkerPolicy(min=1, max=32, initial=3))
+    for runs in (0, 1, 2) * 10:
+        limit = full_pod(loop, runs, 38 + 30 * runs, 0)
+    limits = []
+    for step in range(-80, 81):
+        limits.append(limit := full_pod(loop, limit, 38 + limit * 8 * (30 / 8) ** (abs(step) / 80)))
+    assert max(limits) >= 10, "workers have come with the room"
+    for runs in (0, 1, 2) * 7:
+        limit = full_pod(loop, runs, 38 + 30 * runs, 0)
+    assert 3 <= limit <= 5, "a burst fills all of them; 4 runs fit, and 8 are killed"
+
+
+def test_pods_that_come_for_growing_runs_do_not_teach_it_either() -> None:
+    loop, chance = small_pod(), random.Random(0)
+    loop.policy = replace(loop.policy, replicas=replace(WIDE.replicas, max=20), workers=WIDE.workers)
+    for step in range(360):
+        pods, size = loop.target.replicas, 6 * 5 ** min(max(step - 60, 0) / 240, 1)
+        runs = chance.uniform(25, 35) / pods
+        held = (38 + size * runs) * MEBIBYTE
+        seen: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held, "cache_bytes": 0.0}
+        decision = loop.tick(seconds=15, in_flight=runs * pods, in_flight_max=runs, worker_limit=Health.EMPTY, **seen)
+    assert 3 <= workers(decision) <= 5, "a burst fills all of them; 4 runs fit, and 8 are killed"
+
+
+def test_without_a_line_workers_that_went_for_memory_do_not_come_back_with_the_start_value() -> None:
+    loop = small_pod()
+    assert [full_pod(loop, 8, 120), full_pod(loop, 8, 240), full_pod(loop, 5, 160)] == [8, 5, 5]
+    assert full_pod(loop, 5, 160) == 5
 
 
 def test_runs_that_seem_larger_get_no_more_workers_and_an_idle_scrape_does_not_clear_them() -> None:

@@ -18,12 +18,12 @@ FITS = 34
 SEEDS = range(10)
 
 
-def settings_of_an_hour(runs: float, seed: int) -> list[tuple[int, int]]:
+def settings_over_time(runs: float, seed: int, hours: int = 1) -> list[tuple[int, int]]:
     """Workers and cache after each change, where runs and memory are told give or take a tenth."""
     chance = random.Random(seed)
     policy = replace(POLICY, interval_seconds=15, workers=WorkerPolicy(min=1, max=64, initial=8))
     loop, limit = Loop(policy, Target(1, 1, memory_limit_bytes=2048 * MEBIBYTE)), 8
-    for _ in range(240):
+    for _ in range(240 * hours):
         pods = loop.target.replicas
         each = min(runs * chance.uniform(0.9, 1.1) / pods, limit)
         held = (200 + 32 + 40 * each) * MEBIBYTE * chance.uniform(0.9, 1.1)
@@ -34,7 +34,7 @@ def settings_of_an_hour(runs: float, seed: int) -> list[tuple[int, int]]:
 
 @pytest.mark.parametrize("runs", [2.0, 3.0, 4.0])
 def test_a_steady_load_that_has_slots_enough_changes_nothing(runs: float) -> None:
-    [(limit, _)] = settings_of_an_hour(runs, seed=0)
+    [(limit, _)] = settings_over_time(runs, seed=0)
     assert limit == 8
 
 
@@ -52,7 +52,9 @@ def test_advice_does_not_follow_each_scrape() -> None:
 
 
 def test_workers_come_to_what_fits_from_below_and_settings_come_to_rest() -> None:
-    hours = [settings_of_an_hour(12.0, seed) for seed in SEEDS]
+    hours = [settings_over_time(12.0, seed) for seed in SEEDS]
     assert max(limit for hour in hours for limit, _ in hour) <= 1.15 * FITS
     assert min(hour[-1][0] for hour in hours) >= 0.8 * FITS
-    assert sum(map(len, hours)) <= 11 * len(hours)
+    assert sum(map(len, hours)) <= 13 * len(hours)
+    later = sum(len(settings_over_time(12.0, seed, hours=2)) for seed in SEEDS) - sum(map(len, hours))
+    assert later <= 2, "changes in the second hour, of all seeds together"

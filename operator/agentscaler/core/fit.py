@@ -69,7 +69,9 @@ def _fit_without_a_line(s: Scene) -> int | None:
             return int(min(most, sure))  # runs hold too much, whatever a pod without them holds
         tight = s.current.replicas > max(s.policy.replicas.min, 1) or fullest + sqrt(fullest) >= s.workers_in_force
         wanted = wanted or (p.mode is Mode.AUTO and (tight or load_moves(s.memory.learned.memory)))
-    start = max(p.initial or 0, s.workers_in_force, sure if wanted else 0)
+    # Memory may have taken some of `initial`: after the start, workers go up to it only as far as they surely fit.
+    given = min(p.initial or 0, sure) if sure and s.live.workers else p.initial or 0
+    start = max(given, s.workers_in_force, sure if wanted else 0)
     return int(min(most, start)) if start or most < PodLimit.most_workers else None
 
 

@@ -19,6 +19,8 @@ TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
 """A rare run is remembered for about so long; after so long without another one, kills take no workers, either."""
 GROWN, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
 """Where pods hold so many times what the line says, runs have grown: fewer fit. After them that fades."""
+DRIFT_SAMPLES = 16.0
+"""For the size of runs a scrape weighs as much as so many samples: runs change sooner than what a pod holds idle."""
 
 
 class Line(NamedTuple):
@@ -58,12 +60,29 @@ def learn_footprint(s: Scene) -> Learned:
     learned, pods, cache = s.memory.learned, s.amount(SignalName.PODS_REPORTING), _cache_bytes(s)
     if mean is None or worst is None or running is None or fullest is None or cache is None or pods < 1:
         return learned
-    x, y, m, k = running / pods, max(mean - cache, 0.0), learned.memory, 0.5 ** (s.elapsed / LASTING_SECONDS)
+    x, y = running / pods, max(mean - cache, 0.0)
+    learned = _turned(learned, x, y)
+    m, k = learned.memory, 0.5 ** (s.elapsed / LASTING_SECONDS)
     sums = Moments(m.n * k + 1, m.x * k + x, m.y * k + y, m.xx * k + x * x, m.xy * k + x * y, m.yy * k + y * y)
     line = fitted_line(replace(learned, memory=sums))
     above = worst - cache - line.base - _run_of_now(s, line) * fullest if line else 0.0
     tail = max(learned.memory_excess_bytes * 0.5 ** (s.elapsed / TAIL_HALF_LIFE_SECONDS), above)
     return replace(learned, memory=sums, run_bytes=line.run if line else 0.0, memory_excess_bytes=tail)
+
+
+def _turned(learned: Learned, runs: float, held: float) -> Learned:
+    """The line turned about its base towards what pods hold now, as if all runs so far had been larger, or smaller.
+
+    Runs that grow slowly get fewer workers and more pods, so that a pod holds as much with three as it did with eight.
+    Samples alone would then teach that runs hold nothing, and so that any number of them fits.
+    """
+    m, line = learned.memory, fitted_line(learned)
+    if line is None or runs < 1:
+        return learned
+    times = min(max(held / (line.base + line.run * runs), 1.0 / GROWN), GROWN)
+    more = line.run * (times - 1.0) * DRIFT_SAMPLES / (m.n + DRIFT_SAMPLES)
+    sums = Moments(m.n, m.x, m.y + more * m.x, m.xx, m.xy + more * m.xx, m.yy + more * (2.0 * m.xy + more * m.xx))
+    return replace(learned, memory=sums, run_bytes=line.run + more)
 
 
 def _cache_bytes(s: Scene) -> float | None:
