@@ -165,7 +165,9 @@ def test_workers_that_follow_runs_down_and_up_again_do_not_teach_it_either() -> 
         limit = full_pod(loop, runs, 38 + 30 * runs, 0)
     limits = []
     for step in range(-80, 81):
-        limits.append(limit := full_pod(loop, limit, 38 + limit * 8 * (30 / 8) ** (abs(step) / 80)))
+        size = 8 * (30 / 8) ** (abs(step) / 80)
+        limit = full_pod(loop, limit, 38 + limit * size)
+        limits.append(limit)
     assert max(limits) >= 10, "workers have come with the room"
     for runs in (0, 1, 2) * 7:
         limit = full_pod(loop, runs, 38 + 30 * runs, 0)
