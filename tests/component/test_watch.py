@@ -214,7 +214,7 @@ async def test_the_first_resync_waits_for_an_api_server_that_is_away(
     waiting = asyncio.create_task(resync.first())
     try:
         await until(lambda: "refused" in resync.failure, "a failed attempt")
-        assert not store.synced
+        assert not waiting.done()
     finally:
         cluster.apiserver.start()
         await in_thread(cluster.wait_ready)

@@ -82,8 +82,7 @@ def test_a_record_of_the_first_version_is_read_whole_and_can_be_decided_on() -> 
 
 def test_a_step_brings_values_to_their_new_place_and_leaves_the_rest() -> None:
     def second(plain: dict[str, Any]) -> None:
-        memory_versions.move(plain, "learned.hold_seconds", "holds.peak")
-        memory_versions.move(plain, "never_written", "somewhere")
+        plain["holds"] = {"peak": plain["learned"].pop("hold_seconds")}
 
     def third(plain: dict[str, Any]) -> None:
         plain["holds"]["peak"] *= 1000

@@ -78,11 +78,9 @@ def test_what_was_deleted_stays_deleted_whatever_comes_late() -> None:
 
 def test_a_resync_adds_replaces_and_drops_ghosts() -> None:
     store = Store()
-    before = store.synced
     store.put(body("ghost", 1))
     store.put(body("stale", 2))
     assert store.resync([body("stale", 4), body("new", 5)], "6") == 1
-    assert (before, store.synced) == (False, True)
     assert versions(store) == {"stale": "4", "new": "5"}
 
 

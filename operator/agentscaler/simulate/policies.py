@@ -10,7 +10,7 @@ from agentscaler.core.settings import Breaker
 from agentscaler.simulate.hpa import hpa_cpu, hpa_inflight
 from agentscaler.simulate.keda import keda
 from agentscaler.simulate.kpa import kpa
-from agentscaler.simulate.model import RESILIENCE4J, Variant
+from agentscaler.simulate.model import RESILIENCE4J
 from agentscaler.simulate.product import Agentscaler, fixed_breaker
 from agentscaler.simulate.scrape import View
 from agentscaler.simulate.world import Orders
@@ -19,7 +19,10 @@ MAX_REPLICAS = 1000
 
 
 class Policy(Protocol):
-    """Something that sizes the service. One object serves one run."""
+    """Something that sizes the service. One object serves one run.
+
+    Where it has a method `begin(variant, replicas)`, that is told where it starts, before the first `act`.
+    """
 
     name: str
     interval_seconds: float
@@ -27,13 +30,6 @@ class Policy(Protocol):
 
     def act(self, view: View, now: float) -> Orders:
         """What is to be, given what can be known."""
-
-
-class Begun(Protocol):
-    """A policy that wants to know where it starts."""
-
-    def begin(self, variant: Variant, replicas: int) -> None:
-        """Called once, before the first `act`."""
 
 
 def traits(policy: Policy) -> tuple[str, bool, Breaker]:

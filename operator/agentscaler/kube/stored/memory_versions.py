@@ -81,19 +81,3 @@ def current(plain: Mapping[str, Any], version: object, steps: Sequence[Step] = S
         with suppress(LookupError, TypeError, ValueError, AttributeError):  # somebody's edit costs this step alone
             step(made)
     return made
-
-
-def move(plain: Plain, old: str, new: str) -> None:
-    """For steps: give a value another place, if it is there. `learned.hold_seconds` is a field of `learned`."""
-    holder, name = _holder(plain, old)
-    if name in holder:
-        value = holder.pop(name)
-        holder, name = _holder(plain, new)
-        holder[name] = value
-
-
-def _holder(plain: Plain, place: str) -> tuple[Plain, str]:
-    *parents, name = place.split(".")
-    for parent in parents:
-        plain = plain.setdefault(parent, {})
-    return plain, name

@@ -50,13 +50,9 @@ class Store:
     Watch events, our own writes' answers and LISTs arrive in any order. What is newer stays: resourceVersions of one
     resource are compared as numbers, which the API server promises. uids are never used twice, so that one that was
     deleted stays deleted however late an older event comes.
-
-    Attributes:
-        synced: Whether a whole LIST has been taken in; before that nothing may be concluded from what is missing.
     """
 
     def __init__(self) -> None:
-        self.synced = False
         self._records: dict[str, AgentDeploymentRecord] = {}
         self._deleted: dict[str, None] = {}
 
@@ -106,7 +102,6 @@ class Store:
         ]
         for uid in ghosts:
             self.delete(uid)
-        self.synced = True
         return len(ghosts)
 
     def snapshot(self) -> tuple[AgentDeploymentRecord, ...]:
