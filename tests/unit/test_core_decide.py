@@ -271,11 +271,14 @@ class TestPodsOnTheirWay:
     def test_pods_that_do_not_come_stop_the_growth(self) -> None:
         loop = Loop()
         loop.ticks(20)
-        waiting = Pod("p3", created_at=loop.now, problem="Unschedulable: 0/3 nodes are available")
+        waiting = Pod("p3", loop.now, problem="Unschedulable: 0/3 nodes are available", problem_kind="Unschedulable")
         loop.target = replace(TARGET, replicas=3, ready_replicas=2, pods=(waiting,))
         decision = loop.tick(**(SPIKE | {"queue_depth": 100.0}))
         assert decision.settings.replicas == 3
         assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING
+        assert "0/3 nodes" in decision.kept[0].message
+        for kind in (ConditionType.STALLED, ConditionType.SCALING_LIMITED):
+            assert condition(decision, kind).message.endswith("do not come: Unschedulable")
 
     @pytest.mark.parametrize(("start_up_seconds", "grows"), [(30.0, False), (300.0, True)])
     def test_pods_that_always_take_long_are_waited_for(self, start_up_seconds: float, grows: bool) -> None:

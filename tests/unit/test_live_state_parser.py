@@ -178,7 +178,8 @@ def test_a_quota_that_keeps_pods_away_is_named() -> None:
 )
 def test_what_keeps_a_pod_from_coming_is_named(status: dict[str, Any], problem: str) -> None:
     found = pod_facts(pod(**status))
-    assert (found.problem, found.ready, found.ready_at) == (problem, False, None)
+    assert (found.pod("a").problem, found.ready, found.ready_at) == (problem, False, None)
+    assert found.pod("a").problem_kind == problem.partition(":")[0]
 
 
 def test_a_pod_is_ready_since_its_condition_says_so() -> None:

@@ -81,7 +81,7 @@ def _concluded(s: Scene, d: Draft) -> Decision:
         summary=summary,
         needed=d.needed,
         kept=d.kept,
-        ordered=named or any(limit.cause is Cause.SCHEDULE for limit in d.limiting) or None,
+        ordered=named or any(each.cause is Cause.SCHEDULE and each.most is not None for each in d.limiting) or None,
         work=work,
         demand_runs=work.ahead if work else None,
         margin_runs=slots(s, work) - work.lasting if work else None,

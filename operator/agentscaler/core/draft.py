@@ -24,7 +24,7 @@ class Draft:
     """Weak ones, which whoever sized the knob knows of: the guards' come after them."""
     kept: tuple[Kept, ...] = ()
     limiting: tuple[Limit, ...] = ()
-    """Those that have acted, and of which the condition ScalingLimited speaks."""
+    """Those that have moved a knob."""
 
     def set(self, rule: str, knob: Knob, value: int | Cache | Breaker, reason: Reason, message: str) -> Draft:
         """The draft with another value of one knob, and the step that says why; the same value leaves no trace."""
@@ -46,7 +46,7 @@ def within(d: Draft, knob: Knob, limits: tuple[Limit, ...]) -> Draft:
         return d
     for limit, value in acts:
         d = d.set(limit.cause.label, knob, value, limit.cause.reason, limit.why)
-    kept, limiting = [], [limit for limit, _ in acts if limit.tells]
+    kept, limiting = [], [limit for limit, _ in acts]
     # The limit that has the last word, then the one that would have it without that one, and so on.
     while acts and acts[-1][1] != wanted:
         last, value = acts[-1]

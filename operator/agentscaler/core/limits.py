@@ -17,7 +17,7 @@ from agentscaler.core.drain import cut_runs, idle_pods
 from agentscaler.core.fit import fit
 from agentscaler.core.objectives import budget_burns
 from agentscaler.core.observation import SignalName
-from agentscaler.core.pods import late_pods
+from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import window
@@ -165,9 +165,8 @@ def unknown(s: Scene) -> Iterator[Limit]:
 
 def missing_pods(s: Scene) -> Iterator[Limit]:
     """Where pods do not come no more are ordered; but in a rollout the version that works gets most of the new ones."""
-    if not s.target.old_ready_replicas and (problem := late_pods(s)):
-        # The part after the colon counts nodes and seconds: it belongs to the words, not to a condition.
-        numbers = {"problem": problem, "kind": problem.split(":")[0]}
+    if not s.target.old_ready_replicas and (late := late_pod(s)):
+        numbers = {"problem": late.problem, "kind": late.problem_kind}
         yield Limit(Cause.MISSING_PODS, most=s.current.replicas, numbers=numbers, tells=True)
 
 

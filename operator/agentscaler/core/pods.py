@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from agentscaler.core.memory import RECENT_SECONDS, Learned
 from agentscaler.core.scene import Scene
+from agentscaler.core.target import Pod
 from agentscaler.core.values import replace
 
 PATIENCE, LEAST_PATIENCE_SECONDS = 3.0, 120.0
@@ -22,8 +23,8 @@ def learn_start_up(s: Scene) -> Learned:
     return replace(s.memory.learned, start_up_seconds=estimate, start_up_seen_at=seen)
 
 
-def late_pods(s: Scene) -> str:
-    """Why pods on their way are given up; empty while they may still come.
+def late_pod(s: Scene) -> Pod | None:
+    """The pod for whose problem those on their way are given up; None while they may still come.
 
     A pod that is older than one that did become ready is a broken pod, and no sign that pods do not come; so is one
     of a batch of which most came. One that was ready and restarts has come.
@@ -33,6 +34,7 @@ def late_pods(s: Scene) -> str:
     young = [pod for pod in pods if pod.created_at >= came]
     missing = [pod for pod in young if pod.ready_at is None and not pod.was_ready]
     if s.target.ready_replicas >= s.target.replicas or 2 * len(missing) < len(young):
-        return ""
+        return None
     late = (pod for pod in missing if pod.problem or s.now - pod.created_at > patience)
-    return next((pod.problem or "pods have not become ready for far longer than others took" for pod in late), "")
+    slow = "pods have not become ready for far longer than others took"
+    return next((pod if pod.problem else replace(pod, problem=slow, problem_kind=slow) for pod in late), None)

@@ -12,7 +12,7 @@ from agentscaler.core.fit import fit
 from agentscaler.core.limits import Cause
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Health, SignalName
-from agentscaler.core.pods import late_pods
+from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
 from agentscaler.core.provider import hides_demand
 from agentscaler.core.scene import Knowledge, Scene
@@ -58,8 +58,8 @@ def diagnose(s: Scene) -> Diagnosis:
 def conditions(s: Scene, d: Draft, memory: Memory) -> tuple[Condition, ...]:
     """The conditions that follow from the decision alone. Messages hold no number that drifts."""
     found = (_scaling_active(s, d), _metrics_available(s), _scaling_limited(s, d, memory), _objective_unreachable(s))
-    if problem := late_pods(s):
-        why = f"pods do not come: {problem.split(':')[0]}"
+    if late := late_pod(s):
+        why = f"pods do not come: {late.problem_kind}"
         return *found, Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
     mend = unknown_zone(s.policy)
     return (*found, Condition(ConditionType.STALLED, True, Reason.INVALID_SCHEDULE, mend)) if mend else found
@@ -70,8 +70,8 @@ def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
     if memory.open_order is not None or s.bytes_above_objective:
         cause = Cause.MEMORY_PRESSURE if memory.open_order is None else Cause.NAMED_SIZE
         return Condition(kind, True, cause.reason, cause.steady_words)
-    if d.limiting:
-        return Condition(kind, True, d.limiting[-1].cause.reason, d.limiting[-1].condition)
+    if told := [limit for limit in d.limiting if limit.tells]:
+        return Condition(kind, True, told[-1].cause.reason, told[-1].condition)
     why = "no bound or policy is in the way; `agentscaler explain` names what keeps pods that the work does not need"
     return Condition(kind, False, Reason.WITHIN_RANGE, why)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Pod:
     """One pod of the target's current ReplicaSet. Listed only while the target is changing."""
 
@@ -20,6 +20,8 @@ class Pod:
     """When a container of it was last killed for memory; None where its last end was another one."""
     was_ready: bool = False
     """It is not ready now and has been: it restarts, or fails its probe."""
+    problem_kind: str = ""
+    """The problem without what counts nodes and seconds, for conditions: it stays the same from tick to tick."""
 
 
 @dataclass(frozen=True, slots=True)

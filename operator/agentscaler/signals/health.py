@@ -12,7 +12,7 @@ from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.derived import derive
 from agentscaler.signals.errors import QueryError
 from agentscaler.signals.plan import PRESET
-from agentscaler.signals.readings import NO_SERIES, Kind, Reading
+from agentscaler.signals.readings import Kind, Reading
 from agentscaler.signals.request import FIELDS
 
 ENOUGH: Final = 100
@@ -148,10 +148,11 @@ def observe(
         message = "more than one job scrapes the same pods: they are counted once, but remove all jobs but one"
         problems.append((Reason.DUPLICATE_SCRAPE, message))
     lacking: dict[Health, list[str]] = {}
+    absent = {each.signal: each.absent for each in readings if each.scope == 0 and each.signal in unavailable}
     for name in required:
         health = signals[name].health if name in signals else Health.EMPTY
         why = signals[name].detail if name in signals else ""
-        if health is Health.EMPTY and name in unavailable and NO_SERIES in why:
+        if health is Health.EMPTY and why == absent.get(name):
             problems.append((Reason.SIGNALS_EMPTY, f"{name.value}: {why}"))
         elif health in _REASONS:
             lacking.setdefault(health, []).append(name.value)

@@ -21,7 +21,7 @@ from agentscaler.signals.templates import REQUEST_RATES
 
 _HIGHEST: Final = sys.float_info.max
 _NOT_EXPORTED: Final = "no metric carries it: neither the framework preset nor an override names one"
-NO_SERIES: Final = "no series"
+_NO_SERIES: Final = "no series"
 """What the detail of a signal begins with that nobody exports."""
 
 _OPTIONAL: Final = frozenset({*OF_THE_QUEUE, *carried_by("cache_bytes")})
@@ -62,7 +62,7 @@ class Reading:
     uncounted: str = ""
     """What it means when only a later count is above 0."""
     note: str = ""
-    absent: str = NO_SERIES
+    absent: str = _NO_SERIES
     target: float | None = None
     error: QueryError | None = None
     partial: str = ""
@@ -149,8 +149,8 @@ def readings_of(
 def _absent(plan: Plan, draft: Reading, *, known: bool) -> str:
     """What it means that a signal has no row."""
     if draft.scope == 0 and (why := plan.preset.unavailable.get(draft.signal)):
-        return f"{NO_SERIES}: {why}"
-    return NO_SERIES if known or not draft.sources else _NOT_EXPORTED
+        return f"{_NO_SERIES}: {why}"
+    return _NO_SERIES if known or not draft.sources else _NOT_EXPORTED
 
 
 def _quantiles(place: _Place, request: SignalRequest, window: int) -> list[Reading]:

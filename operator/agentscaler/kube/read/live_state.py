@@ -135,6 +135,25 @@ class BaseFacts:
 
 
 @dataclass(frozen=True, slots=True)
+class Stuck:
+    """Why a pod does not come, as the scheduler or the kubelet says it."""
+
+    reason: str
+    detail: str
+    """It changes from look to look: it counts nodes and seconds."""
+    container: str = ""
+
+    @property
+    def kind(self) -> str:
+        """`CrashLoopBackOff of container agent`."""
+        return f"{self.reason} of container {self.container}" if self.container else self.reason
+
+    def __str__(self) -> str:
+        """The kind, and the detail behind it."""
+        return f"{self.kind}: {self.detail}" if self.detail else self.kind
+
+
+@dataclass(frozen=True, slots=True)
 class PodFacts:
     """One pod of the target. Listed only while the target is changing, or when asked for."""
 
@@ -149,8 +168,8 @@ class PodFacts:
     terminating: bool
     current: bool
     """It belongs to the current ReplicaSet."""
-    problem: str
-    """Why it does not come; empty when nothing is known to be wrong."""
+    stuck: Stuck | None
+    """None when nothing is known to be wrong."""
     deletion_cost: int | None
     """Annotation `controller.kubernetes.io/pod-deletion-cost`."""
     template_hash: str = ""
@@ -168,7 +187,8 @@ class PodFacts:
         # Any restart makes a pod Ready anew; that a pod has begun is told by the agent's alone.
         restarted = container in self.restarts if ready_at is None else bool(self.restarts)
         killed_at = self.killed_at.get(container)
-        return Pod(self.name, self.created_at, ready_at, self.problem, restarted, killed_at, self.was_ready)
+        problem, kind = (str(self.stuck), self.stuck.kind) if self.stuck else ("", "")
+        return Pod(self.name, self.created_at, ready_at, problem, restarted, killed_at, self.was_ready, kind)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from agentscaler.kube.read.live_state import (
     DeploymentFacts,
     Limits,
     PodFacts,
+    Stuck,
 )
 from agentscaler.kube.watch.store import unix_seconds
 
@@ -153,7 +154,7 @@ def pod_facts(body: Body, current_hash: str | None = None) -> PodFacts:
         ready=is_ready,
         terminating="deletionTimestamp" in metadata,
         current=current_hash is None or template_hash == current_hash,
-        problem="" if is_ready else _pod_problem(conditions, status)[:_LONGEST_PROBLEM],
+        stuck=None if is_ready else _stuck(conditions, status),
         deletion_cost=_integer(annotations.get(DELETION_COST)),
         template_hash=template_hash,
         killed_at=MappingProxyType(dict(_killed_at(status))),
@@ -263,20 +264,18 @@ def _deployment_failure(conditions: Iterable[Body]) -> str:
     return ""
 
 
-def _pod_problem(conditions: Mapping[str, Body], status: Body) -> str:
+def _stuck(conditions: Mapping[str, Body], status: Body) -> Stuck | None:
     scheduled = conditions.get("PodScheduled") or {}
     if scheduled.get("status") == "False":
-        return f"{scheduled.get('reason', 'Unschedulable')}: {scheduled.get('message', '')}"
+        return Stuck(scheduled.get("reason", "Unschedulable"), (scheduled.get("message") or "")[:_LONGEST_PROBLEM])
     for key in ("initContainerStatuses", "containerStatuses"):
         for container in status.get(key) or ():
             waiting = (container.get("state") or {}).get("waiting") or {}
             if waiting.get("reason") in _STUCK:
                 # The kubelet says the one while it tries and the other in between: a condition would flip with it.
                 reason = waiting["reason"].replace("ErrImagePull", "ImagePullBackOff")
-                return ": ".join(
-                    [f"{reason} of container {container['name']}", *filter(None, [waiting.get("message")])]
-                )
-    return ""
+                return Stuck(reason, (waiting.get("message") or "")[:_LONGEST_PROBLEM], container["name"])
+    return None
 
 
 def _limits_in_force(pod_spec: Body, status: Body) -> Iterator[tuple[str, Limits]]:

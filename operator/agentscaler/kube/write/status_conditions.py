@@ -220,11 +220,13 @@ def _ready(inputs: Inputs, outcome: Outcome, found: Mapping[ConditionType, Condi
 
 def _why(inputs: Inputs, deployment: DeploymentFacts) -> str:
     """What keeps the pods, without the parts that change from look to look."""
-    why = next((pod.problem.partition(":")[0] for pod in inputs.live.pods if pod.problem and pod.current), "")
-    if why.endswith(f" {CONTAINER}"):
+    stuck = next((pod.stuck for pod in inputs.live.pods if pod.stuck and pod.current), None)
+    if stuck is None:
+        return ""
+    if stuck.container == CONTAINER:
         logs = f"kubectl logs --namespace {deployment.namespace} deployment/{deployment.name} --container {CONTAINER}"
-        return f": {why}, for which the agent waits; `{logs}` tells more"
-    return f": {why}" if why else ""
+        return f": {stuck.kind}, for which the agent waits; `{logs}` tells more"
+    return f": {stuck.kind}"
 
 
 def _has_reported(inputs: Inputs) -> bool:
