@@ -140,7 +140,7 @@ def test_explain_of_an_object_that_is_held_says_why_once() -> None:
 def test_explain_tells_what_is_needed_which_limit_had_the_last_word_and_which_would_be_next() -> None:
     decision = a_decision(queued=0.0, replicas=6)
     first, second = decision.kept
-    assert (first.limit, second.limit) == ("recent-work", "short-history")
+    assert (first.limit, second.limit) == ("short-history", "recent-work")
     text = printed(explained(from_record(dict(BODY), a_record(decision)), full=False, now=NOW))
     assert f"The work needs {decision.needed} replicas, and there are to be {decision.settings.replicas}." in text
     assert f"The last word on replicas has {first.limit} ({first.value}): {first.message}." in text
@@ -168,7 +168,14 @@ def test_explain_tells_the_forecast_and_the_margin_of_the_decision() -> None:
     assert f"{decision.demand_runs:.1f} runs at a time are expected" in text
     assert "in 45 s" in text
     assert "now 8 run and 30 wait; 2 come each second" in text
-    assert f"{decision.margin_runs:.1f} workers are kept free above them" in text
+    assert f"{decision.margin_runs:.1f} workers are kept free above the work that lasts" in text
+
+
+def test_explain_tells_what_held_a_decision_back_on_its_way() -> None:
+    record = a_record(a_decision())
+    assert "Not done" not in printed(explained(from_record(dict(BODY), record), full=False, now=NOW))
+    held = from_record(dict(BODY), record | {"held": "no pod is removed"})
+    assert "Not done: no pod is removed." in printed(explained(held, full=False, now=NOW))
 
 
 def test_a_tick_that_moves_nothing_is_followed_by_the_last_move() -> None:

@@ -17,6 +17,7 @@ from agentscaler.core.observation import Health
 from agentscaler.core.policy import (
     Behavior,
     Mode,
+    Policy,
     PolicyType,
     QuantileObjective,
     Range,
@@ -27,7 +28,7 @@ from agentscaler.core.policy import (
 )
 from agentscaler.core.replicas import HOLD_SECONDS
 from agentscaler.core.settings import Breaker, Cache, Knob
-from agentscaler.core.target import Pod
+from agentscaler.core.target import Pod, Target
 from agentscaler.core.work import MEAN_SECONDS
 from tests.worlds import (
     BUSY,
@@ -319,6 +320,31 @@ def test_where_nothing_moves_the_cause_that_keeps_the_replicas_is_told_first() -
     assert decision.kept[0].knob is Knob.REPLICAS
     assert decision.kept[0].message in decision.summary
     assert decision.reason is decision.kept[0].reason
+
+
+SIX = replace(TARGET, replicas=6, ready_replicas=6)
+
+
+@pytest.mark.parametrize(
+    ("policy", "target", "cause"),
+    [
+        (replace(POLICY, paused_scale_in=True), SIX, Cause.PAUSED_SCALE_IN),
+        (replace(POLICY, paused_scale_in=True, paused_scale_out=True), SIX, Cause.PAUSED),
+        (replace(POLICY, replicas=replace(POLICY.replicas, min=6)), SIX, Cause.MINIMUM),
+        (replace(POLICY, replicas=replace(POLICY.replicas, mode=Mode.RECOMMEND)), SIX, Cause.MODE),
+        (replace(POLICY, state_in_memory=True), SIX, Cause.STATE),
+        (POLICY, replace(SIX, rolling_out=True), Cause.ROLLOUT),
+        (POLICY, replace(SIX, conflict=True), Cause.OTHER_WRITER),
+    ],
+)
+def test_of_limits_that_keep_the_same_size_the_strongest_has_the_last_word(
+    policy: Policy, target: Target, cause: Cause
+) -> None:
+    loop = Loop(policy, target)
+    early, late = loop.ticks(3), loop.ticks(100)
+    assert "recent-work" in [each.limit for each in early.kept[1:]]
+    for decision in (early, late):
+        assert (decision.settings.replicas, decision.kept[0].limit, decision.reason) == (6, cause.label, cause.reason)
 
 
 def test_advice_that_is_not_followed_and_a_service_without_pods_are_called_so() -> None:

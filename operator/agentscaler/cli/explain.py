@@ -89,6 +89,8 @@ class Explanation:
     """What holds for the object, as `status.effective` has it."""
     last_move: Explanation | None = None
     """The decision that moved something last, where this one moves nothing."""
+    held: str = ""
+    """Why replicas stayed as they were although the decision moves them."""
 
 
 def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
@@ -159,6 +161,7 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         margin_runs=decision.get("margin_runs"),
         effective=status.get("effective") or {},
         last_move=from_record(body, moved) if moved is not None and moved["now"] != record["now"] else None,
+        held=str(record.get("held") or ""),
     )
 
 
@@ -177,6 +180,8 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
     parts += [Text(f"  {line}") for line in _forecast(e)]
     parts += [_title("Decision"), Text(f"  {e.summary} ({e.reason})")]
     parts += [Text(f"  {line}") for line in _last_words(e)]
+    if e.held:
+        parts.append(Text(f"  Not done: {e.held}.", style="yellow"))
     if e.hpa_replicas is not None:
         parts.append(Text(f"  The HPA's rule would ask for {e.hpa_replicas} replicas; this decision: {e.replicas}."))
     if e.last_move is not None and e.last_move.at is not None:
@@ -214,7 +219,7 @@ def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:
 
 
 def _forecast(e: Explanation) -> list[str]:
-    """What capacity was sized for, and how much was kept free above it."""
+    """What capacity was sized for, and how much was kept free."""
     if e.demand_runs is None:
         return []
     f, lines = e.forecast, [f"{e.demand_runs:.1f} runs at a time are expected when an order placed now takes effect"]
@@ -223,7 +228,7 @@ def _forecast(e: Explanation) -> list[str]:
         now = f"now {f['busy_runs']:.4g} run and {f['queued_runs']:.4g} wait"
         lines.append(f"{now}; {f['arrival_rate']:.3g} come each second and run for {f['service_seconds']:.3g} s")
     if e.margin_runs is not None:
-        lines.append(f"{e.margin_runs:.1f} workers are kept free above them")
+        lines.append(f"{e.margin_runs:.1f} workers are kept free above the work that lasts")
     return lines
 
 

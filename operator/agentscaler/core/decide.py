@@ -64,9 +64,9 @@ def _concluded(s: Scene, d: Draft) -> Decision:
     advice, work = replace(d.settings, cache=cache, breaker=breaker), s.work
     settings, diagnosis = applied(s, advice), diagnose(s)
     memory = _remembered(s, settings)
+    kept = (*kept_by_hand(s, advice, settings, d.kept), *d.kept)
     # Replicas first: they are what people ask about.
-    kept = sorted((*kept_by_hand(s, advice, settings), *d.kept), key=lambda each: each.knob is not Knob.REPLICAS)
-    d = replace(d, kept=tuple(kept))
+    d = replace(d, kept=tuple(sorted(kept, key=lambda each: each.knob is not Knob.REPLICAS)))
     reason, summary = reason_and_summary(s, d, settings, diagnosis)
     named = s.current != s.live and not s.is_stopped
     return Decision(

@@ -49,7 +49,9 @@ def within(d: Draft, knob: Knob, limits: tuple[Limit, ...]) -> Draft:
     kept, limiting = [], [limit for limit, _ in acts]
     # The limit that has the last word, then the one that would have it without that one, and so on.
     while acts and acts[-1][1] != wanted:
-        last, value = acts[-1]
+        mover, value = acts[-1]
+        # Of several that say the same it is the strongest: nobody is to wait for a window to end while a pause holds.
+        last = next(x for x in reversed(found) if x is mover or value == (x.least if value > wanted else x.most))
         kept.append(Kept(knob, last.cause.label, value, last.cause.reason, last.why))
         found = [limit for limit in found if limit.cause is not last.cause]
         acts = list(_acts(wanted, found))

@@ -31,7 +31,7 @@ class Cause(Enum):
     """Reason and words; then what a condition says, where the words hold numbers that drift."""
 
     RARE_RUN = Reason.MEMORY_LIMITED, "with more than {runs} runs a pod has no memory left for a rare large one"
-    RECENT_WORK = Reason.STABILIZED, "within the last {seconds:.0f} s {least} were needed"
+    RECENT_WORK = Reason.STABILIZED, "within the last {seconds:.0f} s {least} were needed, or found at a start"
     WAITING_RUNS = Reason.STABILIZED, "runs wait: the pods that were ordered for them stay"
     SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {least} would be full by chance, and soon be ordered again"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "so small a change is not worth it"
@@ -61,7 +61,7 @@ class Cause(Enum):
     PAUSED_SCALE_IN = Reason.PAUSED, "scale-in is paused"
     PAUSED_SCALE_OUT = Reason.PAUSED, "scale-out is paused"
     MEMORY = Reason.MEMORY_LIMITED, "{runs} runs fit into a pod's memory"
-    KILLS = Reason.MEMORY_PRESSURE, "pods are killed for memory: {runs} workers for now"
+    KILLS = Reason.MEMORY_PRESSURE, "pods are killed for memory, or were short of it: {runs} workers for now"
     LEAST_WORKERS = Reason.MEMORY_PRESSURE, "not even the least workers fit into a pod: raise the limit of its memory"
     MEMORY_PRESSURE = (
         Reason.MEMORY_PRESSURE,

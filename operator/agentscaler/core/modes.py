@@ -66,11 +66,13 @@ def applied(s: Scene, advice: Settings) -> Settings:
     return replace(advice, replicas=replicas, workers=workers, cache=cache, breaker=breaker)
 
 
-def kept_by_hand(s: Scene, advice: Settings, settings: Settings) -> Iterator[Kept]:
-    """What stands above all limits: other hands on the size, and modes that do not act."""
+def kept_by_hand(s: Scene, advice: Settings, settings: Settings, kept: tuple[Kept, ...]) -> Iterator[Kept]:
+    """What stands above all limits, also where those have `kept` the same: other hands, and modes that do not act."""
     for knob, mode in ((Knob.REPLICAS, s.policy.replicas.mode), (Knob.WORKERS, s.policy.workers.mode)):
-        if (value := size_of(settings, knob)) is not None and value != size_of(advice, knob):
-            cause = Cause.OTHER_WRITER if s.target.conflict and mode is Mode.AUTO else Cause.MODE
+        by_hand = mode is not Mode.AUTO or (knob is Knob.REPLICAS and s.target.conflict)
+        value, limited = size_of(settings, knob), any(each.knob is knob for each in kept)
+        if value is not None and by_hand and (limited or value != size_of(advice, knob)):
+            cause = Cause.OTHER_WRITER if mode is Mode.AUTO else Cause.MODE
             yield Kept(knob, cause.label, value, cause.reason, cause.words.format(mode=mode))
 
 

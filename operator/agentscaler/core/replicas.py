@@ -123,7 +123,8 @@ def _steadied(s: Scene, need: int, each: int, work: Work) -> Iterator[Limit]:
     # In a surge those that were ordered for it are on their way.
     cause = Cause.WAITING_RUNS if most < now and work.surge else Cause.RECENT_WORK
     wanted = most if most < now and not work.surge else max(least, now)
-    yield Limit(cause, wanted, wanted, numbers={"seconds": down if need < now else up})
+    if wanted != need:
+        yield Limit(cause, wanted, wanted, numbers={"seconds": down if need < now else up})
     if wanted < now and (roomy := _to_stay(s, peak, each)) > wanted:
         yield Limit(Cause.SPARE_SLOTS, least=(wanted := roomy))
     if 0 < abs(wanted - now) <= _tolerance(s, up=wanted > now) * now + 1e-9:

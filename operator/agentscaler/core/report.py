@@ -72,7 +72,7 @@ def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
         return Condition(kind, True, cause.reason, cause.steady_words)
     if told := [limit for limit in d.limiting if limit.tells]:
         return Condition(kind, True, told[-1].cause.reason, told[-1].condition)
-    why = "no bound or policy is in the way; `agentscaler explain` names what keeps pods that the work does not need"
+    why = "no maximum or policy is in the way; `agentscaler explain` names what keeps pods that work does not need"
     return Condition(kind, False, Reason.WITHIN_RANGE, why)
 
 
