@@ -81,7 +81,6 @@ class Reason(StrEnum):
     TARGET_SHARED = "TargetShared"
     # signals
     SIGNALS_FRESH = "SignalsFresh"
-    SIGNALS_IDLE = "SignalsIdle"
     SIGNALS_STALE = "SignalsStale"
     SIGNALS_EMPTY = "SignalsEmpty"
     SIGNALS_INVALID = "SignalsInvalid"
@@ -140,13 +139,14 @@ class Reason(StrEnum):
     DRAINING = "Draining"
     STABILIZED = "Stabilized"
     POLICY_LIMITED = "PolicyLimited"
-    CREDITED = "Credited"
     CACHE_EVICTING = "CacheEvicting"
-    CACHE_OVERSIZED = "CacheOversized"
     CACHE_EXPIRING = "CacheExpiring"
-    TRIAL_FAILED = "TrialFailed"
     SERVICE_TIME = "ServiceTime"
     REACHABLE = "Reachable"
+    # only in records of version 0.1.0, which have to open
+    CREDITED = "Credited"
+    CACHE_OVERSIZED = "CacheOversized"
+    TRIAL_FAILED = "TrialFailed"
 
 
 @dataclass(frozen=True, slots=True)

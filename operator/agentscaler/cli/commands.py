@@ -133,9 +133,7 @@ def explain(
     *,
     name: Annotated[str, typer.Argument(help="Of an AgentDeployment.")],
     namespace: Namespace = None,
-    full: Annotated[
-        bool, typer.Option("--full", help="Every signal and every step, also those that did nothing.")
-    ] = False,
+    full: Annotated[bool, typer.Option("--full", help="Every signal, step and condition.")] = False,
     output: OutputForm = None,
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,

@@ -15,9 +15,6 @@ from agentscaler.simulate.model import Variant
 from agentscaler.simulate.scrape import View
 from agentscaler.simulate.world import Orders
 
-POLLING_SECONDS = 30.0
-COOLDOWN_SECONDS = 300.0
-
 
 class FallbackBehavior(StrEnum):
     """How many replicas a failed trigger stands for."""

@@ -117,7 +117,7 @@ class KubeApi:
         """Read one object, or any path that answers a JSON object.
 
         Raises:
-            KubeError: See the tree in `kube.errors`; so does every method here.
+            KubeError: See the tree in `kube.client.errors`; so does every method here.
         """
         return await self._read(Request("GET", path, params))
 

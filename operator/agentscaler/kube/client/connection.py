@@ -134,7 +134,7 @@ class Connection:
         """Send it and wait for the answer.
 
         Raises:
-            KubeError: See the tree in `kube.errors`.
+            KubeError: See the tree in `kube.client.errors`.
         """
         status, data, headers = self._exchange(request)
         if status >= 400:
