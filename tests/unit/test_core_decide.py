@@ -163,9 +163,15 @@ class TestShape:
         assert decision.settings.replicas == 0
         assert condition(decision, ConditionType.SCALING_ACTIVE).reason is Reason.SCALED_TO_ZERO
 
-    def test_zero_means_zero_also_while_others_write_the_size(self) -> None:
+    def test_zero_means_zero_also_after_somebody_has_kept_writing_the_size(self) -> None:
         zero = replace(POLICY, replicas=replace(POLICY.replicas, manual=0))
-        assert Loop(zero, target=replace(TARGET, conflict=True)).tick().settings.replicas == 0
+        assert Loop(zero, target=replace(TARGET, conflict=True, may_grow=True)).tick().settings.replicas == 0
+
+    def test_zero_takes_no_pod_of_a_target_that_another_one_scales(self) -> None:
+        zero = replace(POLICY, replicas=replace(POLICY.replicas, manual=0))
+        decision = Loop(zero, target=replace(TARGET, conflict=True)).tick()
+        assert (decision.settings.replicas, decision.recommended.replicas) == (TARGET.replicas, 0)
+        assert decision.kept[0].limit == "other-writer"
 
     def test_zero_means_zero_also_while_paused(self) -> None:
         paused = replace(POLICY, paused_scale_in=True, paused_scale_out=True)

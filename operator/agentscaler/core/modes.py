@@ -52,8 +52,8 @@ def applied(s: Scene, advice: Settings) -> Settings:
     So whoever switches a knob off in the middle of a load keeps what carries it.
     """
     p, live = s.policy, s.live
-    if s.is_stopped:
-        return replace(live, replicas=0)
+    if s.is_stopped:  # but the pods of another autoscaler, or of an older object, are not ours to take
+        return live if s.target.conflict and not s.target.may_grow else replace(live, replicas=0)
     replicas = min(max(live.replicas, p.replicas.min), p.replicas.max) if s.is_paused else advice.replicas
     if p.replicas.mode is not Mode.AUTO:
         replicas = p.replicas.manual if s.memory.manual_is_law else live.replicas

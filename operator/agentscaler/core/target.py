@@ -47,7 +47,7 @@ class Target:
     remembered: bool = False
     """These are facts of before, since the API server could not be asked."""
     may_grow: bool = False
-    """In a conflict: more pods may be ordered all the same."""
+    """In a conflict: more pods may be ordered all the same, and `spec.replicas: 0` is carried out."""
     sized_by_us: bool = False
     """Nobody else wrote the size at which it stands."""
     old_ready_replicas: int = 0
