@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from math import nextafter
 from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from hypothesis import assume, given
+from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
@@ -94,12 +95,13 @@ TIMES = st.integers(0, 24 * 60 - 1)
     st.sets(st.integers(0, 6), min_size=1),
     st.floats(at("2020-01-01"), at("2030-01-01")),
 )
+@example("Europe/Berlin", 61, 60, {0}, nextafter(at("2030-01-01"), 0))
 @examples(300)
 def test_it_holds_when_the_clock_on_the_wall_says_so(
     zone: str, start: int, end: int, days: set[int], now: float
 ) -> None:
     assume(start != end)
-    local = datetime.fromtimestamp(now, ZoneInfo(zone))
+    local = datetime.fromtimestamp(int(now), ZoneInfo(zone))  # a fraction might be rounded into the next minute
     near = [datetime.fromtimestamp(now + 86_400 * away, local.tzinfo).utcoffset() for away in (-2, -1, 1, 2)]
     assume(set(near) == {local.utcoffset()})
     minute = local.hour * 60 + local.minute
