@@ -7,7 +7,7 @@ from copy import deepcopy
 from dataclasses import replace
 
 import pytest
-from hypothesis import assume, given
+from hypothesis import assume, example, given
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
@@ -15,6 +15,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core import draft
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision, Step
+from agentscaler.core.fit import DEFAULT_WORKERS
 from agentscaler.core.learn import restore
 from agentscaler.core.memory import Learned, Memory, Moments
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
@@ -125,10 +126,11 @@ def law(base_bytes: float, per_run_bytes: float) -> Learned:
     st.floats(10 * MEBIBYTE, 900 * MEBIBYTE),
     st.floats(MEBIBYTE, 200 * MEBIBYTE),
     st.tuples(st.integers(0, 60), st.integers(0, 200)),
+    st.integers(1, 64),
 )
 @examples(200)
 def test_base_and_workers_and_cache_fit_the_objective(
-    policy: Policy, base: float, per_run: float, work: tuple[int, int]
+    policy: Policy, base: float, per_run: float, work: tuple[int, int], own_workers: int
 ) -> None:
     """Where they do not, workers and cache have nothing left to give."""
     limit = 1024 * MEBIBYTE
@@ -141,6 +143,7 @@ def test_base_and_workers_and_cache_fit_the_objective(
         in_flight=work[0],
         in_flight_max=2.0,
         queue_depth=work[1],
+        worker_limit=own_workers,
         pods_reporting=pods,
         memory_mean_bytes=base + work[0] / pods * per_run,  # the law holds in this tick too
         memory_max_bytes=held,
@@ -152,7 +155,7 @@ def test_base_and_workers_and_cache_fit_the_objective(
     assert workers is not None
     fits = base + workers * per_run + cache <= 1.06 * budget
     least = policy.cache.max_bytes.min if policy.cache.max_bytes is not None else 0
-    busy = max(policy.workers.initial or 4, policy.workers.min)
+    busy = max(policy.workers.initial or DEFAULT_WORKERS, policy.workers.min)
     crumbs = least / 0.95  # a smaller cut is not worth a delivery
     nothing_left = cache <= crumbs and workers <= max(policy.workers.min, busy // 2)
     assert fits or nothing_left
@@ -202,29 +205,32 @@ def test_a_full_pause_moves_nothing_inside_the_bounds(
         assert not inside or decision.settings.replicas == target.replicas
 
 
-LOADS = st.tuples(st.floats(0.5, 8), st.floats(0, 0.01), st.floats(0.5, 8), st.integers(60, 1500))
+LOADS = st.tuples(st.floats(0.5, 80), st.floats(0, 0.3), st.floats(0.5, 80), st.integers(60, 1500))
 """A base, a rise per second, a step, and when it comes; runs per second."""
 
 
 @given(LOADS, st.integers(120, 1500), st.booleans())
+@example(load=(3.0, 0.009765625, 1.0, 613), seconds=661, status_lost=False)
 @examples(30)
 def test_a_restart_under_a_rising_load_orders_no_fewer(
     load: tuple[float, float, float, int], seconds: int, status_lost: bool
 ) -> None:
+    """The restart comes where it would cost most: just before pods are ordered."""
     base, rise, step, at = load
     policy = replace(POLICY, interval_seconds=15, replicas=replace(POLICY.replicas, max=100))
     flow = Flow(lambda t: base + rise * t + (step if t >= at else 0.0), policy=policy)
     flow.run(seconds)
-    without = flow.decisions[-1]
-    before = flow.decisions[-2].memory
-    kept = Memory() if status_lost else decode(encode(before))
-    past = tuple(seen for seen in flow.seen[:-1] if flow.now - seen.evaluated_at <= 620)
-    target = replace(flow.target, replicas=without.current.replicas, ready_replicas=flow.seen_ready[-1])
-    recalled = restore(policy, target, past, kept, in_force=before.settings)
-    again = decide(policy, target, flow.seen[-1], recalled, flow.now)
-    assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
-    if not status_lost:
-        assert again.settings.replicas >= without.settings.replicas
+    orders = [index for index, each in enumerate(flow.decisions) if each.settings.replicas > each.current.replicas]
+    for index in sorted({*orders, len(flow.decisions) - 1} - {0}):
+        without, before, seen = flow.decisions[index], flow.decisions[index - 1].memory, flow.seen[index]
+        kept = Memory() if status_lost else decode(encode(before))
+        past = tuple(each for each in flow.seen[:index] if seen.evaluated_at - each.evaluated_at <= 620)
+        target = replace(flow.target, replicas=without.current.replicas, ready_replicas=flow.seen_ready[index])
+        recalled = restore(policy, target, past, kept, in_force=before.settings)
+        again = decide(policy, target, seen, recalled, seen.evaluated_at)
+        assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
+        if not status_lost:
+            assert again.settings.replicas >= without.settings.replicas
 
 
 @given(stories())

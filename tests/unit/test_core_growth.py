@@ -204,6 +204,16 @@ def test_where_a_pod_without_runs_is_above_the_objective_half_of_the_workers_sta
     assert decision.settings.replicas <= 10
 
 
+@pytest.mark.parametrize(("own", "left"), [(32, 4), (2, 2)])
+def test_without_a_start_value_half_of_the_usual_workers_stay_and_none_are_added(own: int, left: int) -> None:
+    law, more = LEARNED.memory, 620.0 * MEBIBYTE  # no run fits beside the least cache
+    heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)
+    policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
+    loop, held = Loop(policy, memory=Memory(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
+    loop.ticks(20, worker_limit=own, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
+    assert {workers(decision) for decision in loop.decisions} == {left}
+
+
 def test_they_stay_while_nobody_knows_of_the_cache_that_leaves_no_room() -> None:
     law, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the least cache
     heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from agentscaler.core.learn import restore
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Behavior, ScalingRules
 from agentscaler.core.settings import Settings
-from tests.worlds import BUSY, POLICY, TARGET, Loop, observe
+from tests.worlds import BUSY, POLICY, TARGET, Loop, blind, observe
 
 HOLD_SECONDS = 300
 PATIENT = replace(
@@ -50,6 +52,21 @@ def test_a_size_whose_reason_nobody_remembers_is_held_for_the_whole_window() -> 
     while loop.tick().settings.replicas >= 8:
         pass
     assert loop.now - since >= HOLD_SECONDS - 15
+
+
+@pytest.mark.parametrize(("known_seconds", "sees_the_rise"), [(600, True), (120, False)])
+def test_a_rise_is_seen_at_once_where_prometheus_has_known_the_runs_for_long_enough(
+    known_seconds: int, sees_the_rise: bool
+) -> None:
+    def needed(usual_rate: float, *, after_a_break: bool = False) -> int:
+        loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, max=100)))
+        restarted(loop, history(loop.now, busy_seconds=0, quiet_seconds=known_seconds), None)
+        if after_a_break:
+            loop.tick(blind())
+        return loop.tick(in_flight=80.0, request_rate_60=160.0, request_rate_300=usual_rate).needed or 0
+
+    assert (needed(100.0) > needed(160.0)) is sees_the_rise
+    assert needed(100.0, after_a_break=True) == needed(160.0, after_a_break=True)
 
 
 def test_what_pods_work_under_weighs_more_than_what_status_remembers() -> None:

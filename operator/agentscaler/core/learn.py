@@ -66,7 +66,7 @@ def _after(gap: float, s: Scene) -> Memory:
     away = gap > max(2 * s.policy.interval_seconds, s.policy.window_seconds)
     if away or not memory.needs:
         memory = replace(memory, needs=(*memory.needs, Sample(s.now, float(s.target.replicas))))
-    return replace(memory, known_since=None, partial_since=None) if away else memory
+    return replace(memory, known_since=None, partial_since=None, recalled_since=None) if away else memory
 
 
 def _note_knowledge(s: Scene) -> Memory:
@@ -76,13 +76,14 @@ def _note_knowledge(s: Scene) -> Memory:
     passing = partial is not None and s.now - partial <= memory.learned.start_up_seconds + RATE_SECONDS
     known = (memory.known_since or s.now) if s.knowledge is Knowledge.KNOWN or passing else None
     blind = memory.blind_observations + 1 if s.is_blind and s.target.replicas else 0
-    return replace(memory, known_since=known, partial_since=partial, blind_observations=blind)
+    recalled = None if known is None else memory.recalled_since
+    return replace(memory, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
 
 
 def restore(
     policy: Policy, target: Target, history: tuple[Observation, ...], stored: Memory, in_force: Settings | None = None
 ) -> Memory:
-    """After a restart: the memory under which no pod goes earlier than it would have.
+    """After a restart: the memory under which no pod goes earlier than it would have, and none comes later.
 
     `history` is what Prometheus still knows, oldest first: only its work is news to what status has `stored`. The
     settings `in_force` in the pods weigh more than status, which may be a decision older.
@@ -92,4 +93,4 @@ def restore(
         s = look_around(policy, target, past, memory, past.evaluated_at)
         memory = replace(with_last_minutes(stored, s.memory), decided_at=s.now)
     needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
-    return replace(with_last_minutes(stored, memory), needs=needs, known_since=None)
+    return replace(with_last_minutes(stored, memory), needs=needs, known_since=None, recalled_since=memory.known_since)

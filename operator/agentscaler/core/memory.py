@@ -132,6 +132,8 @@ class Memory:
     known_since: float | None = None
     partial_since: float | None = None
     """Since when demand has been known without a break, and since when in part only; None while it is not so."""
+    recalled_since: float | None = None
+    """Since when Prometheus had counted runs at a restart, which makes no rate young; None after the next break."""
     blind_observations: int = 0
     """How many in a row have not told the demand, not even in part."""
     upstream_bad_since: float | None = None
@@ -151,7 +153,7 @@ class Memory:
     """Since when pods have held more than their runs explain, and the bytes of a run once that is sure; else 0."""
 
 
-LAST_MINUTES = ("known_since", "work", "peaks", "needs", "called_at", "grown")
+LAST_MINUTES = ("known_since", "recalled_since", "work", "peaks", "needs", "called_at", "grown")
 """What a restart reads from Prometheus again, or begins anew."""
 
 

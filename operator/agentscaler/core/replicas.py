@@ -109,7 +109,8 @@ def _turnover(s: Scene) -> float:
 def _rise(s: Scene) -> float:
     """Runs of the last minute over those of the last five, less what chance explains; 1 where work does not rise."""
     minute, usual = s.value(SignalName.REQUEST_RATE_60), s.value(SignalName.REQUEST_RATE_300)
-    if not minute or not usual or s.known_for_seconds < 300:  # the rate of a young series is too low
+    age = s.now - (s.memory.recalled_since or s.memory.known_since or s.now)
+    if not minute or not usual or age < 300:  # the rate of a young series is too low
         return 1.0
     return 1.0 + _turnover(s) * min(max(0.0, minute / usual - 1.0 - BY_CHANCE / sqrt(RATE_SECONDS * usual)), MOST_RISE)
 
