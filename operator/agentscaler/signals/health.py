@@ -148,18 +148,22 @@ def observe(
         message = "more than one job scrapes the same pods: they are counted once, but remove all jobs but one"
         problems.append((Reason.DUPLICATE_SCRAPE, message))
     lacking: dict[Health, list[str]] = {}
-    absent = {each.signal: each.absent for each in readings if each.scope == 0 and each.signal in unavailable}
+    absent = {each.signal: each.absent for each in readings if each.signal in unavailable and _has_no_rows(view, each)}
     for name in required:
         health = signals[name].health if name in signals else Health.EMPTY
-        why = signals[name].detail if name in signals else ""
-        if health is Health.EMPTY and why == absent.get(name):
-            problems.append((Reason.SIGNALS_EMPTY, f"{name.value}: {why}"))
+        if health is Health.EMPTY and name in absent:
+            problems.append((Reason.SIGNALS_EMPTY, f"{name.value}: {absent[name]}"))
         elif health in _REASONS:
             lacking.setdefault(health, []).append(name.value)
     for health, names in sorted(lacking.items()):
         reason, mend = _REASONS[health]
         problems.append((reason, f"{', '.join(sorted(names))}: {mend}"))
     return Observation(view.now, signals, buckets, tuple(dict.fromkeys((str(r), text) for r, text in problems)))
+
+
+def _has_no_rows(view: View, reading: Reading) -> bool:
+    """Whether the preset's metric is not even counted: then the preset knows best why its signal lacks."""
+    return reading.scope == 0 and all(row not in view.rows[scope] for scope, row in reading.count_rows[:1])
 
 
 def _mend(reading: Reading) -> str:
