@@ -7,6 +7,8 @@ import math
 from dataclasses import replace
 from pathlib import Path
 
+from pydantic import TypeAdapter
+
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Kept
 from agentscaler.core.limits import Cause
@@ -14,6 +16,7 @@ from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Observation
 from agentscaler.core.settings import Knob
 from agentscaler.kube.read.live_state import LiveState
+from agentscaler.kube.stored import first_keys
 from agentscaler.kube.stored.decision_records import DecisionRecord, Records, from_json, to_json
 from agentscaler.watched_object import inputs, record_of
 from tests.api_corpus import owned
@@ -131,14 +134,21 @@ async def _nothing() -> dict[str, float]:
 
 def test_a_record_has_every_key_that_the_first_version_told() -> None:
     first = json.loads((Path(__file__).parent / "fixtures_stored" / "record.json").read_text())
-    now = to_json(record())
-
-    # What is learned is for the operator alone, and signals are those that there were.
-    apart = {"memory", "signals", "spec"}
+    read = from_json(first)
+    now = to_json(replace(read, decision=decide(*read.inputs())))
+    apart = {"kill_cap", "throttle_cut", "throttle_futile", "breakers_closed", "trial"}  # null where there is none
 
     def keys(plain: object, place: str = "") -> set[str]:
         known = plain if isinstance(plain, dict) else {}
-        inner = {f"{place}.{key}": value for key, value in known.items() if key not in apart}
+        inner = {f"{place}.{key}": None if key in apart else value for key, value in known.items()}
         return set(inner).union(*(keys(value, name) for name, value in inner.items()))
 
-    assert keys(first) <= keys(now)
+    assert keys(first) - keys(now) == set()
+
+
+def test_no_key_that_was_given_up_hides_what_is_remembered_now() -> None:
+    told, own = to_json(record())["decision"]["memory"], TypeAdapter(Memory).dump_python(Memory(), mode="json")
+    blank = json.loads(first_keys._NOT_REMEMBERED)
+    assert own.keys() & blank.keys() == {"learned"}
+    assert not own["learned"].keys() & blank["learned"].keys()
+    assert told["learned"].keys() == own["learned"].keys() | blank["learned"].keys()

@@ -82,7 +82,7 @@ class Explanation:
     hpa_replicas: int | None = None
     demand_runs: float | None = None
     forecast: dict[str, Any] | None = None
-    """What the sizes were made of, as `kube.stored.decision_records` names it."""
+    """What the sizes were made of, as `kube.stored.first_keys` names it."""
     margin_runs: float | None = None
     note: str = ""
     effective: Mapping[str, Any] = field(default_factory=dict)

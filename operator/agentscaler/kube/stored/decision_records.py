@@ -14,11 +14,12 @@ from pydantic import ConfigDict, TypeAdapter, with_config
 
 from agentscaler.core.decision import Decision
 from agentscaler.core.memory import Memory
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Policy
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Target
 from agentscaler.kube.stored import memory_versions
+from agentscaler.kube.stored.first_keys import with_first_keys
 from agentscaler.logs import JsonText
 
 MOST_OF_ONE: Final = 64
@@ -63,34 +64,7 @@ _ADAPTER: Final = TypeAdapter(DecisionRecord)
 
 def to_json(record: DecisionRecord) -> dict[str, Any]:
     """The record as plain JSON; infinite bucket bounds as the text `Infinity`, which JSON has no number for."""
-    plain = dict(json.loads(_ADAPTER.dump_json(record)))
-    plain["decision"]["forecast"] = _forecast(record)
-    return plain
-
-
-def _forecast(record: DecisionRecord) -> dict[str, Any] | None:
-    """The work of a decision in the words of the first version, which programs may read."""
-    decision, seen = record.decision, record.observation
-    work, service = decision.work, seen.value(SignalName.SERVICE_TIME) or 0.0
-    if work is None:
-        return None
-    rate, slots = seen.value(SignalName.REQUEST_RATE_60) or 0.0, work.lasting + (decision.margin_runs or 0.0)
-    margin = {"deviations": 0.0, "headroom": slots / work.lasting if work.lasting else 1.0}
-    return {
-        "busy_runs": work.running,
-        "queued_runs": work.queued,
-        "urgent_runs": work.running + work.queued,
-        "ahead_runs": work.ahead,
-        "arrival_rate": rate,
-        "present_rate": rate,
-        "service_seconds": service,
-        "lead_seconds": decision.memory.learned.start_up_seconds + record.policy.interval_seconds,
-        "wait_seconds": work.queued * service / max(decision.current.workers or 1, 1) / max(record.target.replicas, 1),
-        "surge": work.surge,
-        "certain": work.certain,
-        "margin": margin,
-        "bare_margin": margin,
-    }
+    return with_first_keys(json.loads(_ADAPTER.dump_json(record)), record)
 
 
 def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
