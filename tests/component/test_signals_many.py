@@ -96,6 +96,19 @@ async def test_history_is_what_ticks_would_have_seen(prometheus: Prometheus) -> 
         assert observation.value(SignalName.MEMORY_MAX_BYTES) == 5e8
 
 
+async def test_history_tells_a_gap_in_all_series_but_not_the_time_before_the_first(prometheus: Prometheus) -> None:
+    stage = Stage()
+    at = {"namespace": "agents", "pod": "young-5d9c7b-bcdfg", "job": "agents", "instance": "young"}
+    stage.series("agent_inflight_requests", at, lambda o: None if o < 750 or 900 < o < 1050 else 3.0)
+    await asyncio.to_thread(prometheus.backfill, stage.text)
+    signals = collector(prometheus.url)
+    past = (await signals.history([request("young")], NOW))["agents/young"]
+    await signals.close()
+    told = {1200 - (NOW - each.evaluated_at): bool(each.signals) for each in past}
+    assert list(told) == list(range(750, 1201, 15))
+    assert (told[900], told[1020], told[1050]) == (True, False, True)
+
+
 async def test_history_of_a_dead_server_is_empty_and_no_error() -> None:
     signals = collector("http://127.0.0.1:1")
     assert await signals.history([request(), request("x", server="nowhere")], NOW) == {

@@ -15,7 +15,6 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core import draft
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision, Step
-from agentscaler.core.fit import DEFAULT_WORKERS
 from agentscaler.core.learn import restore
 from agentscaler.core.memory import Learned, Memory, Moments
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
@@ -132,7 +131,7 @@ def law(base_bytes: float, per_run_bytes: float) -> Learned:
 def test_base_and_workers_and_cache_fit_the_objective(
     policy: Policy, base: float, per_run: float, work: tuple[int, int], own_workers: int
 ) -> None:
-    """Where they do not, workers and cache have nothing left to give."""
+    """Where they do not, they have nothing left to give; or no run fits, no start value is named, and pods live."""
     limit = 1024 * MEBIBYTE
     policy = replace(policy, objectives=replace(policy.objectives, memory_ratio=0.8))
     budget, held = 0.8 * limit, base + 2 * per_run
@@ -155,10 +154,11 @@ def test_base_and_workers_and_cache_fit_the_objective(
     assert workers is not None
     fits = base + workers * per_run + cache <= 1.06 * budget
     least = policy.cache.max_bytes.min if policy.cache.max_bytes is not None else 0
-    busy = max(policy.workers.initial or DEFAULT_WORKERS, policy.workers.min)
     crumbs = least / 0.95  # a smaller cut is not worth a delivery
-    nothing_left = cache <= crumbs and workers <= max(policy.workers.min, busy // 2)
-    assert fits or nothing_left
+    nothing_left = workers <= max(policy.workers.min, (policy.workers.initial or 0) // 2)
+    in_vain = policy.workers.initial is None and base + per_run + least >= budget - 1  # a byte for what is rounded
+    lives = workers <= own_workers and base + workers * per_run <= limit + 1
+    assert fits or (cache <= crumbs and (nothing_left or (in_vain and lives)))
 
 
 @given(stories(auto=True))

@@ -204,9 +204,9 @@ def test_where_a_pod_without_runs_is_above_the_objective_half_of_the_workers_sta
     assert decision.settings.replicas <= 10
 
 
-@pytest.mark.parametrize(("own", "left"), [(32, 4), (2, 2)])
-def test_without_a_start_value_half_of_the_usual_workers_stay_and_none_are_added(own: int, left: int) -> None:
-    law, more = LEARNED.memory, 620.0 * MEBIBYTE  # no run fits beside the least cache
+@pytest.mark.parametrize(("own", "left"), [(32, 12), (10, 10), (2, 2)])
+def test_without_a_start_value_those_stay_with_which_a_pod_is_not_killed(own: int, left: int) -> None:
+    law, more = LEARNED.memory, 620.0 * MEBIBYTE  # no run fits beside the least cache; 770 + 12 * 20 of 1024 MiB
     heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)
     policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
     loop, held = Loop(policy, memory=Memory(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE

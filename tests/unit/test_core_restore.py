@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
-import pytest
-
 from agentscaler.core.learn import restore
-from agentscaler.core.observation import Observation
+from agentscaler.core.memory import Memory
+from agentscaler.core.observation import Health, Observation
 from agentscaler.core.policy import Behavior, ScalingRules
 from agentscaler.core.settings import Settings
-from tests.worlds import BUSY, POLICY, TARGET, Loop, blind, observe
+from tests.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe
 
 HOLD_SECONDS = 300
 PATIENT = replace(
@@ -54,19 +54,29 @@ def test_a_size_whose_reason_nobody_remembers_is_held_for_the_whole_window() -> 
     assert loop.now - since >= HOLD_SECONDS - 15
 
 
-@pytest.mark.parametrize(("known_seconds", "sees_the_rise"), [(600, True), (120, False)])
-def test_a_rise_is_seen_at_once_where_prometheus_has_known_the_runs_for_long_enough(
-    known_seconds: int, sees_the_rise: bool
-) -> None:
-    def needed(usual_rate: float, *, after_a_break: bool = False) -> int:
-        loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, max=100)))
-        restarted(loop, history(loop.now, busy_seconds=0, quiet_seconds=known_seconds), None)
-        if after_a_break:
+def sees_a_rise(seen_before: Callable[[float, float], Observation | None], *, blind_at_first: bool = False) -> bool:
+    """Right after a restart with an old status. `seen_before` gets the time, and how many seconds ago that was."""
+
+    def needed(usual_rate: float) -> int:
+        loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8), memory=Memory(decided_at=START - 3600))
+        past = (seen_before(START - ago, ago) for ago in range(600, -1, -15))
+        restarted(loop, tuple(each for each in past if each is not None), None)
+        if blind_at_first:
             loop.tick(blind())
         return loop.tick(in_flight=80.0, request_rate_60=160.0, request_rate_300=usual_rate).needed or 0
 
-    assert (needed(100.0) > needed(160.0)) is sees_the_rise
-    assert needed(100.0, after_a_break=True) == needed(160.0, after_a_break=True)
+    return needed(100.0) > needed(160.0)
+
+
+def test_a_rise_is_seen_at_once_also_where_pods_have_come_meanwhile() -> None:
+    assert sees_a_rise(lambda at, ago: observe(at, pods_reporting=8.0 if ago < 60 else 2.0))
+
+
+def test_rates_that_are_young_or_have_a_gap_are_no_rise() -> None:
+    assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 120 else None)
+    assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 90 else observe(at, request_rate_60=Health.EMPTY))
+    assert not sees_a_rise(lambda at, ago: Observation(at, {}) if 180 < ago < 220 else observe(at))
+    assert not sees_a_rise(lambda at, _: observe(at), blind_at_first=True)
 
 
 def test_what_pods_work_under_weighs_more_than_what_status_remembers() -> None:

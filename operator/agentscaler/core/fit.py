@@ -19,8 +19,6 @@ from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Scene
 from agentscaler.core.values import replace
 
-DEFAULT_WORKERS = 8
-"""Where neither the user nor the agent names any."""
 KILL_KEEPS, MOST_KILLS = 0.85, 3
 """Of the workers, for each pod that is killed for memory. So many count at once, or are saved up for, at most."""
 KILL_PRICE = 0.002
@@ -45,8 +43,9 @@ def fit(s: Scene, *, surely: bool = False) -> int | None:
     if budget is None or line is None:
         return _fit_without_a_line(s)
     free, given = budget - _least_cache(s), s.policy.workers.initial
-    if free - line.base < line.run:  # fewer runs mend nothing: up to half of the usual ones stay
-        return max(int(min(most, given / 2 if given else min(DEFAULT_WORKERS / 2, s.workers_in_force))), 1)
+    if free - line.base < line.run:  # no fewer runs reach the objective: they can only keep a pod below its limit
+        left = (s.target.memory_limit_bytes or 0) - line.base - min(_least_cache(s), s.amount(SignalName.CACHE_BYTES))
+        return max(int(min(most, given / 2 if given else min(s.workers_in_force, left / line.run))), 1)
     lines = (line, steepest(line, s.memory.learned)) if surely else (line,)
     most = min(most, *((free - base) / run for base, run in lines))
     cores, running = s.amount(SignalName.CPU_CORES), s.amount(SignalName.IN_FLIGHT)

@@ -66,7 +66,7 @@ def _after(gap: float, s: Scene) -> Memory:
     away = gap > max(2 * s.policy.interval_seconds, s.policy.window_seconds)
     if away or not memory.needs:
         memory = replace(memory, needs=(*memory.needs, Sample(s.now, float(s.target.replicas))))
-    return replace(memory, known_since=None, partial_since=None, recalled_since=None) if away else memory
+    return replace(memory, known_since=None, partial_since=None) if away else memory
 
 
 def _note_knowledge(s: Scene) -> Memory:
@@ -90,7 +90,8 @@ def restore(
     """
     memory = stored = replace(stored, settings=in_force or stored.settings)
     for past in history:
-        s = look_around(policy, target, past, memory, past.evaluated_at)
-        memory = replace(with_last_minutes(stored, s.memory), decided_at=s.now)
+        ready = min(target.ready_replicas, int(past.value(SignalName.PODS_REPORTING) or 0))  # later ones did not lack
+        s = look_around(policy, replace(target, ready_replicas=ready, pods=()), past, memory, past.evaluated_at)
+        memory = replace(with_last_minutes(stored, s.memory), decided_at=s.now, partial_since=s.memory.partial_since)
     needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
     return replace(with_last_minutes(stored, memory), needs=needs, known_since=None, recalled_since=memory.known_since)

@@ -24,7 +24,7 @@ class Pod:
     """The problem without what counts nodes and seconds, for conditions: it stays the same from tick to tick."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Target:
     """Live facts of the target. Times are Unix seconds."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.draft import Draft
-from agentscaler.core.fit import DEFAULT_WORKERS, fit, fit_beside_a_rare_run
+from agentscaler.core.fit import fit, fit_beside_a_rare_run
 from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Scene
@@ -15,6 +15,8 @@ WORTH_A_CHANGE, WORTH_A_RESTART = 1.08, 1.25
 STEP, SURGE_STEP = 1.35, 2.0
 """Workers grow by so much at a time, since what more runs take is seen before still more come: when a run has ended, or
 after a minute. They grow by the second number with each scrape where runs wait."""
+DEFAULT_WORKERS = 8
+"""Where neither the user nor the agent names any."""
 
 
 def size_pods(s: Scene, d: Draft) -> Draft:

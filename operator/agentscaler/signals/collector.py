@@ -138,7 +138,7 @@ class Collector:
 
         Returns:
             By uid, oldest first; empty for objects whose server does not answer. Only demand, load and memory
-            signals are in it, and only where they were fresh at that time. Each lookup makes the value anew.
+            signals are in it, and only where they were fresh at that time: in a gap none. Each lookup makes it anew.
         """
         groups, unknown = self._grouped(requests, now)
         await self._learn(groups, now)

@@ -90,7 +90,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
         return len(self._requests)
 
     def _observations(self, series: Mapping[SignalName, array[float]]) -> Iterator[Observation]:
-        in_flight = series.get(SignalName.IN_FLIGHT)
+        in_flight, begun = series.get(SignalName.IN_FLIGHT), False
         for step in range(self._steps):
             at = self._start + step * self._step
             # A rate outlives its series by its window: it counts only where the gauge was fresh.
@@ -102,7 +102,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
             }
             if SignalName.IN_FLIGHT not in values and (work := running_work(values)) is not None:
                 values[SignalName.IN_FLIGHT] = work
-            if values:
+            if begun := begun or bool(values):  # a gap is told, too: the rates after it are too low
                 yield Observation(at, values)
 
     def _points(self, values: Sequence[tuple[float, str]]) -> array[float]:
