@@ -71,14 +71,13 @@ def test_unknown_demand_never_lowers_capacity(
     story: list[tuple[Decision, Policy, Target, Observation, Memory, float]], health: Health
 ) -> None:
     last, policy, target, observation, _, now = story[-1]
-    target = replace(target, replicas=last.settings.replicas, conflict=False)
     lost: dict[SignalName, Signal] = {
         n: s for n, s in observation.signals.items() if n is not SignalName.MEMORY_MAX_BYTES
     }
     for name in (SignalName.IN_FLIGHT, SignalName.QUEUE_DEPTH, SignalName.REQUEST_RATE_60):
         lost[name] = Signal(None, health)
     for _ in range(3):
-        now += 200
+        now, target = now + 200, replace(target, replicas=last.settings.replicas, conflict=False)
         decision = decide(policy, target, Observation(now, lost), last.memory, now)
         most = heed_schedules(policy, target.replicas, now).replicas.max
         assert decision.settings.replicas >= min(last.settings.replicas, most)
