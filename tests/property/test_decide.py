@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from copy import deepcopy
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from hypothesis import assume, example, given
@@ -26,7 +27,7 @@ from agentscaler.kube.stored.stored_memory import decode, encode
 from tests.effort import examples
 from tests.flow import Flow
 from tests.property.strategies import policies, stories
-from tests.worlds import MEBIBYTE, POLICY, START, observe
+from tests.worlds import MEBIBYTE, POLICY, START, Loop, observe
 
 DECISION = TypeAdapter(Decision)
 
@@ -111,6 +112,24 @@ def test_capacity_is_monotone_in_demand(
         return decision.settings.replicas * (decision.settings.workers or 1)
 
     assert capacity(some[0] + more[0], some[1] + more[1]) >= capacity(*some)
+
+
+@pytest.mark.parametrize("service_seconds", [0.5, 4.0, 30.0])
+@pytest.mark.parametrize("before", [None, 10.0, 200.0])
+def test_a_queue_that_becomes_a_surge_gets_no_fewer_pods(service_seconds: float, before: float | None) -> None:
+    """Draws seldom hit that edge. Workers are fixed, since their growth would hide it."""
+    workers = replace(POLICY.workers, mode=Mode.OFF)
+    policy = replace(POLICY, workers=workers, replicas=replace(POLICY.replicas, max=1000))
+
+    def needed(queued: int) -> int:
+        loop = Loop(policy)
+        load: dict[str, Any] = {"service_time": service_seconds, "request_rate_60": 40.0 / service_seconds}
+        if before is not None:
+            loop.ticks(3, in_flight=before, **load)
+        return loop.tick(in_flight=40.0, queue_depth=queued, **load).needed or 0
+
+    sizes = [needed(queued) for queued in range(100)]
+    assert sizes == sorted(sizes)
 
 
 def law(base_bytes: float, per_run_bytes: float) -> Learned:

@@ -27,11 +27,11 @@ def measure_work(s: Scene) -> Memory:
     # Runs that a full service turned away within the time of a run are work, too, and come again.
     refused = min(s.amount(SignalName.REJECTED_RATE), ending) * s.amount(SignalName.SERVICE_TIME)
     queued, service = (seen.at_least(SignalName.QUEUE_DEPTH) or 0.0) + refused, s.value(SignalName.SERVICE_TIME) or inf
-    there, surge = running + queued, queued > (wait.target_seconds if wait else 5.0) * ending
+    there, in_time = running + queued, (wait.target_seconds if wait else 5.0) * ending
     past = [each for each in s.memory.work if at - RATE_SECONDS - GROWTH_SECONDS < each.at < at]
     counts = [*(Sample(each.at, each.running + each.queued) for each in past), Sample(at, there)]
-    recent = [each.value for each in counts if at - each.at < MEAN_SECONDS]
-    lasting = max(sum(recent) / len(recent), there - BY_CHANCE * sqrt(there))
+    recent = [each.value for each in counts[:-1] if at - each.at < MEAN_SECONDS]
+    lasting, surge = _lasting(recent, there), queued > in_time
     ahead = min(lasting, running)
     if surge:
         lead = max(s.now - at, 0.0) + s.memory.learned.start_up_seconds
@@ -40,12 +40,18 @@ def measure_work(s: Scene) -> Memory:
         takes = max(service, _mean_running(counts, running) / ending) if ending else inf
         slots = waiting * min(takes / CLEARS_SECONDS, 1.0) * _share_without_pods(s, lead)
         ahead = min(running + slots, SURGE_GROWTH * there)
-    if surge or any(each.surge and at - each.at < RATE_SECONDS for each in past):
-        # What the surge left is being worked off: only what arrives lasts.
+    if (surged := any(each.surge and at - each.at < RATE_SECONDS for each in past)) or surge:
+        # What the surge left is being worked off: only what arrives lasts, but at first no less than just short of one.
         lasting = min(lasting, max(ending + _growth(counts, RATE_SECONDS), 0.0) * service)
+        lasting = lasting if surged else max(lasting, _lasting(recent, running + in_time))
     ahead = max(lasting, ahead)  # in this order: out of absurd numbers `ahead` may be none
     work = Work(running, queued, lasting, ahead, surge, s.knowledge is Knowledge.KNOWN, at)
     return replace(s.memory, work=(*past, work))
+
+
+def _lasting(before: list[float], there: float) -> float:
+    """The mean of the last scrapes, or what has jumped above it by more than chance."""
+    return max(sum([*before, there]) / (len(before) + 1), there - BY_CHANCE * sqrt(there))
 
 
 def _share_without_pods(s: Scene, lead: float) -> float:
