@@ -1,4 +1,4 @@
-"""Writes what follows from the chart's values.schema.json: values.yaml, and the table in docs/chart.md.
+"""Generate values.yaml and the table of Helm values from the chart's values.schema.json.
 
 `python charts/values.py` writes both; with `--check` it fails when one differs.
 """
@@ -17,7 +17,7 @@ from agentscaler.api.crd import repository, write
 
 ROOT: Final = repository()
 CHART: Final = ROOT / "charts" / "agentscaler"
-DOCUMENT: Final = ROOT / "docs" / "chart.md"
+DOCUMENT: Final = ROOT / "docs" / "getting-started/install.md"
 BEGIN: Final = "<!-- values: begin, written by `python charts/values.py` -->\n"
 END: Final = "<!-- values: end -->\n"
 HEADER: Final = "# Values of the chart, written from values.schema.json by `python charts/values.py`. Do not edit.\n"

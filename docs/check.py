@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-PAGES: Final = ("*.md", "docs/*.md", "clients/*/README.md", "benchmarks/README.md")
+PAGES: Final = ("*.md", "docs/**/*.md", "clients/*/README.md", "benchmarks/README.md")
 """The other pages of benchmarks/ are what programs have measured."""
 WIDTH: Final = 120
 SOURCES: Final = ROOT / "operator" / "agentscaler"

@@ -47,7 +47,8 @@ HEAD = """\
 
 Written by `python -m benchmarks.control.mechanisms --seeds {seeds}`, on {where}.
 Each line is the core with one mechanism switched off, on the same draws. It reads as the first table of
-[control.md](control.md). What no load here calls for has a scenario instead: [the decision](../docs/decision.md).
+[control.md](control.md). What no load here calls for has a scenario instead:
+[the decision](../docs/concepts/scaling.md).
 
 """
 

@@ -102,7 +102,7 @@ def test_the_file_is_what_the_models_say() -> None:
 
 
 def test_the_reference_is_what_the_crd_says() -> None:
-    assert (ROOT / "docs" / "reference.md").read_text() == reference.generate()
+    assert (ROOT / "docs" / "reference/api.md").read_text() == reference.generate()
 
 
 @pytest.mark.parametrize("main", [crd.main, reference.main])

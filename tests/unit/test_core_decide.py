@@ -312,7 +312,7 @@ class TestPodsOnTheirWay:
 
 
 def test_every_cause_stands_in_the_docs_in_its_order_and_with_its_reason() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "decision.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "concepts/scaling.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (`[a-z].*?`) \| (`[A-Z]\w+`.*?) \|", page, re.MULTILINE)
     told = {label.strip("`"): reasons for labels, reasons in rows for label in labels.split(", ")}
     assert list(told) == [cause.label for cause in Cause]

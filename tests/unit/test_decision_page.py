@@ -1,4 +1,4 @@
-"""docs/decision.md has every constant of the core, as it is."""
+"""docs/concepts/scaling.md has every constant of the core, as it is."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from agentscaler import core
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs" / "decision.md").read_text()
+PAGE = (Path(__file__).resolve().parents[2] / "docs" / "concepts/scaling.md").read_text()
 
 
 def constants() -> dict[str, float]:

@@ -1,4 +1,4 @@
-"""docs/contract.md against what the runtime really exports."""
+"""docs/reference/agent-contract.md against what the runtime really exports."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agentscaler_runtime import RejectReason, Runtime, UpstreamErrorKind
 
-CONTRACT = (Path(__file__).parents[3] / "docs" / "contract.md").read_text()
+CONTRACT = (Path(__file__).parents[3] / "docs" / "reference/agent-contract.md").read_text()
 
 
 def exported() -> dict[str, Metric]:

@@ -1,4 +1,4 @@
-"""The schema of `tuning.json` and its table in `docs/contract.md`, out of the catalogue of knob values."""
+"""The schema of `tuning.json` and its table in `docs/reference/agent-contract.md`."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ def with_table(page: str) -> str:
 def main() -> int:
     """Write or check both."""
     docs, check = repository() / "docs", "--check" in sys.argv[1:]
-    page = with_table((docs / "contract.md").read_text(encoding="utf-8"))
-    texts = {"tuning.schema.json": json.dumps(schema(), indent=2) + "\n", "contract.md": page}
+    page = with_table((docs / "reference/agent-contract.md").read_text(encoding="utf-8"))
+    texts = {"tuning.schema.json": json.dumps(schema(), indent=2) + "\n", "reference/agent-contract.md": page}
     return max(write(docs / name, text, check=check) for name, text in texts.items())
 
 

@@ -1,6 +1,6 @@
 """The reference of the resource, generated from the CRD.
 
-`python -m agentscaler.api.reference` writes `docs/reference.md`; with `--check` it fails when the file differs.
+`python -m agentscaler.api.reference` writes `docs/reference/api.md`; with `--check` it fails when the file differs.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def leaves(schema: dict[str, Any], path: str) -> Iterator[tuple[str, dict[str, A
 
 
 def generate() -> str:
-    """The text of `docs/reference.md`."""
+    """The text of `docs/reference/api.md`."""
     root = render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     spec, status = root["properties"]["spec"], root["properties"]["status"]
     places: dict[str, list[str]] = {}
@@ -143,8 +143,8 @@ def _rules(schema: dict[str, Any], path: str) -> Iterator[tuple[str, str]]:
 
 
 def main() -> int:
-    """Write or check `docs/reference.md`."""
-    return write(repository() / "docs" / "reference.md", generate(), check="--check" in sys.argv[1:])
+    """Write or check `docs/reference/api.md`."""
+    return write(repository() / "docs" / "reference/api.md", generate(), check="--check" in sys.argv[1:])
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
 """The page of the frameworks, generated from their adapters and presets, and the table of signals.
 
-`python -m agentscaler.frameworks.docs` writes `docs/frameworks.md` and that part of `docs/signals.md`; with `--check`
-it fails when one differs.
+`python -m agentscaler.frameworks.docs` writes both; with `--check` it fails when one differs.
 """
 
 from __future__ import annotations
@@ -26,11 +25,12 @@ Generated from the presets by `python -m agentscaler.frameworks.docs`. Do not ed
 
 | your agent | write | what moves |
 |---|---|---|
-| answers HTTP, in any language and framework | [`gate: {}`](gate.md) | replicas, workers |
+| answers HTTP, in any language and framework | [`gate: {}`](../../concepts/gate.md) | replicas, workers |
 | runs on LangGraph's Agent Server | [`framework: langgraph`](#langgraphs-agent-server) | replicas, workers |
 | exports OpenTelemetry's metrics | [`framework: opentelemetry`](#opentelemetry) | replicas |
-| uses [agentscaler-runtime](../clients/python), or keeps [the contract](contract.md) itself | neither | all knobs |
-| exports other metrics | [`signals.overrides`](signals.md#metrics-of-your-own) | replicas |
+| uses [agentscaler-runtime](../../../clients/python), or keeps \
+[the contract](../../reference/agent-contract.md) itself | neither | all knobs |
+| exports other metrics | [`signals.overrides`](../../concepts/metrics.md#metrics-of-your-own) | replicas |
 | has code of its own that reads a settings file of AIECS, AgentFlow, AgentGraph, GenericAgents or AIAgentSharp | \
 `framework: NAME` | what that code takes |
 
@@ -65,7 +65,7 @@ that sets them from `tuning.json`. Those marked with * are written only where yo
 
 ### Defaults
 
-Where you say nothing, and the framework's guide says something else than [the reference](reference.md):
+Where you say nothing, and the framework's guide says something else than [the reference](../../reference/api.md):
 """
 
 _ACTORS: Final = {Enforced.FRAMEWORK: "framework", Enforced.AGENT: "your code"}
@@ -74,7 +74,7 @@ _WIDTH: Final = 120
 
 
 def generate() -> str:
-    """The text of `docs/frameworks.md`."""
+    """The text of `docs/how-to/frameworks/index.md`."""
     named = [preset for preset in PRESETS.values() if preset.steps]
     adapted = [(preset, preset.adapter) for preset in named if preset.adapter is not None]
     defaults = _table(("framework", *_DEFAULTS), (_defaults(preset) for preset, _ in adapted))
@@ -85,7 +85,9 @@ def generate() -> str:
 
 def _framework(preset: Preset) -> str:
     own = _own_names(preset.metrics)
-    lines = [f"## {preset.title}", "", preset.steps, "", _wrapped(f"Checked: {preset.checked}.")]
+    steps = preset.steps.replace("](../", "](../../../").replace("](gate.md", "](../../concepts/gate.md")
+    steps = steps.replace("](signals.md", "](../../concepts/metrics.md")
+    lines = [f"## {preset.title}", "", steps, "", _wrapped(f"Checked: {preset.checked}.")]
     if own:
         lines += ["", _wrapped(f"Metrics that are read where they are exported: {own}.")]
     return "\n".join([*lines, ""])
@@ -235,10 +237,10 @@ def _selector(metric: Metric) -> str:
 def main() -> int:
     """Write or check both pages."""
     docs, check = repository() / "docs", "--check" in sys.argv[1:]
-    page = (docs / "signals.md").read_text(encoding="utf-8")
+    page = (docs / "concepts/metrics.md").read_text(encoding="utf-8")
     return max(
-        write(docs / "frameworks.md", generate(), check=check),
-        write(docs / "signals.md", signals(page), check=check),
+        write(docs / "how-to/frameworks/index.md", generate(), check=check),
+        write(docs / "concepts/metrics.md", signals(page), check=check),
     )
 
 
