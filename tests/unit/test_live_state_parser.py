@@ -366,3 +366,10 @@ class TestForeignWriters:
         writers.conflict("a", facts(generation=1, replicas=1), 0)
         writers.conflict("a", facts(generation=2, replicas=2, manager="x"), 1)
         assert writers.conflict("a", facts(generation=3, replicas=3, manager="x", metadata={"uid": "e"}), 2) is None
+
+
+@pytest.mark.parametrize(("container", "image"), [("agent", "agent:2"), ("proxy", "proxy:1"), ("absent", "")])
+def test_target_has_the_image_of_the_agent_container(container: str, image: str) -> None:
+    containers = [{"name": "proxy", "image": "proxy:1"}, {"name": "agent", "image": "agent:2"}]
+    live = LiveState(facts(spec={"template": {"spec": {"containers": containers}}}), container=container)
+    assert live.target(restart_delivery=False).image == image

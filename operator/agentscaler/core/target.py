@@ -52,3 +52,5 @@ class Target:
     """Nobody else wrote the size at which it stands."""
     old_ready_replicas: int = 0
     """Ready pods of older ReplicaSets: they serve on in a rollout, and get their share of new pods."""
+    image: str = ""
+    """Image of the agent container in the pod template; empty if it is not known."""

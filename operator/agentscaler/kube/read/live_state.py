@@ -75,6 +75,8 @@ class DeploymentFacts:
     template_annotations: Mapping[str, str] = field(default_factory=dict)
     paused: bool = False
     """`spec.paused`: pods stay on the template that they have, and the Deployment scales as ever."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """Image of each container in the pod template, by container name."""
 
     def agent(self, settings: str) -> str:
         """The agent's container of an adopted Deployment, where the user does not name it.
@@ -264,4 +266,5 @@ class LiveState:
             remembered=bool(self.unread),
             may_grow=self.conflict is not None and self.conflict.may_grow,
             sized_by_us=deployment.sized_by_us,
+            image=deployment.images.get(self.container, ""),
         )

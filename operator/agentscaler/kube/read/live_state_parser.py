@@ -90,6 +90,7 @@ def deployment_facts(body: Body) -> DeploymentFacts:
         max_surge=_max_surge(spec.get("strategy") or {}),
         template_annotations=MappingProxyType(dict(template_annotations)),
         paused=bool(spec.get("paused")),
+        images=MappingProxyType({container["name"]: container.get("image") or "" for container in containers}),
     )
 
 
