@@ -142,6 +142,28 @@ def test_every_condition_is_there_from_the_first_write() -> None:
     assert set(held(build(inputs()))) == {str(kind) for kind in ConditionType} - OF_GATES
 
 
+def with_occasional_condition(made: Inputs, *, reported: bool) -> Inputs:
+    """Make the decision report ObjectiveUnreachable as True, or not at all."""
+    assert made.decision is not None
+    kind = ConditionType.OBJECTIVE_UNREACHABLE
+    others = tuple(each for each in made.decision.conditions if each.type is not kind)
+    own = (Condition(kind, True, Reason.SERVICE_TIME, "Runs are slow."),) if reported else ()
+    return replace(made, decision=replace(made.decision, conditions=(*others, *own)))
+
+
+def test_condition_is_removed_when_the_core_stops_reporting_it() -> None:
+    old = build(with_occasional_condition(inputs(), reported=True))
+    assert held(old)["ObjectiveUnreachable"][0] == "True"
+    new = build(with_occasional_condition(inputs(old), reported=False))
+    assert set(held(old)) - set(held(new)) == {"ObjectiveUnreachable"}
+    assert status_document.is_worth_a_write(new, old)
+
+
+def test_condition_of_the_core_stays_while_there_is_no_decision() -> None:
+    old = build(with_occasional_condition(inputs(), reported=True))
+    assert held(build(inputs(old, decided=False)))["ObjectiveUnreachable"][0] == "True"
+
+
 def test_numbers_that_drift_are_no_reason_to_write() -> None:
     old = build(inputs())
     later = inputs(

@@ -40,6 +40,17 @@ _HOPELESS = frozenset(
     }
 )
 
+# These do not come from the decision, and their absence from one reconcile pass means "no new information".
+_KEPT_WHEN_ABSENT = frozenset(
+    {
+        ConditionType.RECONCILING,
+        ConditionType.CONFLICT,
+        ConditionType.BYPASSED,
+        ConditionType.LINE_UNUSED,
+        ConditionType.RUNS_IN_BACKGROUND,
+    }
+)
+
 _UNOWNED = (
     "the target takes writes, but who may not delete an object may not give it an owner here: {} will stay when this "
     "object is deleted; set rbac.takeOver=true in the operator's chart"
@@ -112,6 +123,19 @@ def conditions(inputs: Inputs, outcome: Outcome) -> tuple[Condition, ...]:
         if not stalled.status:
             del found[ConditionType.RECONCILING]
     return tuple(found[kind] for kind in ConditionType if kind in found)
+
+
+def without_withdrawn(
+    previous: list[Mapping[str, Any]], found: tuple[Condition, ...], inputs: Inputs
+) -> list[Mapping[str, Any]]:
+    """Drop the stored conditions that the core reported earlier and no longer reports.
+
+    Without a decision nothing is known about them, so all stay.
+    """
+    if inputs.decision is None:
+        return previous
+    kept = _KEPT_WHEN_ABSENT | {each.type for each in found}
+    return [each for each in previous if each.get("type") in kept]
 
 
 def stamped(

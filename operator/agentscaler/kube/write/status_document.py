@@ -54,9 +54,10 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
     live = inputs.live.deployment
     decision = _decides(inputs, outcome)
     found = status_conditions.conditions(inputs, outcome)
+    previous = status_conditions.without_withdrawn(_before(inputs), found, inputs)
     status: dict[str, Any] = {
         "observedGeneration": inputs.record.generation,
-        "conditions": status_conditions.stamped(found, _before(inputs), inputs.record.generation, now),
+        "conditions": status_conditions.stamped(found, previous, inputs.record.generation, now),
         "replicas": live.status_replicas if live is not None else _unseen(inputs, "replicas"),
         "readyReplicas": live.ready if live is not None else _unseen(inputs, "readyReplicas"),
         "selector": live.selector if live is not None else old.get("selector"),
