@@ -1,4 +1,4 @@
-"""Every condition type and every reason, a sentence each, so that status, events and docs never drift apart."""
+"""Condition types and reasons. The reference page is generated from the docstrings, so write them for users."""
 
 from __future__ import annotations
 
@@ -9,167 +9,413 @@ from typing import Any
 
 
 class ConditionType(StrEnum):
-    """The conditions of an AgentDeployment. Ready, Reconciling and Stalled follow kstatus; the next three the HPA."""
+    """The conditions of an AgentDeployment.
+
+    `Ready`, `Reconciling` and `Stalled` follow the kstatus conventions. `AbleToScale`, `ScalingActive` and
+    `ScalingLimited` follow those of the HorizontalPodAutoscaler.
+    """
 
     READY = "Ready"
-    """The target is available, the settings are delivered and the required signals are Fresh or Idle."""
+    """True when a pod is ready, the required metrics are available and the settings are delivered, or when the service
+    is scaled to zero. When it is False or Unknown, the reason and message name the first problem found."""
     RECONCILING = "Reconciling"
-    """A change is on its way: a rollout, new pods, or settings that pods have not reported yet."""
+    """True while a change is in progress: a rollout, pods that are starting or terminating, or settings that the pods
+    have not applied yet. No action is needed unless it stays True."""
     STALLED = "Stalled"
-    """Nothing moves until a person acts; the message says what to do."""
+    """True when a problem will not go away without user action. The message names the problem and the fix. The operator
+    emits a Warning event when it becomes True and a Normal event when it clears."""
     ABLE_TO_SCALE = "AbleToScale"
-    """The target exists and takes writes."""
+    """True when the target Deployment exists and the operator can change its replica count. Unknown when the operator
+    cannot read the Deployment."""
     SCALING_ACTIVE = "ScalingActive"
-    """The knobs in mode Auto are being decided from signals."""
+    """True when the operator is autoscaling at least one setting from metrics. False when autoscaling is paused or off,
+    the service is scaled to zero, or the load is unknown."""
     SCALING_LIMITED = "ScalingLimited"
-    """A bound, a policy or memory limits what demand asks for; or demand keeps more pods than a person named."""
+    """True when a maximum, a scaling policy, a pause, memory pressure, a failing model provider or pods that do not
+    start keep the service from the capacity that its load needs. Routine delays, such as scale-in stabilization, do not
+    set it; `agentscaler explain` shows those."""
     METRICS_AVAILABLE = "MetricsAvailable"
-    """The required signals can be read."""
+    """True when Prometheus returns the metrics that the operator needs. While it is False, the operator does not scale
+    in. It can be True with a reason that names a lesser problem, such as `DuplicateScrape`. The operator emits an event
+    when it changes on a service that was Ready."""
     DELIVERED = "Delivered"
-    """Every ready pod reports the current settings generation."""
+    """True when every ready pod reports that it has applied the current settings (workers, cache and circuit breaker),
+    or when no report is expected."""
     NATIVE_SETTINGS = "NativeSettings"
-    """The framework's own settings file holds everything that was decided for it."""
+    """True when the framework's own settings file contains all current settings, or when the framework has no such
+    file."""
     CONFLICT = "Conflict"
-    """Somebody else writes the same target; it is named and not fought."""
+    """True when another autoscaler, client or AgentDeployment also controls the replica count of the target. The
+    message names it. During a conflict the operator never scales in. It emits a Warning event when the condition
+    becomes True and a Normal event when it clears."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
-    """The service time alone breaks the latency objective: no knob here can mend that."""
+    """True when runs exceed the latency SLO even without queueing, so more capacity cannot help. The operator emits a
+    Warning event when it becomes True and a Normal event when it clears."""
     BYPASSED = "Bypassed"
-    """Callers reach the agent without its gate. This and the next two stand only where there is one."""
+    """True when clients connect to the agent directly instead of through the gate (the sidecar proxy). Present only
+    when `spec.gate` is set."""
     LINE_UNUSED = "LineUnused"
-    """Runs end, but no call to a model provider passes the gate."""
+    """True when runs complete but no call to a model provider passes through the gate's egress proxy. Present only when
+    `spec.gate.providers` is set."""
     RUNS_IN_BACKGROUND = "RunsInBackground"
-    """The agent answers at once and works on, where no limit of workers holds."""
+    """True when the agent responds at once and does its work in the background, where the gate cannot limit or measure
+    it. Present only when `spec.gate.providers` is set."""
 
 
 class Reason(StrEnum):
-    """Machine-readable reasons of conditions, decision steps and events."""
+    """Machine-readable reasons of conditions, decisions and events.
 
-    # resource and target
+    A reason "on decisions" appears in `status.lastDecision`, `status.records`, `agentscaler explain` and
+    `agentscaler history`. A decision that changes a setting also emits a Normal event with its reason, except for
+    `Initial`.
+    """
+
+    # The resource and its target
     AVAILABLE = "Available"
+    """On `Ready` (True). A pod is ready, the settings are delivered and metrics are available. No action is needed."""
     INVALID_SPEC = "InvalidSpec"
+    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The spec fails validation, for example because it was
+    stored under an older CRD. The operator changes nothing. Correct the field that the message names."""
     INVALID_TEMPLATE = "InvalidTemplate"
+    """On `Stalled`, `Ready` and `AbleToScale`. No valid Deployment can be built from `spec.template`. Existing pods
+    keep running. Correct the template as the message describes."""
     TARGET_NOT_FOUND = "TargetNotFound"
+    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The Deployment in `spec.scaleTargetRef` does not exist.
+    Create it in the same namespace. If the name is wrong, recreate the AgentDeployment, because `scaleTargetRef` is
+    immutable."""
     TARGET_UNAVAILABLE = "TargetUnavailable"
+    """On `Ready` (False), the Deployment does not exist yet or has no ready pod. If this persists, check the pods with
+    `kubectl describe pod`. On `Ready` and `AbleToScale` (Unknown), the operator cannot read the Deployment or its pods
+    from the API server. It retries and does not scale in meanwhile."""
     CONTAINER_NOT_FOUND = "ContainerNotFound"
+    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The Deployment has no container with the name in
+    `spec.container`. Set the field to one of the containers that the message lists."""
     NAME_TAKEN = "NameTaken"
+    """On `Stalled`, `Ready`, `AbleToScale` and `Delivered`. A Deployment or ConfigMap that the operator needs to create
+    already exists and belongs to something else. Rename or delete one of the two objects, or adopt the Deployment with
+    `spec.scaleTargetRef`."""
     FORBIDDEN = "Forbidden"
+    """On `Stalled`, `Ready` and `AbleToScale`, the API server denied a request of the operator. On `Conflict`
+    (Unknown), the operator may not list HPAs or KEDA ScaledObjects, so it cannot detect them. Grant the RBAC
+    permission, or resolve the quota or admission policy, that the message names."""
     WRITE_FAILED = "WriteFailed"
+    """On `Ready` and `AbleToScale`. A write to the API server failed. The operator retries temporary failures and
+    reports them once they have lasted a minute. If `Stalled` is also True, the API server rejected the write itself:
+    fix the cause in the message."""
     READY_TO_SCALE = "ReadyToScale"
+    """On `AbleToScale` (True). The operator can change the replica count of the Deployment. No action is needed."""
     NOT_OWNED = "NotOwned"
+    """On `AbleToScale` (True). The cluster requires the `delete` permission to set an ownerReference, as OpenShift
+    does. Scaling continues, but the Deployment or ConfigMap will not be garbage-collected with the AgentDeployment. Set
+    `rbac.takeOver=true` in the Helm chart."""
     ROLLING_OUT = "RollingOut"
+    """On `Reconciling` (True). A rollout is replacing pods with those of the current template. No action is needed."""
     PODS_STARTING = "PodsStarting"
+    """On `Reconciling` (True). Pods are starting or terminating to reach the desired replica count. If this persists,
+    look for Pending pods with `kubectl get pods`."""
     PODS_NOT_COMING = "PodsNotComing"
+    """On `Stalled` and `ScalingLimited`, and on decisions. Requested pods do not become ready, for example because they
+    are unschedulable, cannot pull their image, crash or exceed a quota. The operator stops adding replicas. Find the
+    cause with `kubectl describe` on the pods and the Deployment."""
     STABLE = "Stable"
+    """On `Reconciling` (False). The Deployment has the desired replicas, template and settings. No action is needed."""
     PROGRESSING = "Progressing"
+    """On `Stalled` (False), nothing needs user action. On `Reconciling` (True), the operator is creating the
+    Deployment."""
     INTERNAL_ERROR = "InternalError"
-    # delivery
+    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The operator hit a bug while reconciling this object
+    and leaves it unchanged. Other objects are not affected. Report the exception from the operator's log."""
+
+    # Delivery of settings
     REPORTED = "Reported"
+    """On `Delivered` (True). Every ready pod reports the current settings generation. No action is needed."""
     WAITING_FOR_REPORT = "WaitingForReport"
+    """On `Delivered`, `Reconciling` and `Ready`, some pods have not reported the current settings yet, or new settings
+    are waiting for the next permitted restart. On `AbleToScale`, scale-in is waiting until the remaining pods report
+    their higher worker limit. If this persists, check that the agent reads its settings file and that Prometheus
+    scrapes every pod."""
     NOT_MOUNTED = "NotMounted"
+    """On `Delivered` and `Ready` (False). The adopted Deployment does not mount the settings ConfigMap, so only its
+    replica count can be tuned. Add the volume and the mount that the message describes."""
     NOT_NEEDED = "NotNeeded"
+    """On `Delivered` (True), no report is expected: there are no settings or no pods, or the framework does not read or
+    report settings. On `NativeSettings` (True), the framework has no settings file of its own. No action is needed."""
     RESTORED = "Restored"
+    """Warning event. Another client changed the pod template or the settings ConfigMap that the operator manages, and
+    the operator reverted the change. Make the change in the AgentDeployment instead."""
     RENDERED = "Rendered"
+    """On `NativeSettings` (True). The framework's settings file contains the current settings. No action is needed."""
     BASE_NOT_FOUND = "BaseNotFound"
+    """On `NativeSettings` (False). The ConfigMap or key in `spec.delivery.baseConfigMap` is missing or cannot be read.
+    The operator keeps using the last valid file. Create the ConfigMap or correct the reference."""
     BASE_BROKEN = "BaseBroken"
+    """On `NativeSettings` (False). The file in `spec.delivery.baseConfigMap` cannot be parsed. The operator keeps using
+    the last valid file. Fix the error at the place that the message names."""
     RESTART_NEEDED = "RestartNeeded"
+    """On `NativeSettings` (False). The framework reads some settings only at startup, so the operator does not write
+    them in delivery mode Hot. Set `spec.delivery.mode` to Restart, or set those values yourself."""
     SHADOWED = "Shadowed"
+    """On `NativeSettings` (Unknown). The pod template sets environment variables that may take precedence over the
+    settings file. Remove the variables that the message lists from the agent container."""
     FRAMEWORK_LIMITS = "FrameworkLimits"
-    # conflict
+    """On `NativeSettings` (True). The framework accepts a narrower range of values than the spec allows, and the
+    operator stays within that range. The message lists the limits. No action is needed."""
+
+    # Conflicts
     NO_CONFLICT = "NoConflict"
+    """On `Conflict` (False). Nothing else controls the replica count of the target. No action is needed."""
     FOREIGN_AUTOSCALER = "ForeignAutoscaler"
+    """On `Conflict` (True). An HPA or a KEDA ScaledObject targets the same Deployment, or targets this AgentDeployment
+    while `spec.tuning.replicas.mode` is Auto. The operator leaves the replica count alone and still tunes the other
+    settings. Delete the other autoscaler, or point it at the AgentDeployment and set the mode to Off."""
     FOREIGN_WRITER = "ForeignWriter"
+    """On `Conflict` (True). Another client, such as Helm or a GitOps controller, has changed the Deployment's
+    `spec.replicas` at least twice within 10 minutes. The operator scales out only after a backoff, and does not scale
+    in until the writes have stopped for 10 minutes. Remove `replicas` from the manifest that the client applies, or set
+    `spec.tuning.replicas.mode` to Off."""
     TARGET_SHARED = "TargetShared"
-    # signals
+    """On `Conflict`, `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. An older AgentDeployment targets the same
+    Deployment, so this one does nothing. Delete one of the two."""
+
+    # Metrics and the gate
     SIGNALS_FRESH = "SignalsFresh"
+    """On `MetricsAvailable` and `ScalingActive` (True). The required metrics are up to date. No action is needed."""
     SIGNALS_STALE = "SignalsStale"
+    """On `MetricsAvailable` and `Ready`. The newest samples of a required metric are too old. Check that Prometheus
+    still scrapes the pods, and that the Helm value `prometheus.<name>.scrapeIntervalSeconds` matches its scrape
+    interval."""
     SIGNALS_EMPTY = "SignalsEmpty"
+    """On `MetricsAvailable` and `Ready`. Prometheus has no series for a required metric. This is normal until new pods
+    have been scraped. If it persists, check that Prometheus scrapes the pods with `namespace` and `pod` labels, and
+    that the metric names match `spec.framework` or `spec.signals.overrides`. For `externalDemand`, check the
+    parameters."""
     SIGNALS_INVALID = "SignalsInvalid"
+    """On `MetricsAvailable` and `Ready`. A required metric has an impossible value, such as a negative number, NaN or
+    infinity. Check the metric that the message names, and its override if it has one."""
     SIGNALS_PARTIAL = "SignalsPartial"
+    """On `MetricsAvailable` and `Ready`. Metrics are missing for some pods. The operator can still scale out, but it
+    does not scale in. Look for failing or missing scrape targets in Prometheus."""
     QUERY_FAILED = "QueryFailed"
+    """On `MetricsAvailable` and `Ready`. Prometheus was unreachable, timed out, throttled the query, or returned a
+    server error or an unusable response. The operator retries and does not scale in meanwhile. Check the server, and
+    its `url` in the Helm values."""
     QUERY_REFUSED = "QueryRefused"
+    """On `MetricsAvailable` and `Ready`. Prometheus rejected a query with a 4xx status, or the operator could not build
+    one from the spec. For 401 and 403, check the server's credentials in the Helm values. Otherwise correct
+    `spec.signals.overrides` or `spec.tuning.replicas.externalDemand`, as the message describes."""
     UNKNOWN_PROMETHEUS = "UnknownPrometheus"
+    """On `MetricsAvailable` and `Ready`. The operator has no Prometheus server with the name that this object uses. Set
+    `spec.prometheus` to one of the names in the message, or add the server under the Helm value `prometheus`."""
     SERVER_NOT_CONFIGURED = "ServerNotConfigured"
+    """On `MetricsAvailable` and `Ready`. The configuration of the Prometheus server is incomplete, or a credential or
+    certificate file is missing, empty or unreadable. Correct the Helm values or the Secret."""
     TOO_MANY_QUERIES = "TooManyQueries"
+    """On `MetricsAvailable` and `Ready`. The objects on one Prometheus server use more distinct metric overrides,
+    quantiles or demand templates than the operator will query. Reuse those of another object, or rename the metrics in
+    the scrape configuration."""
     TARGETS_DOWN = "TargetsDown"
+    """On `MetricsAvailable` and `Ready` (False). Every scrape of the pods fails. Check that the pods are running and
+    serve metrics, and that no NetworkPolicy blocks Prometheus."""
     WRONG_FRAMEWORK = "WrongFramework"
+    """On `MetricsAvailable` and `Ready` (False). Prometheus scrapes the pods, but they export none of the metrics
+    expected for `spec.framework`. Correct the framework, map the metrics with `spec.signals.overrides`, or add
+    `spec.gate`."""
     NOT_SCRAPED = "NotScraped"
+    """On `MetricsAvailable` and `Ready` (False). Prometheus is not scraping the gate sidecars. Set
+    `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them."""
     NO_GATE = "NoGate"
+    """On `MetricsAvailable`, `Delivered` and `Ready` (False). `spec.gate` is set, but the adopted Deployment has no
+    gate container. The operator never edits an adopted pod template. Apply the patch that `agentscaler gate --patch`
+    prints."""
     DIRECT_CONNECTIONS = "DirectConnections"
+    """On `Bypassed` (True). Clients connect directly to the agent's port, so the gate cannot limit or count their runs.
+    Use the port's name as `targetPort` in the Service, or set `spec.gate.portVariable`. A Prometheus that scrapes the
+    agent's own port also counts as such a client."""
     THROUGH_GATE = "ThroughGate"
+    """On `Bypassed` (False), clients connect through the gate. On `LineUnused` (False), calls to model providers pass
+    through the egress proxy. No action is needed."""
     NO_CALLS = "NoCalls"
+    """On `LineUnused` (True). Runs complete, but the egress proxy sees no calls. The agent's model client probably does
+    not read its base URL from the environment. Pass the variable to the client in code, or remove
+    `spec.gate.providers`."""
     CALLS_OUTSIDE_RUNS = "CallsOutsideRuns"
+    """On `RunsInBackground` (True). Most calls to model providers start while no request is in flight, so the worker
+    limit does not apply to that work. Make the agent respond when the work is done, or scale on its queue with
+    `spec.tuning.replicas.externalDemand`."""
     CALLS_WITHIN_RUNS = "CallsWithinRuns"
+    """On `RunsInBackground` (False). The agent calls model providers while its clients wait for a response. No action
+    is needed."""
     DUPLICATE_SCRAPE = "DuplicateScrape"
+    """On `MetricsAvailable`. More than one Prometheus job scrapes the same pods. The operator counts each pod once, so
+    scaling is not affected. Remove the extra jobs."""
     HISTOGRAM_SATURATED = "HistogramSaturated"
+    """On `MetricsAvailable`. A latency or queue-wait quantile is above the highest histogram bucket, so its real value
+    is unknown. Add higher buckets to the agent's histogram."""
     HISTOGRAM_COARSE = "HistogramCoarse"
-    # decision
+    """On `MetricsAvailable`. The latency SLO falls inside a histogram bucket that is too wide to tell whether the SLO
+    is met. Add a bucket boundary at or near the target."""
+
+    # Scaling decisions
     DEMAND = "Demand"
+    """On decisions, the replica count follows the number of running and queued runs. On `ScalingLimited` (True),
+    `spec.replicas` was lowered for a service with in-memory state, and the operator will scale in to that count when
+    the load allows. No action is needed."""
     BURST = "Burst"
+    """On decisions. The queue would take longer to drain than the queue-wait SLO allows, so the operator sized the
+    service to absorb it. If bursts often miss the SLO, raise `spec.tuning.replicas.min` or add a schedule."""
     EXTERNAL_DEMAND = "ExternalDemand"
+    """On decisions. The replica count follows `spec.tuning.replicas.externalDemand`, for example the length of a queue.
+    No action is needed."""
     ECONOMY = "Economy"
+    """On decisions. The operator raised the worker limit because more concurrent runs fit into each pod, so the same
+    load needs fewer pods. To cap the limit, set `spec.tuning.workers.max`."""
     STEADY = "Steady"
+    """On decisions. Nothing changed, and no constraint is holding a change back. No action is needed."""
     INITIAL = "Initial"
+    """On decisions. The operator set the initial values of the workers, cache or circuit breaker. No action is
+    needed."""
     MANUAL = "Manual"
+    """On decisions. A setting changed because the spec sets it, for example `spec.replicas` or an `initial` value in
+    mode Off or Recommend. No action is needed."""
     RESTARTED_FROM_SIZE = "RestartedFromSize"
+    """On decisions. `spec.replicas` was changed in mode Auto, for example by `kubectl scale`. The operator applies that
+    count once and then continues autoscaling from it. No pod is restarted. To keep a fixed count, set
+    `spec.tuning.replicas.mode` to Off."""
     SCALED_TO_ZERO = "ScaledToZero"
+    """On `Ready` (True) and `ScalingActive` (False), and on decisions. The service has no pods because `spec.replicas`
+    is 0, the Deployment was scaled to zero, or a schedule allows zero. Requests do not start pods. Scale the object
+    that was set to 0 back up, or wait for the schedule to end."""
     SCHEDULED = "Scheduled"
+    """On decisions, a schedule in `spec.tuning.replicas.schedules` set the replica count or allowed scale to zero. On
+    `ScalingLimited` (True), the load needs more replicas than the schedule allows: raise its `max` if that is not
+    intended."""
     INVALID_SCHEDULE = "InvalidSchedule"
+    """On `Stalled` (True). A schedule names an unknown time zone and is ignored. Autoscaling continues. Set its
+    `timeZone` to an IANA name such as Europe/Berlin."""
     PAUSED = "Paused"
+    """On `ScalingActive` and `ScalingLimited`, and on decisions, `spec.paused`, `spec.pausedScaleIn` or
+    `spec.pausedScaleOut` is true. Set it to false to resume. On `Reconciling` (False), the Deployment's rollout is
+    paused: run `kubectl rollout resume`."""
     RECOMMEND_ONLY = "RecommendOnly"
+    """On `ScalingActive` (False), no setting is in mode Auto and at least one is in mode Recommend (a dry run). On
+    decisions, a change was not applied because its setting is not in mode Auto. Read the recommendation in
+    `status.recommended`, and set the mode to Auto to apply it."""
     SWITCHED_OFF = "SwitchedOff"
+    """On `ScalingActive` (False). Every setting in `spec.tuning` is in mode Off. Set a mode to Auto to enable
+    autoscaling."""
     HOLDING_UNKNOWN = "HoldingUnknown"
+    """On `ScalingActive` and `AbleToScale` (False), and on decisions. The operator does not scale in because it does
+    not know the load, the external demand, the state of the Deployment or the in-flight runs of each pod. If this
+    persists, check the `MetricsAvailable` condition."""
     FALLBACK = "Fallback"
+    """On decisions. The load has been unknown for `failureThreshold` observations in a row, so the operator keeps at
+    least the replicas in `spec.tuning.replicas.fallback`. Check the `MetricsAvailable` condition."""
     HOLDING_RECOVERY = "HoldingRecovery"
+    """On decisions. After startup or a gap in the metrics, scale-in waits for one full `spec.signals.windowSeconds` of
+    data. No action is needed."""
     HOLDING_DEPENDENCY = "HoldingDependency"
+    """On `ScalingLimited` (True), and on decisions. Calls to the model provider are failing, so the metrics do not show
+    the real load. The operator keeps the replicas from before the outage and limits scale-out. Check the provider.
+    Autoscaling resumes when it recovers."""
     HOLDING_ROLLOUT = "HoldingRollout"
+    """On decisions. Scale-in waits until the rollout has finished. If this persists, check `kubectl rollout status`."""
     HOLDING_STATE = "HoldingState"
+    """On decisions. `spec.statefulness` is inMemory, so the operator does not scale in on its own. To remove pods,
+    lower `spec.replicas` or the maximum, or use a schedule."""
     HOLDING_ERRORS = "HoldingErrors"
+    """On decisions. More runs are failing than `spec.objectives.errorRate` allows, so the operator does not reduce
+    capacity. Fix the errors, or relax the SLO."""
     HOLDING_CONFLICT = "HoldingConflict"
+    """On `AbleToScale` (False), and on decisions. Something else also controls the replica count. The `Conflict`
+    condition names it and the fix."""
     MEMORY_PRESSURE = "MemoryPressure"
+    """On `ScalingLimited` (True), and on decisions. Pods were OOMKilled, memory use is above `spec.objectives.memory`,
+    or not even the minimum number of workers fits into a pod. The operator shrinks the cache and holds or lowers the
+    worker limit. Raise the container's memory limit, lower the minimum of the cache or workers, or look for a memory
+    leak."""
     MEMORY_LIMITED = "MemoryLimited"
+    """On decisions. The learned memory use per run limits the workers, the cache or the runs planned for each pod. This
+    is normal. To run more in each pod, raise the container's memory limit."""
     NO_MEMORY_LIMIT = "NoMemoryLimit"
+    """On `MetricsAvailable` (True). The agent container has no memory limit, so the operator cannot enforce the memory
+    objective. Set `resources.limits.memory` on the container."""
     RATE_LIMITED = "RateLimited"
+    """On `ScalingLimited` (True), and on decisions. The model provider is responding with HTTP 429. The operator holds
+    the replica count, because more pods would only send more calls. Raise the provider's quota, or set
+    `spec.gate.maxConcurrentCalls`."""
     UPSTREAM_FAILING = "UpstreamFailing"
+    """On decisions. Calls to the model provider are failing, and the operator adjusted the circuit breaker. The breaker
+    opens sooner if most calls fail, and later if most still succeed. Check the provider."""
     UPSTREAM_RECOVERED = "UpstreamRecovered"
+    """On decisions. The model provider has been healthy for two minutes, and the operator reset the circuit breaker to
+    its initial values. No action is needed."""
     MORE_PODS_THAN_CALLS = "MorePodsThanCalls"
+    """On `ScalingLimited` (True). There are more pods than `spec.gate.maxConcurrentCalls`. Each pod may always make one
+    call, so the total can exceed the limit. Lower `spec.tuning.replicas.max` or raise the limit."""
     BOUNDED_MIN = "BoundedMin"
+    """On decisions. A setting is held at its `min` in `spec.tuning`. Lower the minimum to allow further reductions."""
     BOUNDED_MAX = "BoundedMax"
+    """On decisions, a setting is held at its `max` in `spec.tuning`. On `ScalingLimited` (True), the load needs more
+    replicas than `spec.tuning.replicas.max`. Raise the maximum to allow more capacity."""
     WITHIN_RANGE = "WithinRange"
+    """On `ScalingLimited` (False). No maximum or policy is limiting the service. If it has more pods than you expect,
+    `agentscaler explain` shows why."""
     WITHIN_TOLERANCE = "WithinTolerance"
+    """On decisions. The replica count is held to avoid flapping: the change is within the tolerance, the load still
+    fits, or fewer pods would leave too little headroom. No action is needed."""
     DRAINING = "Draining"
+    """On decisions. Scale-in is slowed because runs are likely to outlast the pod's termination grace period and be cut
+    off. Set `terminationGracePeriodSeconds` higher than the duration of a long run."""
     STABILIZED = "Stabilized"
+    """On decisions. The stabilization window holds the replica count at what was needed recently, or pods that were
+    added for a queue are kept until it drains. No action is needed. To change the window, set
+    `spec.tuning.replicas.behavior`."""
     POLICY_LIMITED = "PolicyLimited"
+    """On `ScalingLimited` (True), and on decisions. A policy in `spec.tuning.replicas.behavior` limits how fast the
+    replica count may change. Relax the policy to scale faster."""
     CACHE_EVICTING = "CacheEvicting"
+    """On decisions. The cache is evicting entries and memory is free, so the operator enlarged it. To cap the size, set
+    `spec.tuning.cache.max`."""
     CACHE_EXPIRING = "CacheExpiring"
+    """On decisions. Expired entries account for many cache misses, so the operator raised the TTL. To cap it, set
+    `spec.tuning.cache.ttlSeconds.max`."""
     SERVICE_TIME = "ServiceTime"
+    """On `ObjectiveUnreachable` (True). Runs take longer than `spec.objectives.latency` allows, although they spend
+    almost no time in the queue. Make the runs faster, or relax the SLO."""
     REACHABLE = "Reachable"
-    # only in records of version 0.1.0, which have to open
+    """On `ObjectiveUnreachable` (False). There is no latency SLO, or the duration of the runs alone does not violate
+    it. No action is needed."""
+
+    # No longer emitted; kept so that stored decision records can be read
     CREDITED = "Credited"
+    """No longer emitted. It appears only in decision records that version 0.1.0 stored."""
     CACHE_OVERSIZED = "CacheOversized"
+    """No longer emitted. It appears only in decision records that version 0.1.0 stored."""
     TRIAL_FAILED = "TrialFailed"
+    """No longer emitted. It appears only in decision records that version 0.1.0 stored."""
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One condition, without its transition time: that belongs to the writer of status, who knows the last one.
+    """A condition without its transition time, which the status writer adds.
 
-    The message holds no number that changes from tick to tick, or each tick would be a write.
+    The message must not contain a number that changes on every reconcile pass, or every pass would write the status.
     """
 
     type: ConditionType
     status: bool | None
-    """None is Unknown."""
+    """None means Unknown."""
     reason: Reason
     message: str
 
 
 def told(conditions: Iterable[Mapping[str, Any]], kind: ConditionType, otherwise: Reason) -> Condition | None:
-    """A condition as status tells it; None where it does not.
+    """Return the condition of this type from a stored status, or None if it is absent.
 
     Args:
         conditions: `status.conditions`.
-        kind: Which one.
-        otherwise: Stands for a reason of a newer version, that this one does not know.
+        kind: The type to look for.
+        otherwise: Replaces a reason that a newer version wrote and this version does not know.
     """
     for each in conditions:
         if each.get("type") == kind:
