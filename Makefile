@@ -3,6 +3,8 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready-$(shell cksum requirements.lock pyproject.toml clients/python/pyproject.toml | cksum | cut -d' ' -f1)
+VERSION := $(shell sed -n 's/^version = "\([^"]*\)".*/\1/p' pyproject.toml)
+IMAGE ?= agentscaler.dev/operator:$(VERSION)
 N ?= 1000
 JSON ?=
 EFFORT ?= 10
@@ -57,6 +59,7 @@ check: setup ## Lint, types, layers, drift of generated files, lines and links o
 	$(BIN)/ruff format --check
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	$(BIN)/python -m hack.generate --check
 	$(BIN)/python -m agentscaler.api.crd --check
 	$(BIN)/python -m agentscaler.api.reference --check
 	$(BIN)/python -m agentscaler.api.contract --check
@@ -70,6 +73,7 @@ format: setup ## Format the code
 	$(BIN)/ruff format
 
 generate: setup ## Write the CRD, the reference, the schema of tuning.json, the frameworks' page, the chart's values and the dashboard
+	$(BIN)/python -m hack.generate
 	$(BIN)/python -m agentscaler.api.crd
 	$(BIN)/python -m agentscaler.api.reference
 	$(BIN)/python -m agentscaler.api.contract
@@ -103,8 +107,8 @@ lock: ## Resolve the dependencies again
 	rm -rf $(VENV)-lock
 
 image: ## Build the operator's image and print what it adds to its base
-	docker build --tag agentscaler.dev/operator:0.1.0 .
-	@docker image inspect --format '{{.Size}}' python:3.11-slim-bookworm agentscaler.dev/operator:0.1.0 | xargs | awk '{printf "%.1f MB beyond the base\n", ($$2 - $$1) / 1e6}'
+	docker build --tag $(IMAGE) .
+	@docker image inspect --format '{{.Size}}' python:3.11-slim-bookworm $(IMAGE) | xargs | awk '{printf "%.1f MB beyond the base\n", ($$2 - $$1) / 1e6}'
 
 clean: ## Remove the virtual environment and caches of the work tree
 	rm -rf $(VENV) .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache

@@ -9,7 +9,7 @@ spec:
       terminationGracePeriodSeconds: 600    # longer than a run: pods that leave finish their work
       containers:
         - name: agent
-          image: agentscaler.dev/fastapi-agent:0.1.0      # put your own here
+          image: agentscaler.dev/fastapi-agent:0.2.0      # put your own here
           ports: [{name: http, containerPort: 8000}]
           resources: {limits: {memory: 512Mi}}
 ---

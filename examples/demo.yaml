@@ -13,7 +13,7 @@ spec:
       terminationGracePeriodSeconds: 30   # longer than a run: pods that leave finish their work
       containers:
         - name: agent
-          image: agentscaler.dev/reference-agent:0.1.0
+          image: agentscaler.dev/reference-agent:0.2.0
           args: [--time-scale, "0.1", --memory-scale, "0.03"]
           ports: [{name: http, containerPort: 8080}]
           resources:

@@ -12,13 +12,13 @@ spec:
     line: [openai]          # calls to OpenAI go through the gate, which holds them while it is ill; default: none do
     maxConcurrentCalls: 40  # of all pods together: this service's share of what the account allows; default: no limit
     resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 128Mi}}
-    image: agentscaler.dev/operator:0.1.0                    # default: that of the operator
+    image: agentscaler.dev/operator:0.2.0                    # default: that of the operator
   template:
     spec:
       terminationGracePeriodSeconds: 300                     # longer than a run, or pods that leave cut it
       containers:
         - name: agent
-          image: agentscaler.dev/fastapi-agent:0.1.0         # e2e/agents/fastapi; put your own here
+          image: agentscaler.dev/fastapi-agent:0.2.0         # e2e/agents/fastapi; put your own here
           command: [uvicorn, "agent:app", --host=0.0.0.0, --port=$(PORT)]
           ports:
             - {name: http, containerPort: 8000}

@@ -14,7 +14,7 @@ spec:
       terminationGracePeriodSeconds: 300          # longer than a run: a pod that is removed finishes what it runs
       containers:
         - name: agent
-          image: agentscaler.dev/reference-agent:0.1.0
+          image: agentscaler.dev/reference-agent:0.2.0
           args: ["--host=0.0.0.0", "--port=8080", "--upstream=http://model-provider"]
           ports:
             - {name: http, containerPort: 8080}

@@ -1,5 +1,5 @@
 # The reference agent, the model provider it calls, and the load generator: what the scenarios on kind run in pods.
-# From the root of the work tree: `docker build -t agentscaler.dev/reference-agent:0.1.0 -f e2e/agents/reference/Dockerfile .`
+# From the root of the work tree: `docker build -t agentscaler.dev/reference-agent:0.2.0 -f e2e/agents/reference/Dockerfile .`
 ARG BASE=python:3.11-slim-bookworm
 
 FROM ${BASE} AS build
@@ -23,7 +23,7 @@ RUN python3 -m venv --without-pip /opt/agent && \
       /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip
 COPY --from=build /opt/agent/lib /opt/agent/lib
 ENV PATH=/opt/agent/bin:$PATH PYTHONPATH=/opt/agent/lib PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
-ARG VERSION=0.1.0
+ARG VERSION=0.2.0
 ARG REVISION=""
 LABEL org.opencontainers.image.title="agentscaler reference agent" \
       org.opencontainers.image.description="A service of LLM agents to scale, its model provider and a load generator, for trials and tests of Agentscaler." \
