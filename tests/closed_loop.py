@@ -1,0 +1,375 @@
+"""A closed loop around `decide`, one run at a time, with the defaults of a manifest.
+
+It models pods, a gate with its own queue in each pod, a Service that picks a pod at random, clients that time out,
+OOM kills and scrapes. It shares no code with `agentscaler.simulate`, and a test can change the agent while it runs.
+"""
+
+from __future__ import annotations
+
+import random
+from bisect import bisect_left
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from itertools import accumulate
+from math import ceil, inf, log
+from statistics import fmean
+from typing import Any, NamedTuple
+
+from agentscaler.api.conditions import ConditionType
+from agentscaler.cli.manifest import policy_of
+from agentscaler.core.decide import decide
+from agentscaler.core.decision import Decision
+from agentscaler.core.memory import Memory
+from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.policy import QuantileObjective
+from agentscaler.core.target import Pod, Target
+
+MIB, EPOCH, HOUR = 2**20, 1_800_000_000.0, 3600.0
+BUCKETS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 120, 300, 600)
+QUEUE_LENGTH, LATE_SECONDS, SCRAPE_SECONDS = 100, 5.0, 15.0
+
+
+@dataclass
+class Agent:
+    """The real behavior of the workload. Memory is in MiB."""
+
+    seconds: float = 5.0
+    """Mean duration of a run that has the pod to itself."""
+    sigma: float = 0.5
+    pool: float = inf
+    """Runs of a pod that make progress at a time. The others wait inside the agent."""
+    cpu: float = 0.01
+    """Cores that one run needs."""
+    cores: float = inf
+    cpu_limit: float | None = None
+    shared: float = inf
+    """Runs that a database shared by all pods serves at a time."""
+    limit: float = 1024
+    base: float = 200
+    per_run: float = 2
+    memory: Callable[[Replica], float] | None = None
+    """The working set of a pod, if it is not `base + per_run * runs`."""
+    grace: float = 600
+    timeout: float = 120
+    image: str = "agent:1"
+
+
+@dataclass(slots=True, eq=False)
+class Run:
+    remaining: float
+    arrived: float
+    started: float
+
+
+@dataclass(eq=False)
+class Replica:
+    name: str
+    created: float
+    ready: float
+    terminating: float | None = None
+    killed: float | None = None
+    was_ready: bool = False
+    running: list[Run] = field(default_factory=list)
+    queue: deque[Run] = field(default_factory=deque)
+    peak_runs: int = 0
+    served: int = 0
+    sampled_mib: float = 0.0
+    next_sample: float = 0.0
+
+
+class Ended(NamedTuple):
+    arrived: float
+    seconds: float
+    wait: float
+    outcome: str
+
+
+class Figures(NamedTuple):
+    p50: float
+    p95: float
+    failed_percent: float
+    late_percent: float
+    pods: float
+    min_pods: int
+    max_pods: int
+    min_workers: int
+    max_workers: int
+    kills: int
+
+
+class Scrape(NamedTuple):
+    at: float
+    gauges: dict[str, float]
+    counters: dict[Any, float]
+
+
+class Service:
+    """Pods, clients and the operator in virtual time."""
+
+    def __init__(
+        self,
+        agent: Agent,
+        spec: dict[str, Any] | None = None,
+        *,
+        rate: Callable[[float], float] = lambda _: 0.0,
+        clients: int = 0,
+        pods: int = 2,
+        seed: int = 0,
+        step: float = 0.5,
+        memory_lag: float = 0.0,
+        route: Callable[[Sequence[Replica]], Replica] | None = None,
+        node_capacity: float = inf,
+    ) -> None:
+        """Load is `rate` runs a second, or `clients` that each send the next run when one has ended.
+
+        Memory is sampled about every `memory_lag` seconds. Pods beyond `node_capacity` stay Pending.
+        """
+        container = {"name": "agent", "image": agent.image, "ports": [{"name": "http", "containerPort": 8000}]}
+        self.policy = policy_of(
+            {"spec": {"gate": {}, "template": {"spec": {"containers": [container]}}, **(spec or {})}}
+        )
+        self.agent, self.rate, self.clients, self.step = agent, rate, clients, step
+        self.memory_lag, self.node_capacity, self.start_up = memory_lag, node_capacity, 30.0
+        self._load, self._chance = random.Random(seed), random.Random(seed + 1000)
+        self.route = route or self._chance.choice
+        self.pods = [Replica(f"pod-{number}", -HOUR, 30 - HOUR) for number in range(pods)]
+        self.now, self.workers, self.memory = 0.0, 8, Memory()
+        self.ended: list[Ended] = []
+        self.decisions: list[tuple[float, Decision]] = []
+        self.kills: list[float] = []
+        self._created, self._changing, self._until_arrival = pods, True, self._load.expovariate(1.0)
+        self._next_scrape, self._next_decision = 0.0, 7.0
+        self._counters: dict[Any, float] = Counter()
+        self._scrapes: deque[Scrape] = deque(maxlen=ceil(600 / SCRAPE_SECONDS) + 1)
+
+    @property
+    def last(self) -> Decision:
+        return self.decisions[-1][1]
+
+    def run(self, seconds: float) -> Service:
+        until = self.now + seconds
+        while self.now < until:
+            self._arrive()
+            active = sum(min(len(pod.running), self.agent.pool) for pod in self.pods)
+            for pod in list(self.pods):
+                self._admit(pod)
+                self._use_memory(pod)
+                self._work(pod, min(1.0, self.agent.shared / max(active, 1)))
+                self._drain(pod)
+            if self.now >= self._next_scrape:
+                self._scrape()
+            if self.now >= self._next_decision and len(self._scrapes) > 1:
+                self._decide()
+            self.now += self.step
+        return self
+
+    def figures(self, since: float = 0.0, until: float = inf) -> Figures:
+        runs = [run for run in self.ended if since <= run.arrived < until]
+        settings = [decision.settings for at, decision in self.decisions if since <= at < until]
+        good = sorted(run.seconds for run in runs if run.outcome == "ok") or [inf]
+        sizes, workers = [each.replicas for each in settings], [each.workers or 0 for each in settings]
+        return Figures(
+            round(good[len(good) // 2], 1),
+            round(good[int(len(good) * 0.95)], 1),
+            round(100 * sum(run.outcome != "ok" for run in runs) / max(len(runs), 1), 2),
+            round(100 * sum(run.wait > LATE_SECONDS for run in runs) / max(len(runs), 1), 2),
+            round(fmean(sizes), 2),
+            min(sizes),
+            max(sizes),
+            min(workers),
+            max(workers),
+            sum(since <= at < until for at in self.kills),
+        )
+
+    def share(self, kind: ConditionType, since: float = 0.0) -> float:
+        """Return the share of the decisions in which a condition is true."""
+        decisions = [decision for at, decision in self.decisions if at >= since]
+        return fmean(any(each.type is kind and each.status for each in d.conditions) for d in decisions)
+
+    def _arrive(self) -> None:
+        agent, count = self.agent, 0
+        if self.clients:
+            count = self.clients - sum(len(pod.running) + len(pod.queue) for pod in self.pods)
+        self._until_arrival -= self.rate(self.now) * self.step
+        while self._until_arrival <= 0:
+            count, self._until_arrival = count + 1, self._until_arrival + self._load.expovariate(1.0)
+        serving = [pod for pod in self.pods if pod.ready <= self.now and pod.terminating is None]
+        for _ in range(count):
+            run = Run(
+                self._load.lognormvariate(log(agent.seconds) - agent.sigma**2 / 2, agent.sigma), self.now, self.now
+            )
+            pod = self.route(serving) if serving else None
+            if pod is None or len(pod.queue) >= QUEUE_LENGTH + max(self.workers - len(pod.running), 0):
+                self._counters["refused"] += pod is not None
+                self._end(run, "refused")
+            else:
+                pod.queue.append(run)
+
+    def _admit(self, pod: Replica) -> None:
+        while pod.queue and (len(pod.running) < self.workers or self._timed_out(pod.queue[0])):
+            run = pod.queue.popleft()
+            run.started = self.now
+            self._counters["wait", bisect_left(BUCKETS, self.now - run.arrived)] += 1
+            if self._timed_out(run):
+                self._end(run, "timed out")
+            else:
+                pod.running.append(run)
+        pod.peak_runs = max(pod.peak_runs, len(pod.running))
+
+    def _use_memory(self, pod: Replica) -> None:
+        agent = self.agent
+        held = agent.memory(pod) if agent.memory else agent.base + agent.per_run * len(pod.running)
+        if held > agent.limit:
+            self._lose(pod, "killed")
+            self.kills.append(self.now)
+            pod.killed, pod.ready, pod.was_ready, held = self.now, self.now + 15, True, agent.base
+            pod.peak_runs = pod.served = 0
+        if self.now >= pod.next_sample:
+            pod.sampled_mib = held
+            pod.next_sample = self.now + (self.memory_lag and self.memory_lag * self._chance.uniform(0.67, 1.33))
+
+    def _work(self, pod: Replica, shared_speed: float) -> None:
+        agent, busy = self.agent, int(min(len(pod.running), self.agent.pool))
+        if not busy:
+            return
+        progress = self.step * min(shared_speed, min(agent.cores, agent.cpu_limit or inf) / (busy * agent.cpu))
+        self._counters["cpu"] += busy * agent.cpu * progress
+        for run in pod.running[:busy]:
+            run.remaining -= progress
+        for run in [run for run in pod.running if run.remaining <= self.step / 2 or self._timed_out(run)]:
+            pod.running.remove(run)
+            pod.served += 1
+            ok, end = run.remaining <= self.step / 2, self.now + self.step
+            bucket = bisect_left(BUCKETS, end - run.arrived)
+            counted = {
+                "ended": 1,
+                "failed": not ok,
+                "seconds": end - run.started,
+                ("all", bucket): 1,
+                ("ok", bucket): ok,
+            }
+            for name, amount in counted.items():
+                self._counters[name] += amount
+            self._end(run, "ok" if ok else "timed out")
+
+    def _drain(self, pod: Replica) -> None:
+        if pod.terminating is not None and (
+            not (pod.running or pod.queue) or self.now - pod.terminating > self.agent.grace
+        ):
+            self._lose(pod, "cut")
+            self.pods.remove(pod)
+
+    def _timed_out(self, run: Run) -> bool:
+        return self.now - run.arrived > self.agent.timeout
+
+    def _end(self, run: Run, outcome: str) -> None:
+        self.ended.append(Ended(run.arrived, self.now + self.step - run.arrived, run.started - run.arrived, outcome))
+
+    def _lose(self, pod: Replica, outcome: str) -> None:
+        for run in (*pod.running, *pod.queue):
+            self._end(run, outcome)
+        pod.running, pod.queue = [], deque()
+
+    def _scrape(self) -> None:
+        self._next_scrape += SCRAPE_SECONDS
+        up = [pod for pod in self.pods if pod.ready <= self.now or pod.was_ready]
+        held, runs = [pod.sampled_mib * MIB for pod in up] or [0.0], [len(pod.running) for pod in up] or [0]
+        gauges = {
+            "inFlight": sum(runs),
+            "inFlightMax": max(runs),
+            "queueDepth": sum(len(pod.queue) for pod in up),
+            "workerLimit": self.workers,
+            "memoryMaxBytes": max(held),
+            "memoryMeanBytes": fmean(held),
+            **dict.fromkeys(("podsReporting", "targets", "targetsUp"), len(up)),
+            **dict.fromkeys(("cacheBytes", "breakerState", "rejectedBreakerRate", "upstreamCallRate"), 0),
+            **dict.fromkeys(("upstream429Rate", "upstream5xxRate", "upstreamTimeoutRate"), 0),
+        }
+        self._scrapes.append(Scrape(self.now, gauges, Counter(self._counters)))
+
+    def _decide(self) -> None:
+        now, agent = self.now, self.agent
+        self._next_decision = now + self.policy.interval_seconds
+        staying = [pod for pod in self.pods if pod.terminating is None]
+        ready = sum(pod.ready <= now for pod in staying)
+        listed = tuple(map(self._describe, staying)) if ready < len(staying) or self._changing else ()
+        self._changing = ready < len(staying)
+        target = Target(
+            len(staying),
+            ready,
+            memory_limit_bytes=int(agent.limit * MIB),
+            cpu_limit_cores=agent.cpu_limit,
+            grace_seconds=agent.grace,
+            pods=listed,
+            image=agent.image,
+        )
+        decision = decide(self.policy, target, self._observe(), self.memory, EPOCH + now)
+        self.memory, size = decision.memory, decision.settings.replicas
+        self.workers = decision.settings.workers or self.workers
+        for number in range(len(staying), size):
+            self._created += 1
+            ready_at = now + self.start_up if number < self.node_capacity else inf
+            self.pods.append(Replica(f"pod-{self._created}", now, ready_at))
+        first_to_go = sorted(staying, key=lambda pod: (pod.ready <= now, len(pod.running), -pod.created))
+        for pod in first_to_go[: max(len(staying) - size, 0)]:
+            pod.terminating = now
+        self.decisions.append((now, decision))
+
+    def _describe(self, pod: Replica) -> Pod:
+        return Pod(
+            pod.name,
+            EPOCH + pod.created,
+            EPOCH + pod.ready if pod.ready <= self.now else None,
+            problem="Unschedulable" if pod.ready == inf else "",
+            restarted=pod.killed is not None,
+            killed_at=pod.killed and EPOCH + pod.killed,
+            was_ready=pod.was_ready and pod.ready > self.now,
+        )
+
+    def _observe(self) -> Observation:
+        at, gauges, _ = self._scrapes[-1]
+        window, objectives = self.policy.window_seconds, self.policy.objectives
+        waits, durations = self._histogram("wait", window), self._histogram("all", 600)
+        values = {
+            **gauges,
+            **{f"requestRate{seconds}": self._rate("ended", seconds) for seconds in (60, 120, 300, 600)},
+            "rejectedRate": self._rate("refused", 60),
+            "cpuCores": self._rate("cpu", 60),
+            "errorRatio": _ratio(self._rate("failed", window), self._rate("ended", window)),
+            "serviceTime": _ratio(self._rate("seconds", 600), self._rate("ended", 600)),
+            "queueWait": _quantile(waits, objectives.queue_wait),
+            "lateRatio": _ratio(sum(waits[BUCKETS.index(LATE_SECONDS) + 1 :]), sum(waits)),
+        }
+        if objectives.latency:
+            values["latency"] = _quantile(self._histogram("ok", window), objectives.latency)
+        nothing = Signal(None, Health.EMPTY if gauges["inFlight"] else Health.IDLE, EPOCH + at)
+        signals = {
+            SignalName(name): nothing if value is None else Signal(float(value), Health.FRESH, EPOCH + at)
+            for name, value in values.items()
+        }
+        total = sum(durations)
+        shares = zip(BUCKETS, accumulate(durations[:-1]), strict=True) if total else ()
+        return Observation(EPOCH + self.now, signals, tuple((float(bound), count / total) for bound, count in shares))
+
+    def _rate(self, name: Any, window: float) -> float:
+        first, last = self._scrapes[max(len(self._scrapes) - ceil(window / SCRAPE_SECONDS), 0)], self._scrapes[-1]
+        return (last.counters[name] - first.counters[name]) / (last.at - first.at)
+
+    def _histogram(self, name: str, window: float) -> list[float]:
+        return [self._rate((name, bucket), window) for bucket in range(len(BUCKETS) + 1)]
+
+
+def _ratio(part: float, whole: float) -> float | None:
+    return part / whole if whole else None
+
+
+def _quantile(counts: list[float], objective: QuantileObjective | None) -> float | None:
+    """Interpolate inside a bucket, as Prometheus does."""
+    rank, below = (objective.quantile if objective else inf) * sum(counts), 0.0
+    for index, count in enumerate(counts):
+        if count and below + count >= rank:
+            low = BUCKETS[index - 1] if index else 0.0
+            return low if index == len(BUCKETS) else low + (BUCKETS[index] - low) * (rank - below) / count
+        below += count
+    return None
