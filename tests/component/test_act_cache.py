@@ -23,4 +23,4 @@ async def test_a_cache_that_evicts_grows_step_by_step_and_says_why(stage: Stage)
         await stage.tick()
     await stage.until(lambda: stage.tuning()["cache"]["maxBytes"] == 96 * MEBIBYTE, "a larger cache")
     assert stage.status()["lastDecision"]["reason"] == "CacheEvicting"
-    assert any("the cache evicts entries (96Mi" in note for _, note in stage.events())
+    assert any("it is evicting entries (96Mi" in note for _, note in stage.events())

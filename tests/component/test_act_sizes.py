@@ -37,7 +37,7 @@ async def test_a_mode_that_is_switched_in_a_load_keeps_the_pods_until_somebody_w
     stage.apply(tuning=TUNING | {"replicas": {"mode": mode, "min": 2, "max": 12}})
     await stage.tick(3)
     assert size(stage, "one") == before
-    assert "until somebody writes another number" in stage.condition("ScalingActive")["message"]
+    assert "changes only when spec.replicas changes" in stage.condition("ScalingActive")["message"]
     stage.start()
     await stage.tick(3)
     assert size(stage, "one") == before
@@ -116,7 +116,7 @@ async def test_an_adopted_deployment_that_is_scaled_to_zero_stays_there(stage: S
     assert size(stage) == 0
     told = stage.condition("ScalingActive")
     assert (told["status"], told["reason"]) == ("False", "ScaledToZero")
-    assert "scale it to 1 or more" in told["message"]
+    assert "Scale it to 1 or more" in told["message"]
     stage.cluster.kubectl("scale", "deployment/theirs", "-n", stage.namespace, "--replicas=1")
     await stage.until(lambda: size(stage) >= 2, "the user's minimum")
     assert stage.conditions()["Conflict"] == "False"

@@ -162,7 +162,7 @@ def test_a_pod_that_is_killed_for_memory_gets_fewer_workers_until_it_lives(
         return [step["message"] for step in steps if step["rule"] == "kills"]
 
     careless.until(lambda: bool(told()), "a record, which follows the write")
-    assert told()[0].startswith("pods are killed for memory")
+    assert told()[0].startswith("pods were OOMKilled")
 
     def lives() -> bool:
         """Eight at once have killed every process. Six are at the limit: such a pod may die while it is asked."""

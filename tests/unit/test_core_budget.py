@@ -24,7 +24,7 @@ def test_while_both_windows_burn_nothing_shrinks() -> None:
     decision = loop.ticks(30, error_ratio=0.02)
     assert decision.settings.replicas == before
     assert decision.reason is Reason.HOLDING_ERRORS
-    assert "error budget burns" in decision.summary
+    assert "than the error objective allows" in decision.summary
 
 
 def test_a_few_failures_after_a_good_hour_are_within_the_budget() -> None:

@@ -223,7 +223,7 @@ class TestModes:
         loop.policy = replace(loop.policy, replicas=replace(by_hand, manual=size))
         decision = loop.tick(**FLOOD)
         assert decision.recommended.replicas > 3
-        assert (decision.reason, decision.summary) == (Reason.MANUAL, f"replicas 2 -> {size}: as the resource says")
+        assert (decision.reason, decision.summary) == (Reason.MANUAL, f"replicas 2 -> {size}: set in the spec")
 
     def test_a_move_by_hand_and_one_by_a_bound_are_both_told_and_sizes_of_caches_have_their_unit(self) -> None:
         by_hand = replace(POLICY.workers, mode=Mode.OFF)
@@ -232,7 +232,7 @@ class TestModes:
         cache = replace(POLICY.cache, max_bytes=Range(300 * MEBIBYTE, 512 * MEBIBYTE))
         loop.policy = replace(POLICY, workers=replace(by_hand, initial=6), cache=cache)
         assert loop.tick().summary == (
-            "workers 4 -> 6, cache 181Mi, 600s -> 300Mi, 600s: as the resource says; the minimum is 300Mi"
+            "workers 4 -> 6, cache 181Mi, 600s -> 300Mi, 600s: set in the spec; the minimum is 300Mi"
         )
 
     def test_adopting_without_auto_leaves_the_size_until_the_resource_names_one(self) -> None:
@@ -285,7 +285,7 @@ class TestPodsOnTheirWay:
         assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING
         assert "0/3 nodes" in decision.kept[0].message
         for kind in (ConditionType.STALLED, ConditionType.SCALING_LIMITED):
-            assert condition(decision, kind).message.endswith("do not come: Unschedulable")
+            assert "not becoming ready (Unschedulable)." in condition(decision, kind).message
 
     @pytest.mark.parametrize(("start_up_seconds", "grows"), [(30.0, False), (300.0, True)])
     def test_pods_that_always_take_long_are_waited_for(self, start_up_seconds: float, grows: bool) -> None:
@@ -358,4 +358,4 @@ def test_advice_that_is_not_followed_and_a_service_without_pods_are_called_so() 
     decision = loop.ticks(30, **BUSY, queue_depth=40.0)
     assert "the mode is Recommend" in decision.summary
     stopped = Loop(replace(POLICY, replicas=replace(POLICY.replicas, manual=0))).ticks(3)
-    assert stopped.summary == "no change: no pods are wanted"
+    assert stopped.summary == "no change: the service is scaled to zero"

@@ -54,7 +54,7 @@ def test_while_it_is_not_known_nothing_shrinks_and_growth_goes_on(health: Health
     decision = loop.ticks(30, external_demand=health)
     assert decision.settings.replicas == 8
     assert decision.reason is Reason.HOLDING_UNKNOWN
-    assert "external demand is not known" in decision.summary
+    assert "external demand metric is unavailable" in decision.summary
     assert loop.ticks(20, external_demand=health, **(BUSY | {"in_flight": 60.0})).settings.replicas > 8
 
 

@@ -25,7 +25,7 @@ def test_so_many_failures_in_a_row_give_the_size_and_not_one_less() -> None:
     assert [loop.tick(blind()).settings.replicas for _ in range(4)] == [before, before, 6, 6]
     fell = loop.decisions[-2]
     assert fell.reason is Reason.FALLBACK
-    assert "3 observations" in fell.summary
+    assert "3 consecutive observations" in fell.summary
 
 
 def test_one_observation_that_tells_the_demand_starts_the_count_anew() -> None:

@@ -63,7 +63,7 @@ def test_pods_that_die_get_fewer_workers_though_nothing_else_is_known() -> None:
     assert workers(decision) == 12
     assert decision.settings.replicas == before
     assert decision.reason is Reason.MEMORY_PRESSURE
-    assert "pods are killed for memory" in decision.summary
+    assert "pods were OOMKilled" in decision.summary
 
 
 @pytest.mark.parametrize("pods", [2, 4, 40, 200])
@@ -76,7 +76,7 @@ def test_they_get_fewer_and_fewer_until_they_live(pods: int) -> None:
     assert (counts[1] < 20, counts[-1]) == (True, 2), "what was saved up pays the first; the least is by policy"
     told = condition(loop.decisions[-1], ConditionType.SCALING_LIMITED)
     assert told.status
-    assert "raise the limit" in told.message
+    assert "Raise the container's memory limit" in told.message
 
 
 def test_a_kill_is_answered_once() -> None:

@@ -145,7 +145,7 @@ def test_a_minimum_is_reached_at_once_and_named() -> None:
     decision = Loop(scheduled(schedule(min=7))).tick()
     assert decision.settings.replicas == 7
     assert decision.reason is Reason.SCHEDULED
-    assert "schedule night sets 7..10 replicas" in decision.summary
+    assert "schedule night allows 7 to 10 replicas" in decision.summary
 
 
 def test_a_maximum_holds_against_demand_and_says_so() -> None:

@@ -158,7 +158,7 @@ def test_a_deployment_that_is_scaled_to_zero_stays_there_until_somebody_writes_a
     assert decision.settings.replicas == 0
     told = condition(decision, ConditionType.SCALING_ACTIVE)
     assert (told.status, told.reason) == (False, Reason.SCALED_TO_ZERO)
-    assert "scale it to 1 or more" in told.message
+    assert "Scale it to 1 or more" in told.message
     loop.memory = decode(encode(loop.memory))
     assert loop.tick().settings.replicas == 0
     stopped = replace(loop)

@@ -30,7 +30,7 @@ def test_it_grows_with_demand_and_does_not_shrink_when_that_has_gone() -> None:
     decision = loop.ticks(100)
     assert decision.settings.replicas == grown
     assert decision.reason is Reason.HOLDING_STATE
-    assert "only a person" in decision.summary
+    assert "automatic scale-in is disabled" in decision.summary
     loop.policy = replace(STATEFUL, state_in_memory=False)
     assert loop.ticks(10).settings.replicas < grown
 
@@ -80,7 +80,7 @@ def test_a_smaller_size_that_demand_does_not_allow_yet_is_told_and_comes_with_th
     waiting = loop.ticks(3, **BUSY)
     assert waiting.settings.replicas == grown, "demand needs them still"
     assert limited(waiting) == (True, Reason.DEMAND)
-    assert "spec.replicas names a smaller size" in condition(waiting, ConditionType.SCALING_LIMITED).message
+    assert "spec.replicas requests fewer replicas" in condition(waiting, ConditionType.SCALING_LIMITED).message
     assert loop.tick(blind()).settings.replicas == grown, "nor is anything known"
     done = loop.ticks(100)
     assert done.settings.replicas == 2
@@ -130,7 +130,7 @@ def test_a_size_that_a_person_names_is_there_or_waits_for_a_reason_that_is_told(
         if size <= max(order, manual) or size > before:
             return  # it is there (above a lower maximum, too), or demand has added to it
         assert limited(decision)[0]
-        assert "spec.replicas names a smaller size" in condition(decision, ConditionType.SCALING_LIMITED).message
+        assert "spec.replicas requests fewer replicas" in condition(decision, ConditionType.SCALING_LIMITED).message
     loop = Loop(without_hold(policy), replace(TARGET, replicas=size, ready_replicas=size), memory, now)
     final = loop.ticks(200, **QUIET).settings.replicas
     assert final == order or loop.decisions[0].settings.replicas > size, "the last scrapes may still add to it"

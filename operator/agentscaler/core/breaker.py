@@ -33,22 +33,27 @@ def tune_breaker(s: Scene, d: Draft) -> Draft:
     percent, seconds = threshold.start(50) if threshold else None, wait.start(30) if wait else None
     first = Breaker(percent, seconds, int(RATE_SECONDS), LEAST_CALLS, permitted_calls_in_half_open_state=1)
     now = replace(first, **{name: value for name, value in vars(d.settings.breaker).items() if value is not None})
-    d = d.set("first", Knob.CIRCUIT_BREAKER, now, Reason.INITIAL, "start values")
+    d = d.set("first", Knob.CIRCUIT_BREAKER, now, Reason.INITIAL, "initial values")
     start = replace(now, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)
     if since is None:
         if start == now or s.now - (s.memory.upstream_calm_since or s.now) < CALM_SECONDS:
             return d
         start = replace(start, permitted_calls_in_half_open_state=1)
-        return _moved(d, start, Reason.UPSTREAM_RECOVERED, "the provider has been well for two minutes")
+        return _moved(d, start, Reason.UPSTREAM_RECOVERED, "the model provider has been healthy for two minutes")
     failing = provider.shares(s)[0]
     if failing >= ILL_SHARE and provider.most_calls_succeed(s):
         # A window of 30 calls passes the usual threshold by chance where a third of them fail.
         mild = replace(start, failure_rate_threshold_percent=threshold.max if threshold else None)
-        return _moved(d, mild, Reason.UPSTREAM_FAILING, "most calls succeed: they are not refused with the others")
+        return _moved(d, mild, Reason.UPSTREAM_FAILING, "most calls still succeed, so the threshold is raised")
     # Breakers that refuse tell that most calls fail before the rates of a minute do.
     if failing < (ILL_SHARE if provider.refuses(s, s.now - since + s.policy.interval_seconds) else DOWN_SHARE):
         return d
-    return _moved(d, _tight(s, now, s.now - since), Reason.UPSTREAM_FAILING, "the provider fails: trip early")
+    return _moved(
+        d,
+        _tight(s, now, s.now - since),
+        Reason.UPSTREAM_FAILING,
+        "the provider is failing, so the breaker opens sooner",
+    )
 
 
 def _tight(s: Scene, now: Breaker, age: float) -> Breaker:

@@ -28,23 +28,25 @@ def tune_cache(s: Scene, d: Draft) -> Draft:
     p, misses = s.policy.cache, s.amount(SignalName.CACHE_MISS_RATE)
     if p.mode is Mode.OFF or s.is_paused:
         return d
-    d = d.set("first", Knob.CACHE, each_value(d.settings.cache, p, _start), Reason.INITIAL, "start values")
+    d = d.set("first", Knob.CACHE, each_value(d.settings.cache, p, _start), Reason.INITIAL, "initial values")
     now, size, ttl = d.settings.cache, d.settings.cache.max_bytes, d.settings.cache.ttl_seconds
     most, sure = _what_workers_leave(s, d, surely=False), _what_workers_leave(s, d, surely=True) or 0
     if size is not None and most is not None and most < (1.0 - LEAST_CHANGE / 2) * size:
         less = max(sure, int(most / GROWTH))  # doubt takes no more than one step gives back
-        return _moved(d, replace(now, max_bytes=less), Reason.MEMORY_LIMITED, "workers need the memory")
+        return _moved(
+            d, replace(now, max_bytes=less), Reason.MEMORY_LIMITED, "the cache shrinks to free memory for workers"
+        )
     if not misses or not s.value(SignalName.CACHE_HIT_RATIO) or s.now - s.memory.tuned_at < SETTLED_SECONDS:
         return d  # where nothing is ever asked for again, no size and no lifetime helps
     evicts = s.amount(SignalName.CACHE_EVICTION_RATE) >= EVICTING_SHARE * misses
     if size and evicts and sure > (1.0 + LEAST_CHANGE) * size:
         larger = replace(now, max_bytes=min(sure, int(GROWTH * size)))
-        return _moved(d, larger, Reason.CACHE_EVICTING, "the cache evicts entries")
+        return _moved(d, larger, Reason.CACHE_EVICTING, "the cache grows because it is evicting entries")
     expires = s.amount(SignalName.CACHE_EXPIRED_RATE) >= EXPIRING_SHARE * misses
     if ttl is None or p.ttl_seconds is None or not expires or s.policy.paused_scale_out:
         return d
     longer = replace(now, ttl_seconds=min(max(int(GROWTH * ttl), ttl + 1), p.ttl_seconds.max))
-    return _moved(d, longer, Reason.CACHE_EXPIRING, "entries expire about as often as the cache misses")
+    return _moved(d, longer, Reason.CACHE_EXPIRING, "the TTL grows because many cache misses are expired entries")
 
 
 def _start(bounds: Range, value: int | None) -> int:

@@ -1,7 +1,8 @@
-"""Why did it not scale? Every cause that keeps a knob from what the work needs, once, with its reason and its words.
+"""Constraints on a decision: every answer to "why did it not scale?", each with its reason and message.
 
-A guard looks at the scene, and at no other guard: it says at least or at most, and the cause. `explain`, conditions and
-records all speak from here. To add a cause: a line in `Cause`, a guard below, its place in `GUARDS`.
+A guard inspects the scene, independently of other guards, and yields lower or upper bounds with their cause. `explain`,
+conditions and decision records all take their text from here. To add a cause, add a member to `Cause`, write a guard,
+and list the guard in `GUARDS`.
 """
 
 from __future__ import annotations
@@ -24,60 +25,100 @@ from agentscaler.core.schedules import window
 from agentscaler.core.settings import Knob, in_mebibytes, size_of
 
 ILL_GROWTH = 4
-"""Replicas over those from before while the provider fails in part: calls that hang take workers from the others."""
+"""Factor by which replicas may grow during a partial provider outage, in which hanging calls occupy workers."""
 
 
 class Cause(Enum):
-    """Reason and words; then what a condition says, where the words hold numbers that drift."""
+    """A named reason why a setting differs from what the load needs.
 
-    RARE_RUN = Reason.MEMORY_LIMITED, "with more than {runs} runs a pod has no memory left for a rare large one"
-    RECENT_WORK = Reason.STABILIZED, "within the last {seconds:.0f} s {least} were needed, or found at a start"
-    WAITING_RUNS = Reason.STABILIZED, "runs wait: the pods that were ordered for them stay"
-    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {least} would be full by chance, and soon be ordered again"
-    SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "so small a change is not worth it"
-    STILL_FITS = Reason.WITHIN_TOLERANCE, "the work still fits: pods come when hardly a slot is free"
-    RUNNING_RUNS = Reason.DRAINING, "about {runs:.1f} runs would be cut with each pod: {grace:.0f} s of grace are short"
-    FAILING_PROVIDER = Reason.HOLDING_DEPENDENCY, "a failing provider hides the demand"
-    THROTTLED = Reason.RATE_LIMITED, "the provider answers 429: more pods would only send it more calls"
-    FAILING_RUNS = Reason.HOLDING_ERRORS, "the error budget burns: more runs fail than the objective allows"
-    UNKNOWN_DEMAND = Reason.HOLDING_UNKNOWN, "demand is not fully known: nothing is taken away"
-    UNKNOWN_BACKLOG = Reason.HOLDING_UNKNOWN, "external demand is not known: no replica is taken away"
-    UNKNOWN_TARGET = Reason.HOLDING_UNKNOWN, "the API server does not tell how the target is: nothing is taken away"
-    SHORT_HISTORY = Reason.HOLDING_RECOVERY, "a full window of {seconds} s of signals comes before any saving"
-    ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout is under way"
-    FALLBACK = Reason.FALLBACK, "demand has not been known for {times} observations: at least {least} pods"
+    Each member has a condition reason and a clause, which is joined into decision summaries and `explain`. A cause that
+    can appear in the ScalingLimited condition also has a full message, free of numbers that change on every pass.
+    Member names become the labels that `explain` prints and decision records store: do not rename them.
+    """
+
+    RARE_RUN = (
+        Reason.MEMORY_LIMITED,
+        "pods are sized for {runs} concurrent runs to leave memory for an occasional large run",
+    )
+    RECENT_WORK = (
+        Reason.STABILIZED,
+        "stabilization keeps the count at {least}, which was needed or already running in the last {seconds:.0f} s",
+    )
+    WAITING_RUNS = Reason.STABILIZED, "runs are still queued, so the replicas requested for them are kept"
+    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {least} replicas would leave no headroom for recent peak load"
+    SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "the change is within the scaling tolerance"
+    STILL_FITS = Reason.WITHIN_TOLERANCE, "the load still fits, and scale-out starts when almost all workers are busy"
+    RUNNING_RUNS = (
+        Reason.DRAINING,
+        "removing a busy pod would interrupt about {runs:.2g} runs that outlast its {grace:.0f} s grace period",
+    )
+    FAILING_PROVIDER = (
+        Reason.HOLDING_DEPENDENCY,
+        "the model provider is failing, so the measured load is unreliable",
+        "Scale-out is limited because the model provider is failing and the measured load is unreliable.",
+    )
+    THROTTLED = (
+        Reason.RATE_LIMITED,
+        "the model provider is returning HTTP 429, and more pods would only send it more calls",
+        "Scale-out is limited because the model provider is returning HTTP 429. Raise your quota or reduce the load.",
+    )
+    FAILING_RUNS = Reason.HOLDING_ERRORS, "more runs fail than the error objective allows, so capacity is not reduced"
+    UNKNOWN_DEMAND = Reason.HOLDING_UNKNOWN, "load metrics are missing or incomplete, so capacity is not reduced"
+    UNKNOWN_BACKLOG = Reason.HOLDING_UNKNOWN, "the external demand metric is unavailable, so scale-in is blocked"
+    UNKNOWN_TARGET = (
+        Reason.HOLDING_UNKNOWN,
+        "the Deployment cannot be read from the API server, so capacity is not reduced",
+    )
+    SHORT_HISTORY = Reason.HOLDING_RECOVERY, "capacity is reduced only after {seconds} s of uninterrupted metrics"
+    ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout is in progress, so capacity is not reduced"
+    FALLBACK = (
+        Reason.FALLBACK,
+        "load metrics were missing in {times} consecutive observations, so the fallback of {least} replicas applies",
+    )
     MISSING_PODS = (
         Reason.PODS_NOT_COMING,
-        "no more pods are ordered: {problem}",
-        "pods that were ordered do not come: {kind}",
+        "scale-out is blocked because requested pods are not becoming ready ({problem})",
+        "Scale-out is blocked because requested pods are not becoming ready ({kind}).",
     )
     BEHAVIOR = (
         Reason.POLICY_LIMITED,
-        "scaling policies allow {replicas} now",
-        "scaling policies slow the way to what demand asks for",
+        "the scaling policies currently allow {replicas} replicas",
+        "The scaling policies in spec.tuning.replicas.behavior limit how fast the replica count changes.",
     )
-    STATE = Reason.HOLDING_STATE, "pods keep state in memory: only a person takes one away"
-    NAMED_SIZE = Reason.DEMAND, "spec.replicas names a smaller size: pods go down to it as soon as demand allows"
+    STATE = Reason.HOLDING_STATE, "pods keep state in memory, so automatic scale-in is disabled"
+    NAMED_SIZE = (
+        Reason.DEMAND,
+        "spec.replicas requests fewer replicas than the load needs",
+        "spec.replicas requests fewer replicas than are running. They are removed as soon as the load allows.",
+    )
     PAUSED_SCALE_IN = Reason.PAUSED, "scale-in is paused"
-    PAUSED_SCALE_OUT = Reason.PAUSED, "scale-out is paused"
-    MEMORY = Reason.MEMORY_LIMITED, "{runs} runs fit into a pod's memory"
-    KILLS = Reason.MEMORY_PRESSURE, "pods are killed for memory, or were short of it: {runs} workers for now"
-    LEAST_WORKERS = Reason.MEMORY_PRESSURE, "not even the least workers fit into a pod: raise the limit of its memory"
+    PAUSED_SCALE_OUT = Reason.PAUSED, "scale-out is paused", "Scale-out is paused."
+    MEMORY = Reason.MEMORY_LIMITED, "a pod has enough memory for {runs} concurrent runs"
+    KILLS = Reason.MEMORY_PRESSURE, "pods were OOMKilled or low on memory, so workers are capped at {runs} for now"
+    LEAST_WORKERS = (
+        Reason.MEMORY_PRESSURE,
+        "a pod has too little memory for the minimum number of workers (raise its memory limit)",
+        "A pod has too little memory for the minimum number of workers. Raise the container's memory limit.",
+    )
     MEMORY_PRESSURE = (
         Reason.MEMORY_PRESSURE,
-        "memory is above its objective: the cache gives way, and no workers are added",
-        "memory stands above its objective: raise the limit, lower the cache's minimum, or look for a leak",
+        "memory use is above the objective, so the cache shrinks and no workers are added",
+        "Memory use is above the objective. Raise the memory limit, lower the minimum cache size, or check for a leak.",
     )
     PAUSED = Reason.PAUSED, "tuning is paused"
     SCHEDULE = (
         Reason.SCHEDULED,
-        "schedule {names} sets {low}..{high} replicas",
-        "demand asks for more than the {high} replicas that schedule {names} allows",
+        "schedule {names} allows {low} to {high} replicas",
+        "The load needs more than the {high} replicas that schedule {names} allows.",
     )
     MINIMUM = Reason.BOUNDED_MIN, "the minimum is {least}"
-    MAXIMUM = Reason.BOUNDED_MAX, "the maximum is {most}", "demand asks for more than the maximum of {most}"
-    OTHER_WRITER = Reason.HOLDING_CONFLICT, "somebody else writes the size of the target"
-    MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}: what is decided is advice"
+    MAXIMUM = (
+        Reason.BOUNDED_MAX,
+        "the maximum is {most}",
+        "The load needs more than the maximum of {most} replicas. Raise spec.tuning.replicas.max to allow more.",
+    )
+    OTHER_WRITER = Reason.HOLDING_CONFLICT, "another controller or user is setting the replica count"
+    MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"
 
     def __init__(self, reason: Reason, words: str, steady_words: str = "") -> None:
         self.reason = reason
@@ -87,25 +128,25 @@ class Cause(Enum):
 
 
 class Limit(NamedTuple):
-    """What replicas or workers may be, or the size of the cache. The breaker has the user's ranges alone."""
+    """A bound on replicas, workers or cache size. The circuit breaker is bounded only by the user's ranges."""
 
     cause: Cause
     least: int | None = None
     most: int | None = None
     knob: Knob = Knob.REPLICAS
     numbers: Mapping[str, object] = {}
-    """For the words, beside `least` and `most`."""
+    """Values for the message placeholders, in addition to `least` and `most`."""
     tells: bool = False
-    """Whether the condition ScalingLimited speaks of it where it acts."""
+    """Whether the ScalingLimited condition reports this limit when it changes a value."""
 
     @property
     def why(self) -> str:
-        """In words, with numbers."""
+        """The clause for summaries and `explain`, with current numbers."""
         return self._filled(self.cause.words)
 
     @property
     def condition(self) -> str:
-        """In words that stay the same from tick to tick, or each tick would be a write."""
+        """The condition message. It is stable across passes, because every change causes a status write."""
         return self._filled(self.cause.steady_words)
 
     def _filled(self, words: str) -> str:
@@ -114,40 +155,40 @@ class Limit(NamedTuple):
 
 
 def limits(s: Scene) -> tuple[Limit, ...]:
-    """All limits of now, the weakest first: where two disagree, the later one wins."""
+    """Return all current limits, lowest priority first. If two conflict, the later one wins."""
     return tuple(limit for guard in GUARDS for limit in guard(s))
 
 
 def _nothing_less(s: Scene, cause: Cause, **numbers: object) -> Iterator[Limit]:
-    """Replicas and workers stay what they are at least. The cache may always give way: it holds nobody's work."""
+    """Forbid reducing replicas and workers. The cache may still shrink, because that interrupts no run."""
     yield Limit(cause, least=s.current.replicas, numbers=numbers)
     yield Limit(cause, least=s.current.workers, knob=Knob.WORKERS, numbers=numbers)
 
 
 def running_runs(s: Scene) -> Iterator[Limit]:
-    """No more pods go than the runs that may be cut with them allow; idle ones go free."""
+    """Limit scale-in to the budget of interrupted runs. Removing a pod without runs costs nothing."""
     if each := cut_runs(s):
         least = s.current.replicas - idle_pods(s) - int(min(s.memory.cut_tokens / each, s.current.replicas))
         yield Limit(Cause.RUNNING_RUNS, least=least, numbers={"runs": each, "grace": s.target.grace_seconds})
 
 
 def failures(s: Scene) -> Iterator[Limit]:
-    """Calls that fail or hang look like less or more work, and are neither. Saving waits while the budget burns."""
+    """Hold capacity while provider failures distort the load, or while the error budget is being exceeded."""
     before, now = s.memory.replicas_before_outage, s.current.replicas
     if before and provider.hides_demand(s):
         cause = Cause.THROTTLED if provider.is_throttled(s) else Cause.FAILING_PROVIDER
-        # 429s come in waves, as breakers open and close: pods that went would be ordered again in the next lull.
+        # 429s arrive in waves as breakers open and close, so removed pods would be needed again between waves.
         yield Limit(cause, least=now if cause is Cause.THROTTLED else min(before, now))
         yield Limit(cause, most=max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now), tells=True)
         yield Limit(cause, most=s.current.workers, knob=Knob.WORKERS)
-    elif before:  # nobody sees whether it is over: that stops no growth
+    elif before:  # it is unknown whether the outage has ended, which does not block scale-out
         yield Limit(Cause.UNKNOWN_DEMAND, least=min(before, now))
     elif budget_burns(s):
         yield from _nothing_less(s, Cause.FAILING_RUNS)
 
 
 def unknown(s: Scene) -> Iterator[Limit]:
-    """Unknown may hold or raise capacity, never lower it. Saving waits for a full window and the end of a rollout."""
+    """Forbid reductions while data is missing, before a full metrics window has passed, and during a rollout."""
     p, fallback = s.policy, s.policy.replicas.fallback
     if s.knowledge is not Knowledge.KNOWN:
         yield from _nothing_less(s, Cause.UNKNOWN_DEMAND)
@@ -164,14 +205,17 @@ def unknown(s: Scene) -> Iterator[Limit]:
 
 
 def missing_pods(s: Scene) -> Iterator[Limit]:
-    """Where pods do not come no more are ordered; but in a rollout the version that works gets most of the new ones."""
+    """Block scale-out while requested pods fail to become ready.
+
+    A rollout is exempt, because the old, working ReplicaSet receives most of the additional replicas.
+    """
     if not s.target.old_ready_replicas and (late := late_pod(s)):
         numbers = {"problem": late.problem, "kind": late.problem_kind}
         yield Limit(Cause.MISSING_PODS, most=s.current.replicas, numbers=numbers, tells=True)
 
 
 def behavior(s: Scene) -> Iterator[Limit]:
-    """The policies of `behavior`, with the HPA's meaning. Without `behavior` there is no rate limit."""
+    """Apply the `behavior` policies as the HPA does. Without `behavior` there is no rate limit."""
     if (given := s.policy.replicas.behavior) is not None:
         least = allowed(s.current.replicas, given.scale_down, s.memory.changes, s.now, up=False)
         most = allowed(s.current.replicas, given.scale_up, s.memory.changes, s.now, up=True)
@@ -180,14 +224,14 @@ def behavior(s: Scene) -> Iterator[Limit]:
 
 
 def state(s: Scene) -> Iterator[Limit]:
-    """A pod that goes takes its state along: only a person takes it away, by a size, a bound or a schedule."""
+    """Keep pods that hold state in memory, unless the user removes them by spec.replicas, a bound or a schedule."""
     if s.policy.state_in_memory:
         order, now = s.memory.open_order, s.current.replicas
         yield Limit(Cause.STATE, least=now if order is None else min(now, order))
 
 
 def pause_of_one_direction(s: Scene) -> Iterator[Limit]:
-    """Memory relief, which comes later, is excepted."""
+    """Apply a scale-in or scale-out pause. The memory guard has higher priority and can override it."""
     if s.policy.paused_scale_in:
         yield from _nothing_less(s, Cause.PAUSED_SCALE_IN)
     if s.policy.paused_scale_out:
@@ -196,7 +240,7 @@ def pause_of_one_direction(s: Scene) -> Iterator[Limit]:
 
 
 def memory(s: Scene) -> Iterator[Limit]:
-    """Workers at most what fits, whatever else holds them; above the objective the cache gives way."""
+    """Cap workers at what fits in memory, overriding any hold, and shrink the cache above the memory objective."""
     if s.policy.workers.mode is not Mode.OFF and (fits := fit(s)) is not None:
         cause = Cause.KILLS if fits >= int(s.memory.pod_limit.most_workers) else Cause.MEMORY
         least = max(s.policy.workers.min, 1)
@@ -209,13 +253,13 @@ def memory(s: Scene) -> Iterator[Limit]:
 
 
 def full_pause(s: Scene) -> Iterator[Limit]:
-    """A pause of both directions stops everything, memory relief too: a person has taken over."""
+    """Freeze all settings when both directions are paused. This overrides the memory guard, too."""
     for knob in _SIZES if s.is_paused else ():
         yield Limit(Cause.PAUSED, size_of(s.current, knob), size_of(s.current, knob), knob)
 
 
 def bounds(s: Scene) -> Iterator[Limit]:
-    """No knob ever leaves the user's bounds; those of a schedule have its name."""
+    """Keep every setting within the user's bounds, naming the schedule if one sets them."""
     p, found = s.policy.replicas, window(s.policy.replicas, s.now)
     numbers = {"names": ", ".join(found.names), "low": p.min, "high": p.max} if found else {}
     yield Limit(Cause.SCHEDULE if found else Cause.MINIMUM, least=p.min, numbers=numbers)
@@ -239,4 +283,4 @@ GUARDS: tuple[Callable[[Scene], Iterator[Limit]], ...] = (
     full_pause,
     bounds,
 )
-"""The weakest first."""
+"""In order of rising priority."""

@@ -1,4 +1,4 @@
-"""What is told of a decision, and steers nothing: diagnosis, conditions, reason, one sentence, the HPA's answer."""
+"""Reports on a decision: diagnosis, conditions, reason, summary and HPA comparison. None of it affects scaling."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ IDLE_SHARE = 0.4
 """Of the slots: with fewer runs the service is oversized."""
 QUIET = {
     Diagnosis.IDLE: "no traffic",
-    Diagnosis.STEADY: "demand and capacity fit",
-    Diagnosis.OVERSIZED: "capacity is above demand",
-    Diagnosis.UNKNOWN: "demand is not known, so everything is held",
-    Diagnosis.DEAD: "every scrape target is down, so everything is held",
+    Diagnosis.STEADY: "capacity matches the load",
+    Diagnosis.OVERSIZED: "capacity exceeds the load",
+    Diagnosis.UNKNOWN: "load metrics are missing, so all settings are held",
+    Diagnosis.DEAD: "all scrape targets are down, so all settings are held",
     Diagnosis.WORKER_BOUND: "all workers are busy",
     Diagnosis.REPLICA_BOUND: "all workers of all replicas are busy",
-    Diagnosis.DEPENDENCY_BOUND: "the provider fails or throttles",
-    Diagnosis.MEMORY_BOUND: "memory is above its objective",
+    Diagnosis.DEPENDENCY_BOUND: "the model provider is failing or rate limiting",
+    Diagnosis.MEMORY_BOUND: "memory use is above the objective",
 }
 
 
@@ -59,10 +59,10 @@ def conditions(s: Scene, d: Draft, memory: Memory) -> tuple[Condition, ...]:
     """The conditions that follow from the decision alone. Messages hold no number that drifts."""
     found = (_scaling_active(s, d), _metrics_available(s), _scaling_limited(s, d, memory), _objective_unreachable(s))
     if late := late_pod(s):
-        why = f"pods do not come: {late.problem_kind}"
+        why = f"Requested pods are not becoming ready ({late.problem_kind}). Run `kubectl describe pod` for details."
         return *found, Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
-    mend = unknown_zone(s.policy)
-    return (*found, Condition(ConditionType.STALLED, True, Reason.INVALID_SCHEDULE, mend)) if mend else found
+    invalid = unknown_zone(s.policy)
+    return (*found, Condition(ConditionType.STALLED, True, Reason.INVALID_SCHEDULE, invalid)) if invalid else found
 
 
 def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
@@ -72,49 +72,59 @@ def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
         return Condition(kind, True, cause.reason, cause.steady_words)
     if told := [limit for limit in d.limiting if limit.tells]:
         return Condition(kind, True, told[-1].cause.reason, told[-1].condition)
-    why = "no maximum or policy is in the way; `agentscaler explain` names what keeps pods that work does not need"
+    why = "No maximum or policy limits scaling. If there are more pods than expected, `agentscaler explain` shows why."
     return Condition(kind, False, Reason.WITHIN_RANGE, why)
 
 
 def _scaling_active(s: Scene, d: Draft) -> Condition:
     kind, p = ConditionType.SCALING_ACTIVE, s.policy
     if p.replicas.manual == 0:
-        return Condition(kind, False, Reason.SCALED_TO_ZERO, "spec.replicas is 0; set it to 1 or more to start tuning")
+        return Condition(
+            kind, False, Reason.SCALED_TO_ZERO, "spec.replicas is 0. Set it to 1 or more to start scaling."
+        )
     if s.memory.stopped and p.replicas.mode is Mode.AUTO:
-        why = "the Deployment was scaled to 0 and stays there; scale it to 1 or more to start tuning again"
+        why = "The Deployment was scaled to 0 outside the operator. Scale it to 1 or more to resume autoscaling."
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
     if s.is_paused:
-        return Condition(kind, False, Reason.PAUSED, "tuning is paused; set spec.paused to false to go on")
+        return Condition(kind, False, Reason.PAUSED, "Tuning is paused. Set spec.paused to false to resume.")
     named = p.replicas.mode is Mode.AUTO or s.memory.manual_is_law
-    size = "" if named else "; replicas stay as they are until somebody writes another number to spec.replicas"
+    size = "" if named else " The replica count changes only when spec.replicas changes."
     modes = p.modes.values()
     if Mode.AUTO not in modes:
         reason = Reason.RECOMMEND_ONLY if Mode.RECOMMEND in modes else Reason.SWITCHED_OFF
-        return Condition(kind, False, reason, f"no knob is in mode Auto{size}")
+        return Condition(kind, False, reason, f"No setting is in Auto mode.{size}")
     if d.settings.replicas == 0 and p.replicas.mode is Mode.AUTO:
-        return Condition(kind, False, Reason.SCALED_TO_ZERO, "a schedule lets the service rest without pods now")
+        return Condition(
+            kind, False, Reason.SCALED_TO_ZERO, "The idle service is scaled to zero, as a schedule allows."
+        )
     if s.is_blind:
-        return Condition(kind, False, Reason.HOLDING_UNKNOWN, "demand is not known: nothing is taken away")
-    return Condition(kind, True, Reason.SIGNALS_FRESH, f"knobs in mode Auto follow the signals{size}")
+        return Condition(kind, False, Reason.HOLDING_UNKNOWN, "Load metrics are missing, so capacity is not reduced.")
+    return Condition(kind, True, Reason.SIGNALS_FRESH, f"Settings in Auto mode are tuned from metrics.{size}")
 
 
 def _metrics_available(s: Scene) -> Condition:
     kind = ConditionType.METRICS_AVAILABLE
     if s.knowledge is Knowledge.DEAD:
-        return Condition(kind, False, Reason.TARGETS_DOWN, "every scrape target of the object is down")
+        return Condition(
+            kind, False, Reason.TARGETS_DOWN, "Prometheus reports all scrape targets of these pods as down."
+        )
     if s.observation.problems:
         reason, message = s.observation.problems[0]
         return Condition(kind, s.knowledge is Knowledge.KNOWN, Reason(reason), message)
     if s.knowledge is Knowledge.PARTIAL and s.memory.known_since is None:
-        why = "some ready pods have reported no series for a while, so nothing is taken away: are all of them scraped?"
+        why = (
+            "Some ready pods have reported no metrics for a while, so capacity is not reduced. "
+            "Check that Prometheus scrapes every pod."
+        )
         return Condition(kind, False, Reason.SIGNALS_PARTIAL, why)
     if s.knowledge is Knowledge.UNKNOWN:
-        return Condition(kind, False, Reason.SIGNALS_EMPTY, "no series of running work: is the agent scraped?")
+        why = "No metric of in-flight runs was found. Check that Prometheus scrapes the agent's pods."
+        return Condition(kind, False, Reason.SIGNALS_EMPTY, why)
     unlimited = s.target.memory_limit_bytes is None and s.target.ready_replicas > 0  # pods tell it, not templates
     if unlimited and s.policy.objectives.memory_ratio is not None:
-        why = "the container has no memory limit, so the memory objective is off; set resources.limits.memory"
+        why = "The container has no memory limit, so the memory objective is ignored. Set resources.limits.memory."
         return Condition(kind, True, Reason.NO_MEMORY_LIMIT, why)
-    return Condition(kind, True, Reason.SIGNALS_FRESH, "the required signals are known")
+    return Condition(kind, True, Reason.SIGNALS_FRESH, "All required metrics are available.")
 
 
 def _objective_unreachable(s: Scene) -> Condition:
@@ -139,10 +149,12 @@ def reason_and_summary(s: Scene, d: Draft, settings: Settings, diagnosis: Diagno
         # In another mode than Auto the steps are advice, and what moves is a person's doing.
         acts = s.policy.modes[knob] is Mode.AUTO or s.is_stopped
         steps = _causes([step for step in d.steps if acts and step.knob is knob], before, after)
-        causes += [(step.reason, step.message) for step in steps] or [(Reason.MANUAL, "as the resource says")]
+        causes += [(step.reason, step.message) for step in steps] or [(Reason.MANUAL, "set in the spec")]
     if not moves:
         why = QUIET[diagnosis] + (f"; {d.kept[0].message}" if d.kept else "")
-        return _what_holds(s, d, diagnosis), f"no change: {why if settings.replicas else 'no pods are wanted'}"
+        return _what_holds(
+            s, d, diagnosis
+        ), f"no change: {why if settings.replicas else 'the service is scaled to zero'}"
     return causes[0][0], f"{', '.join(moves)}: {'; '.join(dict.fromkeys(words for _, words in causes))}"
 
 

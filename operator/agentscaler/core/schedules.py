@@ -99,7 +99,7 @@ def unknown_zone(policy: Policy) -> str:
     for index, schedule in enumerate(policy.replicas.schedules):
         if zone(schedule.time_zone) is None:
             return (
-                f"spec.tuning.replicas.schedules[{index}].timeZone: there is no time zone {schedule.time_zone}, "
-                "so that this schedule is left out; write a name such as Europe/Berlin"
+                f"spec.tuning.replicas.schedules[{index}].timeZone: unknown time zone {schedule.time_zone}. "
+                "The schedule is ignored. Use an IANA time zone name such as Europe/Berlin."
             )
     return ""
