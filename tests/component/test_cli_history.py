@@ -102,4 +102,4 @@ def test_an_object_that_was_never_decided_says_so(cluster: ControlPlane, namespa
     moved(cluster, namespace, [])
     result = history(cluster, namespace)
     assert result.exit_code == 0
-    assert f"No decision of {namespace}/one yet." in result.stdout
+    assert f"No decisions for {namespace}/one yet." in result.stdout

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from agentscaler.cli.formatting import clock
-from agentscaler.cli.history import merged, table
+from agentscaler.cli.history import changes, merged, table, wide_table
 from agentscaler.kube.stored.decision_records import to_json
 from agentscaler.kube.write.status_document import rfc3339
 from tests.unit.test_cli_output import printed
@@ -53,7 +53,7 @@ def test_a_full_record_tells_the_forecast_the_margin_and_the_hpa() -> None:
 
 def test_only_what_moved_is_shown() -> None:
     cache = ({"size": "64Mi", "ttlSeconds": 60}, {"size": "96Mi", "ttlSeconds": 60})
-    text = printed(table(merged(body(moved(START, workers=(4, 9), cache=cache)), ()), now=START + 61)).splitlines()
+    text = printed(wide_table(merged(body(moved(START, workers=(4, 9), cache=cache)), ()), now=START + 61)).splitlines()
     when, ago, values = text[1].partition(", 61s ago")
     assert (when, ago) == (clock(START), ", 61s ago")
     assert values.split()[:8] == ["-", "4", "->", "9", "64Mi/60s", "->", "96Mi/60s", "-"]
@@ -65,7 +65,24 @@ def test_a_size_that_was_held_is_no_move_and_says_why() -> None:
     assert made.decision.settings.replicas != made.decision.current.replicas
     (entry,) = merged(body(), (to_json(replace(made, held="runs are not known")),))
     assert "replicas" not in entry.moved_to
-    assert "; not done: runs are not known" in printed(table([entry]))
+    assert "Not applied: runs are not known" in " ".join(printed(table([entry])).split())
+    assert changes([entry]) == [entry]
+
+
+def test_table_fits_80_columns_without_losing_text() -> None:
+    summary = "replicas 2 -> 5, workers 8 -> 16: 64 running and 26 queued runs need 5 replicas with 16 workers each"
+    record = moved(START, "RestartedFromSize", replicas=(2, 5)) | {"summary": summary}
+    lines = printed(table(merged(body(record), ())), width=80).splitlines()
+    assert max(map(len, lines)) <= 80
+    assert " ".join(" ".join(lines[1:]).split()).endswith(f"{clock(START)[11:19]} RestartedFromSize {summary}")
+
+
+def test_changes_omits_decisions_that_changed_nothing() -> None:
+    changed, quiet = to_json(record()), to_json(record(START + 5))
+    quiet["decision"]["settings"] = quiet["decision"]["current"]
+    entries = merged(body(moved(START - HOUR, replicas=(1, 2))), (changed, quiet))
+    assert len(entries) == 3
+    assert changes(entries) == entries[:2]
 
 
 def test_an_object_without_status_has_no_history() -> None:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import io
+import json
 from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import yaml
@@ -16,10 +19,11 @@ from agentscaler.cli.explain import explained, from_record, from_status
 from agentscaler.cli.status import row, signal_table, table
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import Learned, Memory, PodLimit
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Policy
 from agentscaler.core.target import Target
+from agentscaler.kube.stored import stored_memory
 from agentscaler.kube.stored.decision_records import DecisionRecord, to_json
 
 NOW = 1_800_000_000.0
@@ -55,8 +59,8 @@ BODY: Mapping[str, Any] = {
 EMPTY: Mapping[str, Any] = {"metadata": {"namespace": "agents", "name": "new"}}
 
 
-def printed(renderable: RenderableType) -> str:
-    screen = Console(file=io.StringIO(), width=200)
+def printed(renderable: RenderableType, width: int = 200) -> str:
+    screen = Console(file=io.StringIO(), width=width)
     screen.print(renderable)
     assert isinstance(screen.file, io.StringIO)
     return screen.file.getvalue()
@@ -120,7 +124,7 @@ def test_explain_from_status_says_what_is_missing_and_why() -> None:
 
 def test_explain_of_an_object_without_a_decision_asks_for_the_operator() -> None:
     text = printed(explained(from_status(dict(EMPTY), missing="no record"), full=True, now=NOW))
-    assert "does the operator run" in text
+    assert "Check that the operator is running" in text
 
 
 def test_explain_of_an_object_that_is_held_says_why_once() -> None:
@@ -131,21 +135,64 @@ def test_explain_of_an_object_that_is_held_says_why_once() -> None:
     ]
     held = {**EMPTY, "status": {"conditions": conditions, "diagnosis": "Unknown"}}
     text = printed(explained(from_status(held, missing="no record"), full=False, now=NOW))
-    assert f"Held (NameTaken): {mend}" in text
-    assert "does the operator run" not in text
+    assert f"Stalled (NameTaken): {mend}" in text
+    assert "Check that the operator is running" not in text
     assert text.count(mend) == 2
-    assert "as Ready" in text
+    assert "Same as Ready." in text
 
 
-def test_explain_tells_what_is_needed_which_limit_had_the_last_word_and_which_would_be_next() -> None:
+def test_explain_shows_the_binding_constraint_and_the_next_one() -> None:
     decision = a_decision(queued=0.0, replicas=6)
     first, second = decision.kept
     assert (first.limit, second.limit) == ("short-history", "recent-work")
     text = printed(explained(from_record(dict(BODY), a_record(decision)), full=False, now=NOW))
-    assert f"The work needs {decision.needed} replicas, and there are to be {decision.settings.replicas}." in text
-    assert f"The last word on replicas has {first.limit} ({first.value}): {first.message}." in text
-    assert f"Without it {second.limit} ({second.value}): {second.message}." in text
+    assert (
+        f"The load alone needs {decision.needed} replicas; the desired count is {decision.settings.replicas}." in text
+    )
+    assert f"Replicas held at {first.value} by {first.limit}: {first.message}" in text
+    assert f"Without that, held at {second.value} by {second.limit}: {second.message}" in text
     assert "Steps" not in text
+
+
+def test_explain_starts_with_the_decision_and_ends_with_the_signals() -> None:
+    text = printed(explained(from_record(dict(BODY), a_record(a_decision())), full=False, now=NOW), width=80)
+    titles = [line for line in text.splitlines()[1:] if line[:1].isalpha()]
+    assert titles == ["Decision", "Load", "Learned", "Conditions", "Recent changes", "Signals"]
+    assert "…" not in text
+
+
+def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> None:
+    learned = Learned(
+        start_up_seconds=12.0, start_up_seen_at=NOW, run_bytes=2.5 * 2**20, memory_excess_bytes=40 * 2**20
+    )
+    state = Memory(learned=learned, pod_limit=PodLimit(most_workers=17.4))
+    body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
+    record = a_record(replace(a_decision(), memory=state))
+    for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
+        text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
+        assert "Memory per run: 2.5Mi Memory spike: up to 40Mi more" in text
+        assert "Worker cap: 17 per pod, because pods were OOMKilled" in text
+        assert "Pod startup: 12 s Conditions" in text
+
+
+def test_explain_does_not_present_defaults_as_learned() -> None:
+    text = " ".join(printed(explained(from_record(dict(BODY), a_record(a_decision())), full=False, now=NOW)).split())
+    assert "Memory per run: not known yet Pod startup: 30 s (assumed;" in text
+    assert "Learned" not in printed(explained(from_status(dict(EMPTY), missing=""), full=False, now=NOW))
+
+
+def test_explain_reads_a_record_of_the_first_version() -> None:
+    record = json.loads((Path(__file__).parent / "fixtures_stored" / "record.json").read_text())
+    text = " ".join(printed(explained(from_record(dict(BODY), record), full=False, now=NOW)).split())
+    assert "Pod startup: 118 s" in text
+    assert "hold-peaks" in text
+
+
+def test_explain_shows_a_constraint_on_the_cache_as_a_quantity() -> None:
+    record = a_record(a_decision())
+    record["decision"]["kept"] = [{"knob": "cache", "limit": "maximum", "value": 2**28, "message": "A sentence."}]
+    lines = printed(explained(from_record(dict(BODY), record), full=False, now=NOW)).splitlines()
+    assert "Cache held at 256Mi by maximum: A sentence." in map(str.strip, lines)
 
 
 def test_explain_in_full_shows_every_step_and_the_hpa() -> None:
@@ -156,7 +203,7 @@ def test_explain_in_full_shows_every_step_and_the_hpa() -> None:
         assert step.rule in text
         assert step.message.split("(")[0].strip() in text
     assert decision.summary.split("(")[0].strip() in text
-    assert f"The HPA's rule would ask for {decision.hpa_replicas} replicas" in text
+    assert f"an HPA at 70% worker use would request {decision.hpa_replicas} replicas" in text
 
 
 def test_explain_tells_the_forecast_and_the_margin_of_the_decision() -> None:
@@ -165,17 +212,17 @@ def test_explain_tells_the_forecast_and_the_margin_of_the_decision() -> None:
     assert decision.work is not None
     assert decision.margin_runs is not None
     text = printed(explained(from_record(dict(BODY), a_record(decision)), full=False, now=NOW))
-    assert f"{decision.demand_runs:.1f} runs at a time are expected" in text
-    assert "in 45 s" in text
-    assert "now 8 run and 30 wait; 2 come each second" in text
-    assert f"{decision.margin_runs:.1f} workers are kept free above the work that lasts" in text
+    assert f"{decision.demand_runs:.1f} concurrent runs in 45 s" in text
+    assert "8 in flight, 30 queued" in text
+    assert "2 runs/s" in text
+    assert f"{decision.margin_runs:.1f} workers above the sustained load" in text
 
 
 def test_explain_tells_what_held_a_decision_back_on_its_way() -> None:
     record = a_record(a_decision())
-    assert "Not done" not in printed(explained(from_record(dict(BODY), record), full=False, now=NOW))
+    assert "Not applied" not in printed(explained(from_record(dict(BODY), record), full=False, now=NOW))
     held = from_record(dict(BODY), record | {"held": "no pod is removed"})
-    assert "Not done: no pod is removed." in printed(explained(held, full=False, now=NOW))
+    assert "Not applied: no pod is removed." in printed(explained(held, full=False, now=NOW))
 
 
 def test_a_tick_that_moves_nothing_is_followed_by_the_last_move() -> None:
@@ -187,8 +234,8 @@ def test_a_tick_that_moves_nothing_is_followed_by_the_last_move() -> None:
         "summary": "no change",
     }
     text = printed(explained(from_record(dict(BODY), quiet, moved), full=False, now=NOW + 60))
-    assert "Last move, 60s ago" in text
-    assert moved["decision"]["summary"] in text
+    assert "Last change, 60s ago" in text
+    assert moved["decision"]["summary"] in " ".join(text.split())
 
 
 def test_zeros_are_shown_on_demand_only_and_untrusted_values_always() -> None:

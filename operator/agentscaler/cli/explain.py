@@ -1,18 +1,23 @@
-"""`agentscaler explain`: what is needed, which limit had the last word, and which would be next."""
+"""`agentscaler explain`: the latest decision, the constraints on it, and the data behind it."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from rich.console import Group, RenderableType
+from rich.padding import Padding
+from rich.table import Table
 from rich.text import Text
 
-from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, unix
+from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
+from agentscaler.core.memory import Memory, PodLimit
+from agentscaler.kube.stored import stored_memory
 
 _KNOBS = ("replicas", "workers", "cache", "circuitBreaker")
+_RECENT_CHANGES = 5
 _NORMAL_IS_FALSE = {
     "Stalled",
     "Reconciling",
@@ -27,19 +32,19 @@ _NORMAL_IS_FALSE = {
 
 @dataclass(frozen=True, slots=True)
 class SignalSeen:
-    """One signal as the decision saw it. Times are Unix seconds."""
+    """A signal at the time of the decision. Times are Unix seconds."""
 
     name: str
     value: float | str | None
     health: str
     observed_at: float | None
     derived: bool = False
-    """Made of runs that have ended, for lack of a gauge."""
+    """Whether it is estimated from completed runs because the agent exports no gauge."""
 
 
 @dataclass(frozen=True, slots=True)
 class LimitHeld:
-    """What keeps a knob from what is needed, and what it leaves."""
+    """A constraint on a setting, and the value at which it holds the setting."""
 
     knob: str
     limit: str
@@ -49,7 +54,7 @@ class LimitHeld:
 
 @dataclass(frozen=True, slots=True)
 class StepTaken:
-    """What was made of one knob, one step after the other."""
+    """One rule's change to the proposed value of a setting."""
 
     rule: str
     knob: str
@@ -60,7 +65,7 @@ class StepTaken:
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """Everything that is said of one decision. `at` is Unix seconds; None: nothing was decided yet."""
+    """Everything shown about one decision. `at` is in Unix seconds, or None if there is no decision yet."""
 
     name: str
     at: float | None
@@ -71,30 +76,32 @@ class Explanation:
     steps: tuple[StepTaken, ...]
     conditions: tuple[dict[str, Any], ...]
     moves: tuple[dict[str, Any], ...]
-    """The last decisions that moved something, newest first, as status holds them."""
+    """`status.records`: the latest decisions that changed a setting, newest first."""
     whole: bool
-    """Whether it comes from the operator's full record."""
+    """Whether the source is the operator's full decision record, not only the status."""
     needed: int | None = None
-    """Replicas that the work asks for."""
+    """Replicas that the load needs, before constraints."""
     limits: tuple[LimitHeld, ...] | None = None
-    """Of each knob the one that had the last word, then what would be next; None in records of older versions."""
+    """For each setting, the binding constraint and then those behind it. None in records of older versions."""
     replicas: int | None = None
     hpa_replicas: int | None = None
     demand_runs: float | None = None
     forecast: dict[str, Any] | None = None
-    """What the sizes were made of, as `kube.stored.first_keys` names it."""
+    """The load figures, under the keys that `kube.stored.first_keys` defines."""
     margin_runs: float | None = None
     note: str = ""
     effective: Mapping[str, Any] = field(default_factory=dict)
-    """What holds for the object, as `status.effective` has it."""
+    """`status.effective`: the spec with all defaults filled in."""
     last_move: Explanation | None = None
-    """The decision that moved something last, where this one moves nothing."""
+    """The latest decision that changed a setting, if this one changes nothing."""
     held: str = ""
-    """Why replicas stayed as they were although the decision moves them."""
+    """Why the decided replica count was not applied; empty if it was."""
+    state: Memory | None = None
+    """The controller state, which holds the learned values; None before the first decision."""
 
 
 def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
-    """What status alone tells: no limits. `missing` says why there is no more."""
+    """Build an explanation from the status alone, without constraints. `missing` says why there is no record."""
     status = body.get("status") or {}
     last = status.get("lastDecision") or {}
     signals = [
@@ -115,17 +122,18 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
         moves=tuple(status.get("records") or ()),
         whole=False,
         note=missing,
+        state=stored_memory.stored(status) if "core" in (status.get("memory") or {}) else None,
         effective=status.get("effective") or {},
     )
 
 
 def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, Any] | None = None) -> Explanation:
-    """What the operator's full record tells.
+    """Build an explanation from the operator's full decision record.
 
     Args:
-        body: The object.
-        record: Of the newest tick.
-        moved: Of the newest one that moved something, if the operator still has it.
+        body: The AgentDeployment.
+        record: The record of the latest decision.
+        moved: The record of the latest decision that changed a setting, if the operator still has it.
     """
     decision, observation = record["decision"], record["observation"]
     status = body.get("status") or {}
@@ -162,122 +170,150 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         effective=status.get("effective") or {},
         last_move=from_record(body, moved) if moved is not None and moved["now"] != record["now"] else None,
         held=str(record.get("held") or ""),
+        state=stored_memory.decode({**decision["memory"], "version": record.get("memory_version")}),
     )
 
 
 def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
-    """For the screen: seen, diagnosed, decided, what kept it from what is needed, and what stands around it."""
+    """Render the explanation, from the decision and its binding constraint down to the raw signals."""
     moment = time.time() if now is None else now
-    when = DASH if e.at is None else f"{clock(e.at)}, {age(moment - e.at)} ago"
-    parts: list[RenderableType] = [Text.assemble((e.name, "bold"), f"  {when}")]
+    when = "" if e.at is None else f"  decided {age(moment - e.at)} ago, at {clock(e.at)}"
+    parts: list[RenderableType] = [Text.assemble((e.name, "bold"), when)]
     if e.note:
         parts.append(only_status(e.note))
     stalled = next((each for each in e.conditions if each["type"] == "Stalled" and each["status"] == "True"), None)
     if stalled is not None:
-        parts.append(Text(f"Held ({stalled['reason']}): {stalled['message']}", style="yellow"))
-    parts += [_title("Signals"), _signals(e, moment, full=full)]
-    parts += [_title("Diagnosis"), Text.assemble("  ", coloured(e.diagnosis))]
-    parts += [Text(f"  {line}") for line in _forecast(e)]
-    parts += [_title("Decision"), Text(f"  {e.summary} ({e.reason})")]
-    parts += [Text(f"  {line}") for line in _last_words(e)]
-    if e.held:
-        parts.append(Text(f"  Not done: {e.held}.", style="yellow"))
-    if e.hpa_replicas is not None:
-        parts.append(Text(f"  The HPA's rule would ask for {e.hpa_replicas} replicas; this decision: {e.replicas}."))
-    if e.last_move is not None and e.last_move.at is not None:
-        last = e.last_move
-        parts += [
-            _title(f"Last move, {age(moment - e.last_move.at)} ago ({last.diagnosis})"),
-            Text(f"  {last.summary} ({last.reason})"),
-        ]
-    if e.whole and (full or e.limits is None):
-        parts += [_title("Steps"), _steps(e)]
-    if lines := _in_force(e.effective, full=full):
-        parts += [_title("In force"), *(Text(f"  {line}") for line in lines)]
-    parts += [_title("Conditions"), _conditions(e, full=full)]
-    if e.moves:
-        parts += [_title("Moves"), _moves(e, moment)]
+        parts.append(Text(f"Stalled ({stalled['reason']}): {stalled['message']}", style="yellow"))
+    sections: dict[str, Sequence[RenderableType]] = {
+        "Decision": _decision(e, moment),
+        "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
+        "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e)]),
+        "Learned": _labelled(_learned(e.state)) if e.state is not None else [],
+        "Conditions": [_conditions(e, full=full)],
+        "Recent changes": [_changes(e, moment, full=full)] if e.moves else [],
+        "Effective configuration": [Text(line) for line in _configuration(e.effective, full=full)],
+        "Signals": [_signals(e, moment, full=full)],
+    }
+    for title, content in sections.items():
+        if content:
+            parts += [Text(f"\n{title}", style="bold"), *map(_indented, content)]
     return Group(*parts)
 
 
+def _decision(e: Explanation, now: float) -> list[RenderableType]:
+    lines: list[RenderableType] = [Text(e.summary if e.at is None else f"{e.summary} ({e.reason})")]
+    if e.held:
+        lines.append(Text(sentence(f"Not applied: {e.held}"), style="yellow"))
+    lines += _constraints(e.limits or ())
+    if e.needed is not None and e.needed != e.replicas:
+        lines.append(Text(f"The load alone needs {_replicas(e.needed)}; the desired count is {e.replicas}."))
+    if e.hpa_replicas is not None:
+        lines.append(Text(f"For comparison, an HPA at 70% worker use would request {_replicas(e.hpa_replicas)}."))
+    last = e.last_move
+    # The operator can be ahead of the status, from which the table of recent changes is read.
+    if last is not None and last.at is not None and not (e.moves and e.moves[0]["summary"] == last.summary):
+        lines.append(Text(f"Last change, {age(now - last.at)} ago: {last.summary} ({last.reason})"))
+    return lines
+
+
+def _constraints(limits: Sequence[LimitHeld]) -> list[RenderableType]:
+    """Describe the binding constraint of each setting, then those that would apply without it."""
+    lines: list[RenderableType] = []
+    for knob in dict.fromkeys(each.knob for each in limits):
+        first, *others = [each for each in limits if each.knob == knob]
+        shown = _bytes if knob == "cache" else str
+        lines.append(
+            Text(sentence(f"{knob.capitalize()} held at {shown(first.value)} by {first.limit}: {first.message}"))
+        )
+        lines += [
+            _indented(Text(sentence(f"Without that, held at {shown(each.value)} by {each.limit}: {each.message}")))
+            for each in others
+        ]
+    return lines
+
+
+def _load(e: Explanation) -> list[tuple[str, str]]:
+    """Describe the load that the decision was based on."""
+    if e.demand_runs is None:
+        return []
+    rows, forecast, horizon = [], e.forecast, ""
+    if forecast is not None:
+        horizon = f" in {forecast['lead_seconds']:.0f} s"
+        duration = f", {forecast['service_seconds']:.3g} s each on average" if forecast["service_seconds"] else ""
+        rows += [
+            ("Runs now", f"{forecast['busy_runs']:.4g} in flight, {forecast['queued_runs']:.4g} queued"),
+            ("Throughput", f"{forecast['arrival_rate']:.3g} runs/s{duration}"),
+        ]
+    rows.append(("Forecast", f"{e.demand_runs:.1f} concurrent runs{horizon}, when a new pod could be ready"))
+    if e.margin_runs is not None:
+        rows.append(("Headroom", f"{e.margin_runs:.1f} workers above the sustained load"))
+    return rows
+
+
+def _learned(state: Memory) -> list[tuple[str, str]]:
+    """Describe what the operator has measured about the service."""
+    learned = state.learned
+    default = "" if learned.start_up_seen_at else " (assumed; no pod start has been measured yet)"
+    rows = [("Memory per run", _bytes(learned.run_bytes) if learned.run_bytes else "not known yet")]
+    if learned.run_bytes and learned.memory_excess_bytes >= learned.run_bytes:
+        rows.append(("Memory spike", f"up to {_bytes(learned.memory_excess_bytes)} more than expected in one pod"))
+    if state.pod_limit.most_workers < PodLimit.most_workers:
+        rows.append(("Worker cap", f"{int(state.pod_limit.most_workers)} per pod, because pods were OOMKilled"))
+    return [*rows, ("Pod startup", f"{learned.start_up_seconds:.0f} s{default}")]
+
+
 def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:
-    shown = plain_table("  SIGNAL", "VALUE", "HEALTH", "AGE")
+    shown = plain_table("SIGNAL", "VALUE", "HEALTH", "AGE")
     for signal in e.signals:
         zero = signal.health == "Idle" or not float(signal.value or 0)
         if zero and signal.health in {"Fresh", "Idle"} and not full:
             continue
         seen = signal.observed_at
         shown.add_row(
-            f"  {signal.name}{' (derived)' if signal.derived else ''}",
+            f"{signal.name}{' (derived)' if signal.derived else ''}",
             quantity(signal.name, signal.value),
             coloured(signal.health),
             DASH if seen is None else age((now if not e.whole or e.at is None else e.at) - seen),
         )
     if not e.signals:
-        return Text("  none yet")
-    return shown if shown.row_count else Text("  all at zero (--full shows them)")
-
-
-def _forecast(e: Explanation) -> list[str]:
-    """What capacity was sized for, and how much was kept free."""
-    if e.demand_runs is None:
-        return []
-    f, lines = e.forecast, [f"{e.demand_runs:.1f} runs at a time are expected when an order placed now takes effect"]
-    if f is not None:
-        lines[0] += f", in {f['lead_seconds']:.0f} s"
-        now = f"now {f['busy_runs']:.4g} run and {f['queued_runs']:.4g} wait"
-        lines.append(f"{now}; {f['arrival_rate']:.3g} come each second and run for {f['service_seconds']:.3g} s")
-    if e.margin_runs is not None:
-        lines.append(f"{e.margin_runs:.1f} workers are kept free above the work that lasts")
-    return lines
-
-
-def _last_words(e: Explanation) -> list[str]:
-    """Why it is not what is needed: the limit that had the last word, and what would hold without it."""
-    lines = []
-    if e.needed is not None:
-        lines.append(f"The work needs {e.needed} replicas, and there are to be {e.replicas}.")
-    for knob in dict.fromkeys(each.knob for each in e.limits or ()):
-        first, *others = [each for each in e.limits or () if each.knob == knob]
-        lines.append(f"The last word on {knob} has {first.limit} ({first.value}): {first.message}.")
-        lines += [f"  Without it {each.limit} ({each.value}): {each.message}." for each in others]
-    return lines
+        return Text("None yet.")
+    return shown if shown.row_count else Text("All signals are zero. Use --full to show them.")
 
 
 def _steps(e: Explanation) -> RenderableType:
     if not e.steps:
-        return Text("  nothing asked for a change")
-    shown = plain_table("  KNOB", "BY", "FROM", "TO", "WHY")
+        return Text("No rule proposed a change.")
+    shown = plain_table("SETTING", "RULE", "FROM", "TO", "WHY")
     for knob in _KNOBS:
         for step in e.steps:
             if step.knob == knob:
-                shown.add_row(f"  {knob}", step.rule, _or_dash(step.before), _or_dash(step.after), step.message)
+                shown.add_row(knob, step.rule, _or_dash(step.before), _or_dash(step.after), step.message)
     return shown
 
 
 def _conditions(e: Explanation, *, full: bool) -> RenderableType:
-    shown = plain_table("  CONDITION", "STATUS", "REASON", "MESSAGE")
+    shown = plain_table("TYPE", "STATUS", "REASON", "MESSAGE")
     said: dict[str, str] = {}
     for each in e.conditions:
         normal = "False" if each["type"] in _NORMAL_IS_FALSE else "True"
         if each["status"] != normal or each["type"] == "Ready" or full:
             style = "green" if each["status"] == normal else "yellow"
             first = said.setdefault(each["message"], each["type"])
-            message = each["message"] if first == each["type"] else f"as {first}"
-            shown.add_row(f"  {each['type']}", Text(each["status"], style), each["reason"], message)
-    return shown if shown.row_count else Text("  none yet")
+            message = each["message"] if first == each["type"] else f"Same as {first}."
+            shown.add_row(each["type"], Text(each["status"], style), each["reason"], message)
+    return shown if shown.row_count else Text("None yet.")
 
 
-def _moves(e: Explanation, now: float) -> RenderableType:
-    shown = plain_table("  WHEN", "REASON", "WHY")
-    for each in e.moves:
+def _changes(e: Explanation, now: float, *, full: bool) -> RenderableType:
+    shown = plain_table("AGE", "REASON", "DECISION")
+    for each in e.moves if full else e.moves[:_RECENT_CHANGES]:
         at = unix(each.get("at"))
-        shown.add_row(f"  {DASH if at is None else age(now - at)} ago", each["reason"], each["summary"])
+        shown.add_row(DASH if at is None else age(now - at), each["reason"], each["summary"])
     return shown
 
 
-def _in_force(effective: Mapping[str, Any], *, full: bool) -> list[str]:
-    """Objectives, bounds and starts, defaults of the framework included."""
+def _configuration(effective: Mapping[str, Any], *, full: bool) -> list[str]:
+    """List the objectives, bounds and initial values, including the framework's defaults."""
     framework = effective.get("framework", "generic")
     limits = list((effective.get("delivery") or {}).get("limits") or ())
     if not effective or (framework == "generic" and not full):
@@ -301,21 +337,38 @@ def _file(delivery: Mapping[str, Any]) -> str:
 
 
 def _range(values: Mapping[str, Any]) -> str:
-    """One knob or objective in a line, its inner values with a path."""
+    """Format a setting or an objective on one line, with nested values after their key."""
     inner = [f"{name} {_range(value)}" for name, value in values.items() if isinstance(value, dict)]
     plain = [f"{name} {value}" for name, value in values.items() if not isinstance(value, dict | list)]
     return ", ".join([*plain, *inner])
 
 
 def _undecided(status: dict[str, Any]) -> str:
-    """Why there is no decision in a status."""
+    """Say why the status has no decision."""
     if status.get("conditions"):
-        return "nothing was carried out yet: the conditions below say why"
-    return "nothing was decided yet: does the operator run, and does it see this object?"
+        return "No decision has been applied yet. The conditions below say why."
+    return "No decision yet. Check that the operator is running and watches this namespace."
 
 
-def _title(text: str) -> Text:
-    return Text(f"\n{text}", style="bold")
+def _labelled(rows: Sequence[tuple[str, RenderableType]]) -> list[RenderableType]:
+    grid = Table.grid(padding=(0, 2, 0, 0))
+    grid.add_column(no_wrap=True)
+    grid.add_column()
+    for label, value in rows:
+        grid.add_row(f"{label}:", value)
+    return [grid]
+
+
+def _indented(content: RenderableType) -> Padding:
+    return Padding(content, (0, 0, 0, 2), expand=False)
+
+
+def _replicas(count: int) -> str:
+    return "1 replica" if count == 1 else f"{count} replicas"
+
+
+def _bytes(size: float) -> str:
+    return f"{size / 2**10:.0f}Ki" if 0 < size < 2**20 else f"{round(size / 2**20, 1):g}Mi"
 
 
 def _name(body: dict[str, Any]) -> str:

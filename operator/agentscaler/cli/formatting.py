@@ -1,4 +1,4 @@
-"""Values in the words of people, and the screen that they are printed on."""
+"""Formatting of values and tables for the terminal."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rich.text import Text
 from agentscaler.frameworks.catalogue import CATALOGUE
 
 PIPE_WIDTH = 250
-"""Columns where nobody looks: a pipe must not cut what a terminal would wrap."""
+"""Output width when stdout is not a terminal, so that piped lines are not wrapped or cut."""
 DASH = "-"
 _UNITS = {name.value: source.unit for name, source in CATALOGUE.items()}
 
@@ -25,30 +25,35 @@ _COLOURS = {
 
 
 def console() -> Console:
-    """Standard output; wide where it is no terminal. What people wrote is text, never markup."""
+    """Return a console for stdout. Markup is off because the output contains text that users wrote."""
     return Console(width=None if sys.stdout.isatty() else PIPE_WIDTH, highlight=False, markup=False)
 
 
 def plain_table(*columns: str) -> Table:
-    """A table as kubectl prints it: no lines, two spaces between columns."""
+    """Return a table in the style of kubectl: no borders, and two spaces between columns."""
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for column in columns:
-        table.add_column(column, no_wrap=column not in {"WHY", "LAST DECISION", "MESSAGE"})
+        table.add_column(column, no_wrap=column not in {"WHY", "DECISION", "LAST DECISION", "MESSAGE"})
     return table
 
 
 def coloured(word: str) -> Text:
-    """A state in the colour of its urgency."""
+    """Colour a state by its severity."""
     return Text(word, style=_COLOURS.get(word, ""))
 
 
 def only_status(why: str) -> Text:
-    """That there is no more than status tells."""
-    return Text(f"From status only: {why}.", style="dim")
+    """Return the notice that the output is based on the status alone."""
+    return Text(sentence(f"From status only: {why}"), style="dim")
+
+
+def sentence(text: str) -> str:
+    """End the text with a period, unless it already ends a sentence."""
+    return text if text.endswith((".", "?")) else f"{text}."
 
 
 def age(seconds: float) -> str:
-    """`7s`, `3m12s`, `5h7m`, `12d`, as kubectl writes ages."""
+    """Format a duration as kubectl formats ages: `7s`, `3m12s`, `5h7m`, `12d`."""
     whole = max(0, int(seconds))
     if whole < 120:
         return f"{whole}s"
@@ -60,7 +65,7 @@ def age(seconds: float) -> str:
 
 
 def unix(timestamp: str | None) -> float | None:
-    """Unix seconds of a time in status; None where there is none."""
+    """Convert a status timestamp to Unix seconds; return None if it is missing or invalid."""
     if not timestamp:
         return None
     try:
@@ -71,14 +76,14 @@ def unix(timestamp: str | None) -> float | None:
 
 
 def clock(seconds: float) -> str:
-    """A time of day with its date, UTC."""
+    """Format Unix seconds as a date and time in UTC."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
 def quantity(name: str, value: float | str | None) -> str:
-    """A signal's value in its unit."""
+    """Format the value of a signal with its unit."""
     try:
-        number = float(value)  # type: ignore[arg-type]  # None is what the except is for
+        number = float(value)  # type: ignore[arg-type]  # None raises the TypeError caught below
     except (TypeError, ValueError):
         return DASH
     match _UNITS.get(name):
@@ -95,14 +100,14 @@ def quantity(name: str, value: float | str | None) -> str:
 
 
 def cache_words(settings: dict[str, Any]) -> str:
-    """`256Mi/900s` of settings as status holds them."""
+    """Format the cache size and TTL of `status.settings`, for example `256Mi/900s`."""
     cache = settings.get("cache") or {}
     ttl = cache.get("ttlSeconds")
     return f"{cache.get('size', DASH)}/{ttl}s" if ttl is not None else str(cache.get("size", DASH))
 
 
 def breaker_words(settings: dict[str, Any]) -> str:
-    """`50%/30s` of settings as status holds them: failure rate threshold and wait in the open state."""
+    """Format the breaker's failure threshold and open time of `status.settings`, for example `50%/30s`."""
     breaker = settings.get("circuitBreaker") or {}
     threshold = breaker.get("failureRateThresholdPercent")
     wait = breaker.get("waitDurationInOpenStateSeconds")

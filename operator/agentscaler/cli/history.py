@@ -1,10 +1,11 @@
-"""`agentscaler history`: the decisions of one object in order, out of its status and the operator's records."""
+"""`agentscaler history`: the decisions for one object, from its status and the operator's records."""
 
 from __future__ import annotations
 
 import json
 import time
 from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime
 from typing import Annotated, Any
 
 import typer
@@ -33,6 +34,7 @@ from agentscaler.cli.formatting import (
     console,
     only_status,
     plain_table,
+    sentence,
     unix,
 )
 from agentscaler.cli.operator_records import records
@@ -45,7 +47,7 @@ _KNOBS = ("replicas", "workers", "cache", "circuitBreaker")
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One decision. Status has fewer of its facts than the operator's record: then they are None."""
+    """One decision. Fields that only the operator's record has are None for entries from the status."""
 
     at: float
     """Unix seconds."""
@@ -53,34 +55,41 @@ class Entry:
     summary: str
     diagnosis: str | None = None
     moved_from: dict[str, Any] = field(default_factory=dict)
-    """Values of the knobs that moved, in the form of `status.settings`."""
+    """Previous values of the settings that changed, in the format of `status.settings`."""
     moved_to: dict[str, Any] = field(default_factory=dict)
     forecast_runs: float | None = None
     margin_runs: float | None = None
     hpa_replicas: int | None = None
     held: str = ""
-    """Why replicas stayed although the decision moves them."""
+    """Why the decided replica count was not applied; empty if it was."""
     source: str = "status"
-    """`status`, or `operator` where the full record is there for `agentscaler replay`."""
+    """`status`, or `operator` if a full record exists for `agentscaler replay`."""
 
 
 def history(
     *,
-    name: Annotated[str, typer.Argument(help="Of an AgentDeployment.")],
+    name: Annotated[str, typer.Argument(help="Name of the AgentDeployment.")],
     namespace: Namespace = None,
+    show_all: Annotated[bool, typer.Option("--all", help="Include decisions that changed nothing.")] = False,
+    wide: Annotated[
+        bool, typer.Option("--wide", help="Add a column for each setting, the forecast and an HPA's replica count.")
+    ] = False,
     output: OutputForm = None,
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
 ) -> None:
-    """Show the decisions of one AgentDeployment, oldest first: what moved, and why."""
+    """Show the recent decisions for an AgentDeployment, oldest first: what changed and why.
+
+    The JSON output always includes the decisions that changed nothing.
+    """
     try:
         with Cluster(kubeconfig) as cluster:
             place = namespace or cluster.namespace
             body = cluster.get(place, name)
             found, told = answered(
                 lambda: records(cluster, place, name, url=operator_url, service=operator_service),
-                meanwhile=None if output else lambda: _show(body, (), NOT_YET),
+                meanwhile=None if output else lambda: _show(body, (), NOT_YET, show_all=show_all, wide=wide),
             )
     except CliError as error:
         fail(error)
@@ -89,38 +98,55 @@ def history(
     elif told and found.problem:
         console().print(only_status(found.problem))
     else:
-        _show(body, found.kept, found.problem)
+        _show(body, found.kept, found.problem, show_all=show_all, wide=wide)
 
 
-def _show(body: dict[str, Any], kept: tuple[dict[str, Any], ...], problem: str) -> None:
+def _show(body: dict[str, Any], kept: tuple[dict[str, Any], ...], problem: str, *, show_all: bool, wide: bool) -> None:
     entries = merged(body, kept)
+    shown = entries if show_all else changes(entries)
     if problem:
         console().print(only_status(problem))
-    if entries:
-        console().print(table(entries))
-    else:
-        print(f"No decision of {body['metadata']['namespace']}/{body['metadata']['name']} yet.")
+    if not entries:
+        print(f"No decisions for {body['metadata']['namespace']}/{body['metadata']['name']} yet.")
+    if shown:
+        console().print(wide_table(shown) if wide else table(shown))
+    if hidden := len(entries) - len(shown):
+        decisions = "1 decision" if hidden == 1 else f"{hidden} decisions"
+        console().print(f"Not shown: {decisions} without a change. Use --all to show everything.", style="dim")
+
+
+def changes(entries: list[Entry]) -> list[Entry]:
+    """Return the decisions that changed a setting, or would have if they had been applied."""
+    return [each for each in entries if each.moved_from or each.moved_to or each.held]
 
 
 def merged(body: dict[str, Any], kept: tuple[dict[str, Any], ...]) -> list[Entry]:
-    """Both sources in the order of time; what both know counts once, as the operator tells it.
+    """Merge both sources in time order. If both have a decision, keep the operator's record.
 
     Args:
-        body: The object.
-        kept: The operator's full records of it.
+        body: The AgentDeployment.
+        kept: The operator's full decision records for it.
     """
     full = [_of_record(each) for each in kept]
-    # Status holds whole seconds and a shortened summary.
+    # The status truncates times to seconds and shortens summaries, so match on the second and the reason.
     known = {(int(each.at), each.reason) for each in full}
     short = [_of_status(each) for each in (body.get("status") or {}).get("records") or ()]
     older = [each for each in short if (int(each.at), each.reason) not in known]
     return sorted([*older, *full], key=lambda each: each.at)
 
 
-def table(entries: list[Entry], now: float | None = None) -> Table:
-    """A line each; only knobs that moved are shown."""
+def table(entries: list[Entry]) -> Table:
+    """Render one row per decision, narrow enough for an 80-column terminal."""
+    shown = plain_table("TIME (UTC)", "REASON", "DECISION")
+    for each in entries:
+        shown.add_row(f"{datetime.fromtimestamp(each.at, UTC):%b %d %H:%M:%S}", each.reason, _summary(each))
+    return shown
+
+
+def wide_table(entries: list[Entry], now: float | None = None) -> Table:
+    """Render one row per decision, with the old and new value of each setting that changed."""
     moment = time.time() if now is None else now
-    shown = plain_table("WHEN", "REPLICAS", "WORKERS", "CACHE", "BREAKER", "FORECAST", "HPA", "REASON", "WHY")
+    shown = plain_table("WHEN", "REPLICAS", "WORKERS", "CACHE", "BREAKER", "FORECAST", "HPA", "REASON", "DECISION")
     for each in entries:
         shown.add_row(
             f"{clock(each.at)}, {age(moment - each.at)} ago",
@@ -128,9 +154,13 @@ def table(entries: list[Entry], now: float | None = None) -> Table:
             DASH if each.forecast_runs is None else f"{each.forecast_runs:.1f}",
             DASH if each.hpa_replicas is None else str(each.hpa_replicas),
             each.reason,
-            f"{each.summary}; not done: {each.held}" if each.held else each.summary,
+            _summary(each),
         )
     return shown
+
+
+def _summary(entry: Entry) -> str:
+    return f"{sentence(entry.summary)} Not applied: {entry.held}" if entry.held else entry.summary
 
 
 def _of_status(record: dict[str, Any]) -> Entry:
