@@ -1010,21 +1010,22 @@ spec:
                 type: boolean
                 description: 'True: capacity is not raised: not replicas, not workers. Effective default: false.'
           status:
-            description: What the operator sees and did.
+            description: Observed state of the service and the operator's recent decisions.
             type: object
             properties:
               observedGeneration:
                 type: integer
-                description: Generation of the spec that this status is about.
+                description: The metadata.generation that this status describes.
               conditions:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-                description: 'Conditions: Ready, Reconciling, Stalled and those of scaling.'
+                description: Current conditions. Ready summarizes the service's health, and Stalled is True when user action
+                  is needed.
                 items:
-                  description: A condition as in metav1.
+                  description: A standard Kubernetes condition.
                   required:
                   - type
                   - status
@@ -1034,79 +1035,80 @@ spec:
                   type: object
                   properties:
                     type:
-                      description: Type of the condition.
+                      description: Type of the condition, for example Ready.
                       maxLength: 316
                       minLength: 1
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: 'Status of the condition: True, False or Unknown.'
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     reason:
-                      description: Why, in one word.
+                      description: Machine-readable cause of the status, in CamelCase.
                       maxLength: 1024
                       minLength: 1
                       type: string
                     message:
-                      description: Why, in a sentence, and what to do.
+                      description: Human-readable cause of the status, with the fix if one is needed.
                       maxLength: 32768
                       type: string
                     lastTransitionTime:
-                      description: When status changed last.
+                      description: Time at which the status last changed.
                       format: date-time
                       maxLength: 32
                       type: string
                     observedGeneration:
                       type: integer
-                      description: Generation of the spec that this condition is about.
+                      description: The metadata.generation for which the condition was set.
               replicas:
                 type: integer
-                description: Pods of the target, for the scale subresource.
+                description: Number of pods of the target Deployment. Used by the scale subresource.
               readyReplicas:
                 type: integer
-                description: Ready pods of the target.
+                description: Number of ready pods of the target Deployment.
               selector:
                 maxLength: 1024
                 type: string
-                description: Label selector of the pods, for the scale subresource.
+                description: Label selector of the pods. Used by the scale subresource.
               gate:
-                description: The gate beside the agent; absent without one.
+                description: State of the gate sidecar. Omitted if there is no gate.
                 type: object
                 properties:
                   image:
                     maxLength: 512
                     type: string
-                    description: 'Image that new pods get; it follows the operator''s with the next change of the template.
-                      Of an adopted Deployment without a gate: the one that `agentscaler gate --patch` gives it.'
+                    description: Gate image of new pods. By default it is updated to the operator's image with the next change
+                      of the pod template. For an adopted Deployment without a gate, it is the image that `agentscaler gate
+                      --patch` would add.
               settings:
-                description: Values of the knobs in force or on their way.
+                description: Settings that are applied or being delivered to the pods.
                 type: object
                 properties:
                   generation:
                     type: integer
-                    description: Settings generation under which pods read them.
+                    description: Version number of the settings file. Pods report it once they have applied the file.
                   replicas:
                     type: integer
-                    description: Number of pods.
+                    description: Desired number of pods.
                   workers:
                     type: integer
-                    description: Concurrent runs in one pod.
+                    description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
                   cache:
-                    description: Cache of one pod.
+                    description: Cache settings of each pod.
                     type: object
                     properties:
                       size:
                         maxLength: 24
                         type: string
-                        description: Size, a quantity.
+                        description: Maximum cache size, as a quantity such as 256Mi.
                       ttlSeconds:
                         type: integer
                         description: Age in seconds at which an entry is no longer used.
                   circuitBreaker:
-                    description: Circuit breaker of one pod.
+                    description: Circuit breaker settings of each pod.
                     type: object
                     properties:
                       failureRateThresholdPercent:
@@ -1127,33 +1129,33 @@ spec:
                           breaker or opens it again.
                   maxConcurrentCalls:
                     type: integer
-                    description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'
+                    description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
               recommended:
-                description: What the operator would set where a mode is Recommend.
+                description: Settings that the operator would apply in mode Auto. Omitted if they equal the current settings.
                 type: object
                 properties:
                   generation:
                     type: integer
-                    description: Settings generation under which pods read them.
+                    description: Version number of the settings file. Pods report it once they have applied the file.
                   replicas:
                     type: integer
-                    description: Number of pods.
+                    description: Desired number of pods.
                   workers:
                     type: integer
-                    description: Concurrent runs in one pod.
+                    description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
                   cache:
-                    description: Cache of one pod.
+                    description: Cache settings of each pod.
                     type: object
                     properties:
                       size:
                         maxLength: 24
                         type: string
-                        description: Size, a quantity.
+                        description: Maximum cache size, as a quantity such as 256Mi.
                       ttlSeconds:
                         type: integer
                         description: Age in seconds at which an entry is no longer used.
                   circuitBreaker:
-                    description: Circuit breaker of one pod.
+                    description: Circuit breaker settings of each pod.
                     type: object
                     properties:
                       failureRateThresholdPercent:
@@ -1174,23 +1176,25 @@ spec:
                           breaker or opens it again.
                   maxConcurrentCalls:
                     type: integer
-                    description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'
+                    description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
               effective:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
-                description: The spec with every default filled in.
+                description: 'The effective configuration: the spec with all defaults filled in.'
               appliedGeneration:
                 type: integer
-                description: Lowest settings generation that a pod reports.
+                description: Lowest settings generation that any pod reports. It equals settings.generation once all pods
+                  have applied the settings.
               signals:
                 maxItems: 64
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
-                description: Signals when status was written last.
+                description: Signals (metrics read from Prometheus) at the time of the last status update. A changed value
+                  alone does not trigger an update; `agentscaler explain` shows current values.
                 items:
-                  description: One signal as it was when status was written last.
+                  description: A signal (a metric read from Prometheus) at the time of the last status update.
                   required:
                   - name
                   - health
@@ -1203,9 +1207,11 @@ spec:
                     value:
                       maxLength: 32
                       type: string
-                      description: Value in base units, rounded; absent when it is not known.
+                      description: Rounded value in base units, such as seconds or bytes. Omitted if unknown.
                     health:
-                      description: How far it can be trusted.
+                      description: 'Quality of the value. Fresh: up to date. Idle: no traffic to measure. Stale: the samples
+                        are too old. Empty: no series. Invalid: an impossible value. Partial: some pods are missing. Error:
+                        the query failed.'
                       enum:
                       - Fresh
                       - Idle
@@ -1222,14 +1228,15 @@ spec:
                       description: Time of the newest sample.
                     derived:
                       type: boolean
-                      description: 'Made of runs that have ended, since the agent has no gauge: it rises late, and a fall
-                        is believed late.'
+                      description: True if the value is estimated from completed runs because the agent exports no gauge for
+                        it. Such a value lags behind the load, so the operator scales out and in later.
               diagnosis:
                 maxLength: 64
                 type: string
-                description: What limits the service.
+                description: One-word assessment of the service's capacity or bottleneck, for example Steady, ReplicaBound
+                  or MemoryBound.
               lastDecision:
-                description: The newest decision that moved something.
+                description: The most recent decision that changed a setting or a recommendation.
                 required:
                 - at
                 - reason
@@ -1237,24 +1244,24 @@ spec:
                 type: object
                 properties:
                   at:
-                    description: When it was made.
+                    description: Time of the decision.
                     format: date-time
                     maxLength: 32
                     type: string
                   reason:
-                    description: The reason that weighed most.
+                    description: Machine-readable main reason for the decision.
                     maxLength: 64
                     type: string
                   summary:
-                    description: What moved from where to where, and why.
+                    description: What changed, and why.
                     maxLength: 1024
                     type: string
               records:
                 maxItems: 10
                 type: array
-                description: The last decisions, newest first.
+                description: Up to 10 recent decisions that changed a setting, newest first.
                 items:
-                  description: A decision kept for later, compact.
+                  description: A past decision that changed a setting.
                   required:
                   - at
                   - reason
@@ -1262,44 +1269,44 @@ spec:
                   type: object
                   properties:
                     at:
-                      description: When it was made.
+                      description: Time of the decision.
                       format: date-time
                       maxLength: 32
                       type: string
                     reason:
-                      description: The reason that weighed most.
+                      description: Machine-readable main reason for the decision.
                       maxLength: 64
                       type: string
                     summary:
-                      description: What moved from where to where, and why.
+                      description: What changed, and why.
                       maxLength: 1024
                       type: string
                     from:
-                      description: Values of the knobs that moved, before.
+                      description: Previous values of the settings that changed.
                       type: object
                       properties:
                         generation:
                           type: integer
-                          description: Settings generation under which pods read them.
+                          description: Version number of the settings file. Pods report it once they have applied the file.
                         replicas:
                           type: integer
-                          description: Number of pods.
+                          description: Desired number of pods.
                         workers:
                           type: integer
-                          description: Concurrent runs in one pod.
+                          description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
                         cache:
-                          description: Cache of one pod.
+                          description: Cache settings of each pod.
                           type: object
                           properties:
                             size:
                               maxLength: 24
                               type: string
-                              description: Size, a quantity.
+                              description: Maximum cache size, as a quantity such as 256Mi.
                             ttlSeconds:
                               type: integer
                               description: Age in seconds at which an entry is no longer used.
                         circuitBreaker:
-                          description: Circuit breaker of one pod.
+                          description: Circuit breaker settings of each pod.
                           type: object
                           properties:
                             failureRateThresholdPercent:
@@ -1321,33 +1328,33 @@ spec:
                                 the breaker or opens it again.
                         maxConcurrentCalls:
                           type: integer
-                          description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'
+                          description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
                     to:
-                      description: Values of the knobs that moved, after.
+                      description: New values of the settings that changed.
                       type: object
                       properties:
                         generation:
                           type: integer
-                          description: Settings generation under which pods read them.
+                          description: Version number of the settings file. Pods report it once they have applied the file.
                         replicas:
                           type: integer
-                          description: Number of pods.
+                          description: Desired number of pods.
                         workers:
                           type: integer
-                          description: Concurrent runs in one pod.
+                          description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
                         cache:
-                          description: Cache of one pod.
+                          description: Cache settings of each pod.
                           type: object
                           properties:
                             size:
                               maxLength: 24
                               type: string
-                              description: Size, a quantity.
+                              description: Maximum cache size, as a quantity such as 256Mi.
                             ttlSeconds:
                               type: integer
                               description: Age in seconds at which an entry is no longer used.
                         circuitBreaker:
-                          description: Circuit breaker of one pod.
+                          description: Circuit breaker settings of each pod.
                           type: object
                           properties:
                             failureRateThresholdPercent:
@@ -1369,16 +1376,17 @@ spec:
                                 the breaker or opens it again.
                         maxConcurrentCalls:
                           type: integer
-                          description: 'Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls.'
+                          description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
               memory:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
-                description: What the operator has learned and must not forget; not for people.
+                description: Internal controller state that must survive operator restarts. Its format may change; `agentscaler
+                  explain` shows the learned values.
               lastRestartTime:
                 format: date-time
                 maxLength: 32
                 type: string
-                description: When the Deployment was rolled last to deliver settings.
+                description: Time of the last rolling restart that delivered settings (delivery mode Restart).
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 46
           message: 'metadata.name must have at most 46 characters, since names of pods are longer: shorten it'

@@ -1,6 +1,6 @@
-"""The status of an AgentDeployment, v1alpha1: what the operator writes, as models that check it in tests.
+"""The status of an AgentDeployment, v1alpha1. The models generate the CRD schema and check written statuses in tests.
 
-Status is small by design: it is written with a decision or a change of health, never for a drifting number.
+The operator writes the status when a decision or a condition changes, never only because a measured value did.
 """
 
 from __future__ import annotations
@@ -26,127 +26,135 @@ def _list_map(key: str) -> Checked:
 
 
 class Condition(Model):
-    """A condition as in metav1."""
+    """A standard Kubernetes condition."""
 
     type: Annotated[str, Field(min_length=1, max_length=316)]
-    """Type of the condition."""
+    """Type of the condition, for example Ready."""
     status: Literal["True", "False", "Unknown"]
-    """Whether it holds."""
+    """Status of the condition: True, False or Unknown."""
     reason: Annotated[str, Field(min_length=1, max_length=1024)]
-    """Why, in one word."""
+    """Machine-readable cause of the status, in CamelCase."""
     message: Annotated[str, Field(max_length=32768)]
-    """Why, in a sentence, and what to do."""
+    """Human-readable cause of the status, with the fix if one is needed."""
     last_transition_time: _Time
-    """When status changed last."""
+    """Time at which the status last changed."""
     observed_generation: int | None = None
-    """Generation of the spec that this condition is about."""
+    """The metadata.generation for which the condition was set."""
 
 
 def _values_of(section: str, words: str, **fields: Any) -> GetPydanticSchema:
-    """A section of `tuning.json` as a model; the cache's bytes stand in status as a quantity, among `fields`."""
+    """Build the model of one `tuning.json` section. The cache size is passed in `fields`, as a quantity."""
     values = (value for value in SECTIONS[section] if value.key != "maxBytes")
     fields |= {to_snake(value.key): (int | None, Field(None, description=value.meaning)) for value in values}
     model = create_model(section, __base__=Model, __doc__=words, **fields)
     return GetPydanticSchema(lambda _, handler: handler(model))
 
 
-_SIZE = (Annotated[str, Field(max_length=24)] | None, Field(None, description="Size, a quantity."))
-_Cache = Annotated[Model, _values_of("cache", "Cache of one pod.", size=_SIZE)]
-_Breaker = Annotated[Model, _values_of("circuitBreaker", "Circuit breaker of one pod.")]
+_SIZE = (
+    Annotated[str, Field(max_length=24)] | None,
+    Field(None, description="Maximum cache size, as a quantity such as 256Mi."),
+)
+_Cache = Annotated[Model, _values_of("cache", "Cache settings of each pod.", size=_SIZE)]
+_Breaker = Annotated[Model, _values_of("circuitBreaker", "Circuit breaker settings of each pod.")]
 
 
 class Settings(Model):
-    """Values of the knobs. A value that is left to the agent is absent."""
+    """Values of the tuned settings. A setting that is left to the agent is omitted."""
 
     generation: int | None = None
-    """Settings generation under which pods read them."""
+    """Version number of the settings file. Pods report it once they have applied the file."""
     replicas: int | None = None
-    """Number of pods."""
+    """Desired number of pods."""
     workers: int | None = None
-    """Concurrent runs in one pod."""
+    """Concurrency limit per pod: the maximum number of runs that one pod executes at a time."""
     cache: _Cache | None = None
-    """Cache of one pod."""
+    """Cache settings of each pod."""
     circuit_breaker: _Breaker | None = None
-    """Circuit breaker of one pod."""
+    """Circuit breaker settings of each pod."""
     max_concurrent_calls: int | None = None
-    """Calls to model providers at a time in one pod: its part of gate.maxConcurrentCalls."""
+    """Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls."""
 
 
 class GateStatus(Model):
-    """The gate beside the agent."""
+    """State of the gate sidecar."""
 
     image: Annotated[str, Field(max_length=512)] | None = None
-    """Image that new pods get; it follows the operator's with the next change of the template. Of an adopted Deployment
-    without a gate: the one that `agentscaler gate --patch` gives it."""
+    """Gate image of new pods. By default it is updated to the operator's image with the next change of the pod
+    template. For an adopted Deployment without a gate, it is the image that `agentscaler gate --patch` would add."""
 
 
 class SignalStatus(Model):
-    """One signal as it was when status was written last."""
+    """A signal (a metric read from Prometheus) at the time of the last status update."""
 
     name: _Word
     """Name of the signal."""
     value: Annotated[str, Field(max_length=32)] | None = None
-    """Value in base units, rounded; absent when it is not known."""
+    """Rounded value in base units, such as seconds or bytes. Omitted if unknown."""
     health: Literal["Fresh", "Idle", "Stale", "Empty", "Invalid", "Partial", "Error"]
-    """How far it can be trusted."""
+    """Quality of the value. Fresh: up to date. Idle: no traffic to measure. Stale: the samples are too old. Empty: no
+    series. Invalid: an impossible value. Partial: some pods are missing. Error: the query failed."""
     observed_at: _Time | None = None
     """Time of the newest sample."""
     derived: bool | None = None
-    """Made of runs that have ended, since the agent has no gauge: it rises late, and a fall is believed late."""
+    """True if the value is estimated from completed runs because the agent exports no gauge for it. Such a value lags
+    behind the load, so the operator scales out and in later."""
 
 
 class LastDecision(Model):
-    """The newest decision that moved something."""
+    """The most recent decision that changed a setting or a recommendation."""
 
     at: _Time
-    """When it was made."""
+    """Time of the decision."""
     reason: _Word
-    """The reason that weighed most."""
+    """Machine-readable main reason for the decision."""
     summary: _Sentence
-    """What moved from where to where, and why."""
+    """What changed, and why."""
 
 
 class Record(LastDecision):
-    """A decision kept for later, compact."""
+    """A past decision that changed a setting."""
 
     before: Annotated[Settings | None, Field(alias="from")] = None
-    """Values of the knobs that moved, before."""
+    """Previous values of the settings that changed."""
     after: Annotated[Settings | None, Field(alias="to")] = None
-    """Values of the knobs that moved, after."""
+    """New values of the settings that changed."""
 
 
 class AgentDeploymentStatus(Model):
-    """What the operator sees and did."""
+    """Observed state of the service and the operator's recent decisions."""
 
     observed_generation: int | None = None
-    """Generation of the spec that this status is about."""
+    """The metadata.generation that this status describes."""
     conditions: Annotated[tuple[Condition, ...], Field(strict=False, max_length=16), _list_map("type")] | None = None
-    """Conditions: Ready, Reconciling, Stalled and those of scaling."""
+    """Current conditions. Ready summarizes the service's health, and Stalled is True when user action is needed."""
     replicas: int | None = None
-    """Pods of the target, for the scale subresource."""
+    """Number of pods of the target Deployment. Used by the scale subresource."""
     ready_replicas: int | None = None
-    """Ready pods of the target."""
+    """Number of ready pods of the target Deployment."""
     selector: Annotated[str, Field(max_length=1024)] | None = None
-    """Label selector of the pods, for the scale subresource."""
+    """Label selector of the pods. Used by the scale subresource."""
     gate: GateStatus | None = None
-    """The gate beside the agent; absent without one."""
+    """State of the gate sidecar. Omitted if there is no gate."""
     settings: Settings | None = None
-    """Values of the knobs in force or on their way."""
+    """Settings that are applied or being delivered to the pods."""
     recommended: Settings | None = None
-    """What the operator would set where a mode is Recommend."""
+    """Settings that the operator would apply in mode Auto. Omitted if they equal the current settings."""
     effective: Annotated[dict[str, Any], _OPEN] | None = None
-    """The spec with every default filled in."""
+    """The effective configuration: the spec with all defaults filled in."""
     applied_generation: int | None = None
-    """Lowest settings generation that a pod reports."""
+    """Lowest settings generation that any pod reports. It equals settings.generation once all pods have applied the
+    settings."""
     signals: Annotated[tuple[SignalStatus, ...], Field(strict=False, max_length=64), _list_map("name")] | None = None
-    """Signals when status was written last."""
+    """Signals (metrics read from Prometheus) at the time of the last status update. A changed value alone does not
+    trigger an update; `agentscaler explain` shows current values."""
     diagnosis: _Word | None = None
-    """What limits the service."""
+    """One-word assessment of the service's capacity or bottleneck, for example Steady, ReplicaBound or MemoryBound."""
     last_decision: LastDecision | None = None
-    """The newest decision that moved something."""
+    """The most recent decision that changed a setting or a recommendation."""
     records: Annotated[tuple[Record, ...], Field(strict=False, max_length=MAX_RECORDS)] | None = None
-    """The last decisions, newest first."""
+    """Up to 10 recent decisions that changed a setting, newest first."""
     memory: Annotated[dict[str, Any], _OPEN] | None = None
-    """What the operator has learned and must not forget; not for people."""
+    """Internal controller state that must survive operator restarts. Its format may change; `agentscaler explain` shows
+    the learned values."""
     last_restart_time: _Time | None = None
-    """When the Deployment was rolled last to deliver settings."""
+    """Time of the last rolling restart that delivered settings (delivery mode Restart)."""
