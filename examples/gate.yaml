@@ -9,7 +9,7 @@ spec:
     port: 8000              # where the agent listens; default: the first port that its container declares
     portVariable: PORT      # the agent reads its port from it, so that the Service below may name the port by its number
     runs: {methods: [POST], paths: ["/run"]}                 # all other requests pass at once; default: every POST
-    line: [openai]          # calls to OpenAI go through the gate, which holds them while it is ill; default: none do
+    providers: [openai]     # calls to OpenAI go through the gate, which holds them while it is ill; default: none do
     maxConcurrentCalls: 40  # of all pods together: this service's share of what the account allows; default: no limit
     resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 128Mi}}
     image: agentscaler.dev/operator:0.2.0                    # default: that of the operator

@@ -173,6 +173,7 @@ LEAVES |= {
     "spec.gate.runs.methods[]": Builds("POST", "PUT", owned(gate={"port": 8000, "runs": {"methods": ["GET"]}})),
     "spec.gate.runs.paths[]": Builds("/a", "/b", owned(gate={"port": 8000, "runs": {"paths": ["/c"]}})),
     "spec.gate.resources": Builds({"limits": {"cpu": "1"}}, {"limits": {"cpu": "2"}}, GATED),
+    "spec.gate.providers[]": Builds("openai", "google", owned(gate={"port": 8000, "providers": ["anthropic"]})),
     "spec.gate.line[]": Builds("openai", "google", owned(gate={"port": 8000, "line": ["anthropic"]})),
     "spec.gate.maxConcurrentCalls": Divides(40, 80, owned(gate={"port": 8000, "line": ["openai"]})),
     "spec.gate.image": Builds("one", "two", GATED),

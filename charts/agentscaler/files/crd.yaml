@@ -225,30 +225,37 @@ spec:
                   --patch` prints what it needs. Effective default: none, and the agent does so itself.'
                 type: object
                 x-kubernetes-validations:
+                - fieldPath: .line
+                  message: 'providers and line are two names for the same field: keep providers and remove line'
+                  rule: '!has(self.providers) || !has(self.line)'
                 - fieldPath: .maxConcurrentCalls
-                  message: 'maxConcurrentCalls needs line: without it the gate sees no call to a provider'
-                  rule: '!has(self.maxConcurrentCalls) || has(self.line)'
+                  message: 'maxConcurrentCalls requires providers, because the gate can only limit calls that it proxies:
+                    list the model providers in gate.providers'
+                  rule: '!has(self.maxConcurrentCalls) || has(self.providers) || has(self.line)'
                 properties:
                   port:
                     maximum: 65535
                     minimum: 1
                     type: integer
-                    description: 'Port at which the agent listens. Effective default: the first one that its container declares.'
+                    description: 'Port on which the agent listens. Effective default: the first TCP port that its container
+                      declares.'
                   portVariable:
                     pattern: ^[A-Za-z_][A-Za-z0-9_]{0,63}$
                     type: string
-                    description: 'Variable from which the agent reads its port, PORT for one. With it the gate takes the agent''s
-                      own port and the agent gets another, which serves callers that name the port by its number. Effective
-                      default: none; then the gate takes over the port''s name, and Services have to use that in targetPort.'
+                    description: 'Environment variable from which the agent reads its port, for example PORT. If set, the
+                      gate listens on the agent''s port and moves the agent to another one, so clients and Services can keep
+                      using the port number. Otherwise the gate takes over only the port''s name, and Services must use that
+                      name as targetPort. Effective default: none.'
                   runs:
-                    description: Which requests are runs.
+                    description: Selects the requests that count as runs. Other requests are forwarded at once and are not
+                      counted.
                     type: object
                     properties:
                       methods:
                         maxItems: 16
                         minItems: 1
                         type: array
-                        description: 'HTTP methods in capitals. Effective default: POST.'
+                        description: 'HTTP methods of a run, in upper case. Effective default: POST.'
                         items:
                           pattern: ^[A-Z]{1,16}$
                           type: string
@@ -257,23 +264,34 @@ spec:
                         minItems: 1
                         type: array
                         x-kubernetes-validations:
-                        - message: 'a path begins with ''/'': write it as /v1/runs, or /v1/* for all below'
+                        - message: each path must start with '/' or '*', for example /v1/runs or /v1/*
                           rule: self.all(path, path.startsWith('/') || path.startsWith('*'))
-                        description: 'Paths without the query; `*` stands for any characters. Effective default: all.'
+                        description: 'URL paths of a run, without the query string. `*` matches any characters. Effective
+                          default: all paths.'
                         items:
                           maxLength: 256
                           minLength: 1
                           type: string
+                  providers:
+                    maxItems: 8
+                    minItems: 1
+                    type: array
+                    description: 'Model providers whose calls go through the gate''s egress proxy. The proxy holds and retries
+                      calls during a provider outage, and counts calls and tokens. Each entry is openai, anthropic, google,
+                      or the name of an environment variable of the agent container that holds another provider''s base URL,
+                      for example AZURE_OPENAI_ENDPOINT. If the container sets its own base URL, the proxy forwards to that
+                      URL. Some frameworks behave differently when the base URL is not the provider''s own. LangChain stops
+                      requesting token counts for streams. LangChain and OpenAI Agents omit the prompt cache key, which can
+                      raise costs. Effective default: none.'
+                    items:
+                      pattern: ^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$
+                      type: string
                   line:
                     maxItems: 8
                     minItems: 1
                     type: array
-                    description: 'Model providers whose calls go through the gate, too, which holds them while the provider
-                      is ill, and counts them and their tokens: openai, anthropic, google, or for any other the variable of
-                      the agent''s container that has its address, AZURE_OPENAI_ENDPOINT for one. An address that the container
-                      sets stays the one that is called. Some frameworks send less to an address that is not the provider''s
-                      own: LangChain asks for no token counts of streams, and it and OpenAI Agents send no prompt-cache key,
-                      which may cost money; docs/line.md has the list. Effective default: none.'
+                    description: Original name of providers. It still works, but the two cannot be set together. Switching
+                      from one name to the other does not restart pods.
                     items:
                       pattern: ^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$
                       type: string
@@ -281,19 +299,20 @@ spec:
                     maximum: 10000
                     minimum: 1
                     type: integer
-                    description: 'Calls to the providers of line at a time, by all pods together: the service''s share of
-                      what the account allows. Others wait. Effective default: no limit.'
+                    description: 'Maximum concurrent calls to the model providers, across all pods. Set it to this service''s
+                      share of the account''s limit. Further calls wait. Requires providers and delivery mode Hot. Effective
+                      default: no limit.'
                   resources:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
-                    description: 'Resources of the gate''s container, as in a pod. Effective default: requests of 50m CPU
-                      and 64Mi, and a limit of 128Mi.'
+                    description: 'Resource requests and limits of the gate container. Effective default: requests of 50m CPU
+                      and 64Mi memory, and a memory limit of 128Mi.'
                   image:
                     maxLength: 512
                     minLength: 1
                     type: string
-                    description: 'Image of the gate. Effective default: that of the operator when the pod template was changed
-                      last; an upgrade of the operator alone restarts no pod.'
+                    description: 'Image of the gate container. Upgrading the operator does not by itself update the gate or
+                      restart pods. Effective default: the operator''s image at the time of the last change of the pod template.'
               replicas:
                 default: 1
                 description: 'Number of pods where tuning.replicas.mode is not Auto; with Auto a change restarts from that

@@ -1,7 +1,8 @@
-"""The gate: a sidecar that limits, queues and measures the runs of an agent that does nothing for it."""
+"""`spec.gate`: the sidecar proxy that limits, queues and measures the runs of an unmodified agent."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Annotated, Any
 
 from pydantic import Field
@@ -9,6 +10,10 @@ from pydantic import Field
 from agentscaler.api.rules import Checked, Model, Rule
 
 _Port = Annotated[int, Field(ge=1, le=65_535)]
+_Providers = Annotated[
+    tuple[Annotated[str, Field(pattern=r"^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$")], ...],
+    Field(strict=False, min_length=1, max_length=8),
+]
 
 
 def _has_a_path(paths: tuple[str, ...]) -> bool:
@@ -16,7 +21,7 @@ def _has_a_path(paths: tuple[str, ...]) -> bool:
 
 
 class GateRuns(Model):
-    """Which requests are runs. All others pass at once and are not counted."""
+    """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
 
     methods: (
         Annotated[
@@ -25,7 +30,7 @@ class GateRuns(Model):
         ]
         | None
     ) = None
-    """HTTP methods in capitals. Effective default: POST."""
+    """HTTP methods of a run, in upper case. Effective default: POST."""
     paths: (
         Annotated[
             tuple[Annotated[str, Field(min_length=1, max_length=256)], ...],
@@ -34,7 +39,7 @@ class GateRuns(Model):
                 rules=(
                     Rule(
                         "self.all(path, path.startsWith('/') || path.startsWith('*'))",
-                        "a path begins with '/': write it as /v1/runs, or /v1/* for all below",
+                        "each path must start with '/' or '*', for example /v1/runs or /v1/*",
                         _has_a_path,
                     ),
                 )
@@ -42,55 +47,75 @@ class GateRuns(Model):
         ]
         | None
     ) = None
-    """Paths without the query; `*` stands for any characters. Effective default: all."""
+    """URL paths of a run, without the query string. `*` matches any characters. Effective default: all paths."""
 
 
-def _calls_pass_the_line(gate: Gate) -> bool:
-    return gate.max_concurrent_calls is None or gate.line is not None
+def _call_limit_has_providers(gate: Gate) -> bool:
+    return gate.max_concurrent_calls is None or gate.providers is not None
 
 
 class Gate(Model):
-    """A proxy beside the agent, at its port. `{}` is enough."""
+    """A sidecar proxy in front of the agent's port. `gate: {}` enables it with the defaults."""
 
     rules = (
         Rule(
-            "!has(self.maxConcurrentCalls) || has(self.line)",
-            "maxConcurrentCalls needs line: without it the gate sees no call to a provider",
-            _calls_pass_the_line,
+            "!has(self.providers) || !has(self.line)",
+            "providers and line are two names for the same field: keep providers and remove line",
+            lambda gate: gate.written_providers is None or gate.written_line is None,
+            ".line",
+        ),
+        Rule(
+            "!has(self.maxConcurrentCalls) || has(self.providers) || has(self.line)",
+            "maxConcurrentCalls requires providers, because the gate can only limit calls that it proxies: list the "
+            "model providers in gate.providers",
+            _call_limit_has_providers,
             ".maxConcurrentCalls",
         ),
     )
 
     port: _Port | None = None
-    """Port at which the agent listens. Effective default: the first one that its container declares."""
+    """Port on which the agent listens. Effective default: the first TCP port that its container declares."""
     port_variable: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")] | None = None
-    """Variable from which the agent reads its port, PORT for one. With it the gate takes the agent's own port and the
-    agent gets another, which serves callers that name the port by its number. Effective default: none; then the gate
-    takes over the port's name, and Services have to use that in targetPort."""
+    """Environment variable from which the agent reads its port, for example PORT. If set, the gate listens on the
+    agent's port and moves the agent to another one, so clients and Services can keep using the port number. Otherwise
+    the gate takes over only the port's name, and Services must use that name as targetPort. Effective default: none."""
     runs: GateRuns | None = None
-    """Which requests are runs."""
-    line: (
-        Annotated[
-            tuple[Annotated[str, Field(pattern=r"^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$")], ...],
-            Field(strict=False, min_length=1, max_length=8),
-        ]
-        | None
-    ) = None
-    """Model providers whose calls go through the gate, too, which holds them while the provider is ill, and counts them
-    and their tokens: openai, anthropic, google, or for any other the variable of the agent's container that has its
-    address, AZURE_OPENAI_ENDPOINT for one. An address that the container sets stays the one that is called.
+    """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
+    written_providers: Annotated[_Providers | None, Field(alias="providers")] = None
+    """Model providers whose calls go through the gate's egress proxy. The proxy holds and retries calls during a
+    provider outage, and counts calls and tokens. Each entry is openai, anthropic, google, or the name of an environment
+    variable of the agent container that holds another provider's base URL, for example AZURE_OPENAI_ENDPOINT. If the
+    container sets its own base URL, the proxy forwards to that URL.
 
-    Some frameworks send less to an address that is not the provider's own: LangChain asks for no token counts of
-    streams, and it and OpenAI Agents send no prompt-cache key, which may cost money; docs/line.md has the list.
-    Effective default: none."""
+    Some frameworks behave differently when the base URL is not the provider's own. LangChain stops requesting token
+    counts for streams. LangChain and OpenAI Agents omit the prompt cache key, which can raise costs.
+    Effective default: none.
+    """
+    written_line: Annotated[_Providers | None, Field(alias="line")] = None
+    """Original name of providers. It still works, but the two cannot be set together. Switching from one name to the
+    other does not restart pods."""
     max_concurrent_calls: Annotated[int, Field(ge=1, le=10_000)] | None = None
-    """Calls to the providers of line at a time, by all pods together: the service's share of what the account allows.
-    Others wait. Effective default: no limit."""
+    """Maximum concurrent calls to the model providers, across all pods. Set it to this service's share of the account's
+    limit. Further calls wait. Requires providers and delivery mode Hot. Effective default: no limit."""
     resources: Annotated[dict[str, Any], Checked(schema=(("x-kubernetes-preserve-unknown-fields", True),))] | None = (
         None
     )
-    """Resources of the gate's container, as in a pod. Effective default: requests of 50m CPU and 64Mi, and a limit of
-    128Mi."""
+    """Resource requests and limits of the gate container. Effective default: requests of 50m CPU and 64Mi memory, and a
+    memory limit of 128Mi."""
     image: Annotated[str, Field(min_length=1, max_length=512)] | None = None
-    """Image of the gate. Effective default: that of the operator when the pod template was changed last; an upgrade of
-    the operator alone restarts no pod."""
+    """Image of the gate container. Upgrading the operator does not by itself update the gate or restart pods.
+    Effective default: the operator's image at the time of the last change of the pod template."""
+
+    @property
+    def providers(self) -> tuple[str, ...] | None:
+        """The providers behind the egress proxy, under whichever of the two field names they were written."""
+        return self.written_providers or self.written_line
+
+
+def pod_fields(gate: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the part of a raw `spec.gate` that the template hash covers.
+
+    `maxConcurrentCalls` is left out because it reaches running pods through their settings. `providers` is hashed under
+    its original name, `line`, so that neither an operator upgrade nor renaming the field rolls the pods.
+    """
+    return {"line" if key == "providers" else key: value for key, value in gate.items() if key != "maxConcurrentCalls"}

@@ -56,7 +56,7 @@ def resolve(spec: AgentDeploymentSpec) -> Resolved:
 
 _MOVES_NOTHING: Final = {
     Knob.CACHE: "tuning.cache moves nothing: a gate has no cache",
-    Knob.CIRCUIT_BREAKER: "tuning.circuitBreaker moves nothing: a gate has breakers for gate.line only",
+    Knob.CIRCUIT_BREAKER: "tuning.circuitBreaker moves nothing: a gate has breakers for gate.providers only",
 }
 
 
@@ -65,7 +65,7 @@ def _absent(spec: AgentDeploymentSpec, adapter: Adapter | None) -> frozenset[Kno
     if spec.gate is None:
         return frozenset()
     fed = [str(each.feed) for each in adapter.settings if each.written] if adapter is not None else []
-    has_breaker = spec.gate.line is not None
+    has_breaker = spec.gate.providers is not None
     return frozenset(
         knob
         for knob in (Knob.CACHE, Knob.CIRCUIT_BREAKER)

@@ -96,12 +96,13 @@ def image_of(pod: Mapping[str, Any]) -> str:
 
 
 def _line(agent: Body, gate: Gate) -> Line:
-    if gate.line is None:
+    if gate.providers is None:
         return Line((), (), ())
     try:
-        return lead(agent, gate.line)
+        return lead(agent, gate.providers)
     except LineError as error:
-        raise GateError(f"spec.gate.line: {error}") from None
+        field = "providers" if gate.written_line is None else "line"
+        raise GateError(f"spec.gate.{field}: {error}") from None
 
 
 def _port(agent: Body, gate: Gate) -> int:
@@ -128,7 +129,7 @@ def _check(pod: Body, agent: Body, port: int, gate: Gate) -> None:
         )
     _check_protocol(agent, port)
     taken = {ADMIN_PORT, DOOR_PORT if gate.port_variable is None else AGENT_PORT}
-    taken |= {LINE_PORT} if gate.line is not None else set()
+    taken |= {LINE_PORT} if gate.providers is not None else set()
     if port in taken:
         raise GateError(f"spec.gate.port: {port} is the gate's own port: have the agent listen at another one")
     for container in _containers(pod):

@@ -13,6 +13,7 @@ from copy import deepcopy
 from typing import Any, Final
 
 from agentscaler.api.agent import agent
+from agentscaler.api.gate import pod_fields
 from agentscaler.kube.manifests.gate_sidecar import add_gate
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
@@ -56,8 +57,7 @@ def template_hash(record: AgentDeploymentRecord, restart_generation: int | None)
     parts = [record.spec_raw.get("template"), record.spec_raw.get("container"), restart_generation]
     gate = record.spec_raw.get("gate")
     if gate is not None:
-        # The limit of calls goes to the pods by their settings, and is no reason for new ones.
-        parts.append({name: value for name, value in gate.items() if name != "maxConcurrentCalls"})
+        parts.append(pod_fields(gate))
     return fingerprint(parts)
 
 

@@ -50,7 +50,7 @@ _SO: Final = (
         True,
         Reason.NO_CALLS,
         "runs end, and no call to a provider passes the gate: the agent's client does not read the address from its "
-        "environment. docs/line.md says which clients want it in code; or take gate.line out",
+        "environment. docs/line.md says which clients want it in code; or take gate.providers out",
     ),
     Condition(
         _BACKGROUND,
@@ -77,7 +77,7 @@ class GateHistory:
 
     def look(self, gate: Gate, observation: Observation) -> None:
         """Take in one observation."""
-        if gate.line is None:
+        if gate.providers is None:
             self._line_since = None
         elif self._line_since is None and observation.value(SignalName.PROVIDER_CALL_RATE) is not None:
             self._line_since = observation.evaluated_at
@@ -97,7 +97,7 @@ def _seen(gate: Gate, observation: Observation, line_since: float | None) -> Ite
     if bypassing is not None:
         yield _BYPASSED, bypassing > 0
     calls = observation.value(SignalName.PROVIDER_CALL_RATE)
-    if gate.line is None or calls is None or line_since is None:
+    if gate.providers is None or calls is None or line_since is None:
         return
     # Calls that a provider refuses for their key or content are not counted, and runs fail with them.
     well = (observation.value(SignalName.ERROR_RATIO) or 0.0) < _MOST
@@ -117,7 +117,7 @@ def _runs_since(observation: Observation, since: float) -> float:
 def still_meant(conditions: Iterable[Mapping[str, Any]], gate: Gate | None) -> list[Mapping[str, Any]]:
     """Conditions of status without those of a gate, or of its line, that is there no more."""
     gone = {_BYPASSED} if gate is None else set()
-    gone |= {_UNUSED, _BACKGROUND} if gate is None or gate.line is None else set()
+    gone |= {_UNUSED, _BACKGROUND} if gate is None or gate.providers is None else set()
     return [each for each in conditions if each.get("type") not in gone]
 
 
