@@ -61,9 +61,7 @@ check: setup ## Lint, types, layers, drift of generated files, lines and links o
 	$(BIN)/lint-imports
 	$(BIN)/python -m hack.generate --check
 	$(BIN)/python -m agentscaler.api.crd --check
-	$(BIN)/python -m agentscaler.api.reference --check
 	$(BIN)/python -m agentscaler.api.contract --check
-	$(BIN)/python -m agentscaler.frameworks.docs --check
 	$(BIN)/python charts/values.py --check
 	$(BIN)/python charts/dashboard.py --check
 	$(BIN)/python docs/check.py
@@ -75,9 +73,7 @@ format: setup ## Format the code
 generate: setup ## Write the CRD, the reference, the schema of tuning.json, the frameworks' page, the chart's values and the dashboard
 	$(BIN)/python -m hack.generate
 	$(BIN)/python -m agentscaler.api.crd
-	$(BIN)/python -m agentscaler.api.reference
 	$(BIN)/python -m agentscaler.api.contract
-	$(BIN)/python -m agentscaler.frameworks.docs
 	$(BIN)/python charts/values.py
 	$(BIN)/python charts/dashboard.py
 

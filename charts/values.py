@@ -17,7 +17,7 @@ from agentscaler.api.crd import repository, write
 
 ROOT: Final = repository()
 CHART: Final = ROOT / "charts" / "agentscaler"
-DOCUMENT: Final = ROOT / "docs" / "getting-started/install.md"
+DOCUMENT: Final = ROOT / "docs" / "reference" / "helm-values.md"
 BEGIN: Final = "<!-- values: begin, written by `python charts/values.py` -->\n"
 END: Final = "<!-- values: end -->\n"
 HEADER: Final = "# Values of the chart, written from values.schema.json by `python charts/values.py`. Do not edit.\n"

@@ -10,7 +10,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from hack import version
+from hack import (
+    api_reference,
+    conditions_reference,
+    constants_reference,
+    framework_pages,
+    markdown,
+    metrics_reference,
+    signals_reference,
+    version,
+)
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 
@@ -18,6 +27,15 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 def files(root: Path) -> Iterator[tuple[Path, str]]:
     """Yield each generated file below `root` with the text that it should have."""
     yield from version.files(root)
+    reference = root / "docs" / "reference"
+    yield reference / "api.md", api_reference.generate()
+    yield reference / "conditions.md", conditions_reference.generate()
+    yield reference / "metrics.md", metrics_reference.generate()
+    yield reference / "signals.md", markdown.with_generated(reference / "signals.md", signals_reference.generate())
+    yield root / "docs" / "development" / "constants.md", constants_reference.generate()
+    for preset in framework_pages.presets():
+        page = root / "docs" / "how-to" / "frameworks" / f"{preset.name}.md"
+        yield page, markdown.with_generated(page, framework_pages.generate(preset))
 
 
 def update(root: Path, *, check: bool) -> list[Path]:

@@ -9,10 +9,10 @@ import pytest
 import yaml
 
 from agentscaler.api.crd import API_VERSION, KIND, PLURAL, render
-from agentscaler.api.reference import leaves
 from agentscaler.api.spec import AgentDeploymentSpec, parse_spec
 from agentscaler.core.policy import Mode
 from agentscaler.frameworks.effective import effective
+from hack.api_reference import leaves
 
 if TYPE_CHECKING:
     from e2e.harness.cluster import ControlPlane

@@ -11,7 +11,7 @@ import pytest
 import yaml
 from pydantic import BaseModel, Field
 
-from agentscaler.api import crd, reference
+from agentscaler.api import crd
 from agentscaler.api.rules import VALIDATIONS, Rule
 from agentscaler.api.structural import structural
 
@@ -101,24 +101,18 @@ def test_the_file_is_what_the_models_say() -> None:
     assert text.endswith(crd.to_yaml(crd.render()))
 
 
-def test_the_reference_is_what_the_crd_says() -> None:
-    assert (ROOT / "docs" / "reference/api.md").read_text() == reference.generate()
-
-
-@pytest.mark.parametrize("main", [crd.main, reference.main])
 def test_a_check_fails_on_a_file_that_differs(
-    main: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    for module in (crd, reference):
-        monkeypatch.setattr(module, "repository", lambda: tmp_path)
+    monkeypatch.setattr(crd, "repository", lambda: tmp_path)
     monkeypatch.setattr("sys.argv", ["generate"])
-    assert main() == 0
+    assert crd.main() == 0
     monkeypatch.setattr("sys.argv", ["generate", "--check"])
-    assert main() == 0
+    assert crd.main() == 0
     for written in [path for path in tmp_path.rglob("*") if path.is_file()]:
         text = written.read_text()
         written.write_text(text + " ")
-        assert main() == 1
+        assert crd.main() == 1
         assert f"{written.name} is not what the models say: generate it again" in capsys.readouterr().err
         written.write_text(text)
 

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from agentscaler.api.crd import render
-from agentscaler.api.reference import leaves
 from agentscaler.api.signals import KINDS, OVERRIDABLE
 from agentscaler.core.observation import Health
+from hack.api_reference import leaves
 from tests.api_corpus import TARGET as TARGET_REF
 from tests.api_corpus import owned
 from tests.leaf_checks import Asks, Bases, Builds, Check, Decides, Divides, Names, Paces, Restarts, Ticks, asked

@@ -79,7 +79,7 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.ERROR_RATIO: Source("0..1", about='share of `agent_requests_total{status="error"}` over `W`; 0 without a series'),
     S.SERVICE_TIME: Source("seconds", window=600, past=True, about="(sum of durations - sum of waits) / ended runs"),
     S.CACHE_HIT_RATIO: Source("0..1", window=300, about="hits / (hits + misses)"),
-    S.IN_FLIGHT: Source("runs", "in_flight", query="running", past=True, about="else [derived](#derived-running-work)"),
+    S.IN_FLIGHT: Source("runs", "in_flight", query="running", past=True, about="else [derived](#derived-concurrency)"),
     S.IN_FLIGHT_MAX: Source("runs", "in_flight", "max", query="running", past=True),
     S.PODS_REPORTING: Source("pods", "in_flight", "count", query="running", past=True),
     S.QUEUE_DEPTH: Source("runs", "queue_depth", query="waiting", past=True),

@@ -1,0 +1,84 @@
+"""Generate docs/reference/conditions.md from the condition types, the reasons and the scaling constraints."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.limits import Cause
+from agentscaler.kube.write.events import QUIET_SECONDS
+from agentscaler.kube.write.status_writer import _TOLD as WARNING_STATUS
+from hack import markdown
+from hack.docstrings import assignments
+
+_INTRODUCTION: Final = """\
+The operator reports the state of an AgentDeployment in conditions and events. To see both, run:
+
+```console
+$ kubectl describe agd NAME
+```
+
+Each condition, event and decision has a machine-readable [reason](#reasons) and a message. Reasons stay the same
+between versions, so you can use them in scripts and alerts. The wording of messages may change. To start from a symptom
+instead, see [Troubleshooting](../troubleshooting.md)."""
+_CONSTRAINTS: Final = """\
+A constraint is a lower or upper bound on replicas, workers or cache size. `agentscaler explain` prints the label of the
+constraint that determined a value, and decision records store it. The table lists the constraints from lowest to
+highest priority. In the messages, `<...>` stands for a value. For when each constraint applies, see
+[How scaling works](../concepts/scaling.md)."""
+
+
+def generate() -> str:
+    """Return the text of the page."""
+    constraints = ((f"`{cause.label}`", _link(cause.reason), _message(cause.words)) for cause in Cause)
+    blocks = (
+        _INTRODUCTION,
+        "## Condition types",
+        *_condition_types(),
+        "## Events",
+        markdown.wrap(
+            "Events have the reporting controller `agentscaler.dev/operator`. The operator emits the same event for an "
+            f"object at most once in {QUIET_SECONDS / 60:g} minutes."
+        ),
+        markdown.table(("Type", "Action", "Reason", "Emitted when"), _events()),
+        "`MetricsAvailable` causes events only if the object was Ready, because new pods are not scraped at once.",
+        "## Reasons",
+        *_reasons(),
+        "## Scaling constraints",
+        _CONSTRAINTS,
+        markdown.table(("Label", "Reason", "Message"), constraints),
+    )
+    return markdown.page("Conditions, reasons and events", "api/conditions.py and core/limits.py", blocks)
+
+
+def _condition_types() -> Iterator[str]:
+    for each in assignments(ConditionType):
+        yield f"### {ConditionType[each.names[0]]}"
+        yield markdown.paragraphs(each.docstring)
+
+
+def _reasons() -> Iterator[str]:
+    """Yield a section for each reason. A comment above a member starts a group."""
+    for each in assignments(Reason):
+        if each.comment:
+            yield f"### {each.comment[0].upper()}{each.comment[1:].rstrip('.')}"
+        yield f"#### {Reason[each.names[0]]}"
+        yield markdown.paragraphs(each.docstring)
+
+
+def _events() -> Iterator[tuple[str, ...]]:
+    yield "Normal", "`Tune`", "That of the decision", "A decision changes the replica count or another setting."
+    yield "Warning", "`Restore`", _link(Reason.RESTORED), "The operator reverts a change to an object that it manages."
+    for kind, status in WARNING_STATUS.items():
+        yield "Warning", f"`{kind}`", "That of the condition", f"{_link(kind)} becomes {status}."
+    yield "Normal", "The condition type", "That of the condition", "One of these conditions recovers."
+
+
+def _link(name: str) -> str:
+    return f"[{name}](#{name.lower()})"
+
+
+def _message(template: str) -> str:
+    return re.sub(r"\{(\w+)[^}]*\}", r"`<\1>`", markdown.escape(template))

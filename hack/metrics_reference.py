@@ -1,0 +1,53 @@
+"""Generate docs/reference/metrics.md from the operator's metrics registry."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from prometheus_client.metrics import MetricWrapperBase
+
+from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.telemetry import Telemetry
+from hack import markdown
+
+_INTRODUCTION: Final = """\
+The operator serves these metrics at `/metrics` on port 8080, in addition to the standard `process_*` and `python_*`
+metrics of the Prometheus client. A *tick* is one pass of the control loop over all objects.
+[Monitoring](../operations/monitoring.md) explains how to scrape the metrics and install the alerts and the dashboard.
+
+For the metrics that agents and the gate (the sidecar proxy) export, see the [agent contract](agent-contract.md) and
+[Egress proxy](../concepts/egress-proxy.md)."""
+_PER_OBJECT: Final = """\
+These gauges show the settings that currently apply to each AgentDeployment. They add series for every object, so the
+operator exports them only if you set the Helm value `settings.objectMetrics` to `true`. A setting that is left to the
+agent has no series."""
+_HEADER: Final = ("Metric", "Type", "Labels", "Description")
+
+
+def generate() -> str:
+    """Return the text of the page."""
+    always = set(_rows(object_metrics=False))
+    blocks = (
+        _INTRODUCTION,
+        "## General metrics",
+        markdown.table(_HEADER, sorted(always)),
+        "## Per-object metrics",
+        _PER_OBJECT,
+        markdown.table(_HEADER, sorted(set(_rows(object_metrics=True)) - always)),
+    )
+    return markdown.page("Operator metrics", "the operator's metrics registry", blocks)
+
+
+def _rows(*, object_metrics: bool) -> Iterator[tuple[str, ...]]:
+    telemetry = Telemetry(object_metrics=object_metrics)
+    # Custom collectors reveal their label names only in samples, so give each of them something to report.
+    telemetry.follow_requests({("get", "pods"): 1}, {})
+    telemetry.in_force("namespace", "name", Settings(1, 1, Cache(1, 1), Breaker(1, 1, 1, 1, 1), 1))
+    for collector in telemetry.registry._collector_to_names:  # noqa: SLF001 (the registry has no public list)
+        for family in collector.collect():
+            if not family.name.startswith("agentscaler_"):
+                continue
+            labels = collector._labelnames if isinstance(collector, MetricWrapperBase) else family.samples[0].labels  # noqa: SLF001
+            name = f"`{family.name}{'_total' * (family.type == 'counter')}`"
+            yield name, family.type, markdown.codes(labels), markdown.escape(family.documentation)

@@ -1,0 +1,33 @@
+"""Generate the table in docs/reference/signals.md from the signal catalogue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from agentscaler.frameworks.catalogue import CATALOGUE, CONTRACT, Source
+from agentscaler.frameworks.preset import Metric
+from hack import markdown
+
+_AGGREGATIONS: Final = {"sum": "sum of", "min": "lowest", "max": "highest", "avg": "mean", "count": "pods that export"}
+
+
+def generate() -> Iterator[str]:
+    """Yield the generated blocks of the page."""
+    rows = ((f"`{name}`", source.unit, _definition(source)) for name, source in CATALOGUE.items())
+    yield markdown.table(("Signal", "Unit", "Definition"), rows)
+
+
+def _definition(source: Source) -> str:
+    metrics = getattr(CONTRACT, source.metric, None) or ()
+    names = " or else ".join(f"`{_selector(each)}`" for each in (metrics if isinstance(metrics, tuple) else (metrics,)))
+    aggregation = "" if source.window and source.pods == "sum" else f"{_AGGREGATIONS[source.pods]} "
+    query = names and f"{aggregation}{'rate of ' if source.window else ''}{names}"
+    first, *rest = filter(None, (query, source.about))
+    return "; ".join([f"{first} over {source.window} s" if source.window else first, *rest])
+
+
+def _selector(metric: Metric) -> str:
+    """Return the PromQL selector without the container label, which depends on the object."""
+    matchers = [f'{label}="{value}"'.replace('="~', '=~"') for label, value in metric.matchers if label != "container"]
+    return f"{metric.name}{{{','.join(matchers)}}}" if matchers else metric.name

@@ -1,0 +1,96 @@
+"""The generated reference pages are complete and up to date."""
+
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from agentscaler.api import crd
+from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.limits import Cause
+from agentscaler.telemetry import Telemetry
+from hack import api_reference, conditions_reference, constants_reference, generate, markdown
+from hack.docstrings import assignments
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture
+def copy(tmp_path: Path) -> Path:
+    for name in ("docs", "examples"):
+        shutil.copytree(ROOT / name, tmp_path / name)
+    for name in ("pyproject.toml", "Dockerfile", "charts/agentscaler/Chart.yaml", "operator/agentscaler/__init__.py"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, tmp_path / name)
+    generate.update(tmp_path, check=False)
+    return tmp_path
+
+
+def test_generated_files_are_up_to_date() -> None:
+    assert generate.update(ROOT, check=True) == [], "Run `make generate`."
+
+
+def test_check_reports_an_edited_page_and_does_not_write(copy: Path) -> None:
+    page = copy / "docs/reference/api.md"
+    page.write_text("edited")
+    assert generate.update(copy, check=True) == [Path("docs/reference/api.md")]
+    assert page.read_text() == "edited"
+
+
+def test_package_chart_image_and_examples_follow_the_version(copy: Path) -> None:
+    project = copy / "pyproject.toml"
+    project.write_text(re.sub(r'(?m)^version = "[^"]+"', 'version = "12.3.4"', project.read_text()))
+    generate.update(copy, check=False)
+    assert '__version__ = "12.3.4"\n' in (copy / "operator/agentscaler/__init__.py").read_text()
+    assert "\nversion: 12.3.4\nappVersion: 12.3.4\n" in (copy / "charts/agentscaler/Chart.yaml").read_text()
+    assert "ARG VERSION=12.3.4\n" in (copy / "Dockerfile").read_text()
+    assert "agentscaler.dev/fastapi-agent:12.3.4" in (copy / "examples/any-agent.yaml").read_text()
+
+
+@pytest.mark.parametrize("enum", [ConditionType, Reason])
+def test_every_condition_type_and_reason_has_a_description(enum: type[ConditionType | Reason]) -> None:
+    described = {each.names[0] for each in assignments(enum) if each.docstring}
+    assert [member.value for member in enum if member.name not in described] == []
+
+
+def test_every_reason_and_constraint_is_on_the_page() -> None:
+    page = conditions_reference.generate()
+    assert set(re.findall(r"(?m)^#{3,4} (\w+)$", page)) >= {*Reason, *ConditionType}
+    assert [cause.label for cause in Cause if f"| `{cause.label}` |" not in page] == []
+
+
+def test_every_field_has_a_section_or_a_link_to_one() -> None:
+    page = api_reference.generate()
+    sections = dict(re.findall(r"(?ms)^#{3,4} `(\S+)`\n(.*?)(?=^#)", page))
+    linked = tuple(path for path, text in sections.items() if "Fields: the same as" in text)
+    root = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
+    paths = [path for part in ("spec", "status") for path, _ in api_reference.leaves(root[part], part)]
+    assert [path for path in paths if path.removesuffix("[]") not in sections and not path.startswith(linked)] == []
+
+
+def test_metrics_page_lists_every_exported_metric() -> None:
+    page = (ROOT / "docs/reference/metrics.md").read_text()
+    exported = re.findall(r"(?m)^# TYPE (agentscaler_\w+)", Telemetry(object_metrics=True).text().decode())
+    assert len(exported) > 20
+    assert [name for name in exported if f"| `{name}` |" not in page and not name.endswith("_created")] == []
+
+
+def test_constants_page_shows_the_values_in_the_code() -> None:
+    page = constants_reference.generate()
+    for module in constants_reference.modules():
+        for each in constants_reference.constants(module):
+            for name in each.names:
+                assert getattr(module, name) in map(float, re.findall(rf"`{name}\s+=\s+([^`]+)`", page))
+    assert "`HPA_TOLERANCE = 0.1`" in page
+
+
+def test_wrapping_does_not_start_a_list() -> None:
+    assert markdown.wrap("x" * 119 + " - 1. y").splitlines()[0].endswith("- 1.")
+
+
+def test_a_page_without_markers_is_an_error(tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text("# Title\n")
+    with pytest.raises(ValueError, match="no place for generated text"):
+        markdown.with_generated(page, ["text"])
