@@ -63,6 +63,13 @@ def workload(
     return Workload("by-hand", 0, last if duration is None else duration, requests, fails, np.full(64, start_up), phase)
 
 
+def poisson_workload(requests: int, *, rate: float, mean: float, **draws: float) -> Workload:
+    """Return Poisson arrivals with exponential service times."""
+    rng = np.random.default_rng(1)
+    arrivals = np.cumsum(rng.exponential(1 / rate, requests))
+    return workload(arrivals.tolist(), rng.exponential(mean, requests).tolist(), **draws)
+
+
 def world(given: Workload, replicas: int, variant: Variant = ROOMY, **options: Any) -> World:
     """A world with so many ready pods."""
     return World(given, variant, replicas=replicas, **options)

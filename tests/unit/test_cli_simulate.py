@@ -38,6 +38,10 @@ FIELDS = [
     "oom_kills",
     "lost_percent",
     "wasted_calls_percent",
+    "routing",
+    "p95_seconds",
+    "failed_percent",
+    "mean_pods",
 ]
 
 

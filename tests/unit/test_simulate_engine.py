@@ -10,7 +10,7 @@ import pytest
 
 from agentscaler.core.settings import Breaker
 from agentscaler.simulate import state as c
-from agentscaler.simulate.model import GIBIBYTE, RESILIENCE4J, MemoryLaw, Queue, StartUp, Variant, Workers
+from agentscaler.simulate.model import GIBIBYTE, RESILIENCE4J, MemoryLaw, Routing, StartUp, Variant, Workers
 from agentscaler.simulate.policies import Static
 from agentscaler.simulate.recording import Trace
 from agentscaler.simulate.run import play, prepare, simulate
@@ -189,7 +189,7 @@ def test_calls_beyond_the_providers_rate_are_throttled() -> None:
 
 
 def test_pods_may_have_queues_of_their_own() -> None:
-    variant = replace(ONE_SLOT, queue=Queue.POD)
+    variant = replace(ONE_SLOT, routing=Routing.LEAST_LOADED)
     w = world(workload([0.0, 0.0, 1.0, 2.0], [10.0, 20.0, 5.0, 1.0]), 2, variant)
     w.advance(100.0)
     # The third joins one queue, the fourth the other one, though the first pod is free again before.
@@ -198,15 +198,15 @@ def test_pods_may_have_queues_of_their_own() -> None:
 
 def test_every_request_ends_exactly_once() -> None:
     variant = Variant(workers=Workers.FREE, memory=MemoryLaw.HEAVY, startup=StartUp.LOGNORMAL, outages=True)
-    for queue in Queue:
-        case = prepare(poisson(3000, 3.0, 12.0), replace(variant, queue=queue), 5, reference=False)
+    for routing in Routing:
+        case = prepare(poisson(3000, 3.0, 12.0), replace(variant, routing=routing), 5, reference=False)
         w, _, _ = play(case, Chaos())
         w.advance(w.now + 2000.0)
-        ended = np.bincount(w.state.fate, minlength=7)
+        ended = np.bincount(w.state.fate, minlength=8)
         assert ended[c.WAITING] == ended[c.RUNNING] == 0
         ints = w.state.ints
         counted = [ints[n] for n in (c.DONE_N, c.TIMED_OUT_N, c.FAILED_N, c.KILLED_N, c.REFUSED_N)]
-        assert list(ended[c.DONE :]) == counted
+        assert list(ended[c.DONE :]) == [*counted, 0]  # Without a total timeout, no run is abandoned.
         assert sum(counted) == 3000
         assert min(counted) > 0
         assert ints[c.RUNNING_N] == ints[c.QUEUED_N] == 0
@@ -266,7 +266,7 @@ def test_live_statistics_leave_out_pods_that_leave() -> None:
 
 
 def test_requests_of_a_pod_that_goes_keep_their_turn() -> None:
-    variant = replace(ONE_SLOT, queue=Queue.POD)
+    variant = replace(ONE_SLOT, routing=Routing.LEAST_LOADED)
     w = world(workload([0.0, 0.0, 1.0, 2.0, 3.0, 4.0], [30.0] * 6), 2, variant)
     w.advance(10.0)
     w.order(Orders(1))

@@ -292,4 +292,8 @@ def together(rows: Sequence[Row], hours: Sequence[float]) -> dict[str, Any]:
         "cost_ratio_hindsight": None,
         "replica_hours": replica_hours,
         "oom_kills": sum(row.oom_kills for row in rows),
+        "failed_percent": share("failed_percent"),
+        "mean_pods": replica_hours / whole,
+        # Quantiles of pieces cannot be combined. The highest one is an upper bound for the whole.
+        "p95_seconds": max((row.p95_seconds for row in rows if row.p95_seconds is not None), default=None),
     }

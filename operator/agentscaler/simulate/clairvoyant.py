@@ -23,7 +23,7 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
     """Replica-hours of the cheapest schedule found with perfect knowledge that is late for at most 1 %.
 
     The number of requests that would be in service with unlimited capacity, averaged over 15 to 300 s, times a factor,
-    in whole pods of `model.workers`, is ordered a start-up (30 s) before it is needed and served by a pool; the factor
+    in whole pods, is ordered a start-up (30 s) before it is needed and served by a pool; the factor
     is found by bisection, and the best window counts. It starts with the pods that every policy starts with. A pool
     repacks its work as it shrinks, which pods cannot: the true optimum of pods that drain is dearer. Memory, CPU and
     failures are left out.
@@ -33,16 +33,16 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
     load = np.zeros(seconds)
     in_service(arrival, service, load)
     most_late = int(LATE_SHARE * len(arrival))
-    limits = (model.late_after_seconds, model.give_up_after_seconds)
+    limits = (model.late_after_seconds, model.queue_timeout_seconds)
     first = workload.first_replicas(model)
     best = inf
     for window in WINDOWS_SECONDS:
         smooth = _centred_mean(load, window)
 
         def billed(factor: float, smooth: Floats = smooth) -> float:
-            need = np.maximum(np.ceil(smooth * factor / model.workers - 1e-9), 1).astype(np.int64)
+            need = np.maximum(np.ceil(smooth * factor / model.parallel_runs - 1e-9), 1).astype(np.int64)
             ordered = _held(need)
-            pods = (_ready(ordered, first), ordered, np.zeros(seconds + 2, np.int64), model.workers)
+            pods = (_ready(ordered, first), ordered, np.zeros(seconds + 2, np.int64), model.parallel_runs)
             return pool_late(arrival, service, pods, limits, most_late)[1] / 3600
 
         low, high = LEAST_FACTOR, MOST_FACTOR
@@ -63,7 +63,7 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
 
 def fluid_hours(workload: Workload, model: ServiceModel) -> float:
     """No policy that serves everything in pods of so many workers can be below it."""
-    return float(workload.held_seconds(model).sum()) / model.workers / 3600
+    return float(workload.held_seconds(model).sum()) / model.parallel_runs / 3600
 
 
 def static_replicas(workload: Workload, model: ServiceModel) -> int:
@@ -71,12 +71,12 @@ def static_replicas(workload: Workload, model: ServiceModel) -> int:
     seconds = int(np.ceil(workload.duration_seconds))
     arrival, service = workload.requests["arrival"], workload.held_seconds(model)
     most_late = int(LATE_SHARE * len(arrival))
-    limits = (model.late_after_seconds, model.give_up_after_seconds)
+    limits = (model.late_after_seconds, model.queue_timeout_seconds)
 
     def enough(pods: int) -> bool:
         same = np.full(seconds, pods, np.int64)
         _, billed = pool_late(
-            arrival, service, (same, same, np.zeros(seconds + 2, np.int64), model.workers), limits, most_late
+            arrival, service, (same, same, np.zeros(seconds + 2, np.int64), model.parallel_runs), limits, most_late
         )
         return billed < inf
 

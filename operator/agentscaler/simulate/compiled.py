@@ -23,6 +23,9 @@ _OPTIONS: dict[str, Any] = {"cache": True, "nogil": True, "_nrt": False}
 _CACHED = (
     "compiled.py",
     "state.py",
+    "draws.py",
+    "memory.py",
+    "routing.py",
     "breaker.py",
     "caches.py",
     "lifecycle.py",

@@ -6,43 +6,15 @@ import numpy as np
 
 from agentscaler.simulate import state as c
 from agentscaler.simulate.breaker import admits, breaker_state
-from agentscaler.simulate.caches import holds, shrink_cache
+from agentscaler.simulate.caches import shrink_cache
 from agentscaler.simulate.compiled import compiled
-from agentscaler.simulate.lifecycle import conclude, pass_time
+from agentscaler.simulate.lifecycle import conclude, pass_time, share_dependency
+from agentscaler.simulate.memory import reported_memory
 from agentscaler.simulate.pods import note_wait, outage_share, pod_event, start_run
+from agentscaler.simulate.routing import NO_POD, REJECT, route
 from agentscaler.simulate.state import State
 
 SHARED = c.MOST_PODS
-NOBODY, ALL_REFUSE = -1, -2
-
-
-@compiled
-def pick(s: State, t: float, queued: bool) -> int:
-    """The least loaded pod that may take a run now; with `queued`, that may take it into its own queue."""
-    best, least, ready, admitting = NOBODY, np.inf, False, False
-    for j in range(s.ints[c.LIVE]):
-        p = s.live[j]
-        if s.pod_ints[p, c.STATUS] != c.READY:
-            continue
-        ready = True
-        if not admits(s, p, t):
-            continue
-        admitting = True
-        load = s.pod_ints[p, c.BUSY] + (s.queue_length[p] if queued else 0)
-        if load < least and (queued or load < s.ints[c.WORKERS]):
-            best, least = p, load
-    return ALL_REFUSE if best == NOBODY and ready and not admitting else best
-
-
-@compiled
-def home(s: State, otherwise: int, r: int, t: float) -> int:
-    """The pod that holds the session of the request, if it has a free worker."""
-    for j in range(s.ints[c.LIVE]):
-        p = s.live[j]
-        free = s.pod_ints[p, c.STATUS] == c.READY and s.pod_ints[p, c.BUSY] < s.ints[c.WORKERS]
-        if free and holds(s, p, r) and admits(s, p, t):
-            return int(p)
-    return otherwise
 
 
 @compiled
@@ -114,18 +86,15 @@ def serve_own(s: State, p: int, t: float) -> None:
 
 @compiled
 def serve(s: State, t: float) -> None:
-    """Start what waits in the shared queue, as far as there are workers."""
-    own = s.constants[c.QUEUE_PER_POD] > 0
+    """Route the requests in the shared queue to pods, until no pod can take one."""
     while s.queue_length[SHARED] > 0:
-        p = pick(s, t, own)
-        if p == NOBODY:
+        p = route(s, s.queue_head[SHARED], t)
+        if p == NO_POD:
             return
         r = pop(s, SHARED)
-        if s.constants[c.STICKY] > 0 and p != ALL_REFUSE:
-            p = home(s, p, r, t)
-        if p == ALL_REFUSE:
+        if p == REJECT:
             refuse(s, r, t)
-        elif own and s.pod_ints[p, c.BUSY] >= s.ints[c.WORKERS]:
+        elif s.pod_ints[p, c.BUSY] >= s.ints[c.WORKERS]:
             push(s, p, r)
         else:
             start_run(s, p, r, t)
@@ -159,7 +128,7 @@ def scrape(s: State, t: float) -> None:
             serving += runs
             serving_pods += 1
         fullest = max(fullest, runs)
-        held = s.pods[p, c.MEM] + s.pods[p, c.CACHE_MB]
+        held = reported_memory(s, p)
         memory += held
         worst = max(worst, held)
         cache = max(cache, s.pods[p, c.CACHE_MB])
@@ -230,7 +199,7 @@ def _next_give_up(s: State) -> tuple[float, int]:
     at, queue = np.inf, SHARED
     if s.queue_length[SHARED] > 0:
         at = s.arrival[s.queue_head[SHARED]]
-    if s.constants[c.QUEUE_PER_POD] > 0:
+    if s.constants[c.ROUTING] != c.ROUTE_SHARED:
         for j in range(s.ints[c.LIVE]):
             p = s.live[j]
             if s.queue_length[p] > 0 and s.arrival[s.queue_head[p]] < at:
@@ -272,6 +241,8 @@ def _in_system(s: State) -> int:
 def advance(s: State, until: float) -> None:
     """Let the world run until that time."""
     while True:
+        if s.constants[c.DEPENDENCY_LIMIT] < np.inf:
+            share_dependency(s)
         pod_at, pod = _next_pod(s)
         queue_at, queue = _next_give_up(s)
         clock_at = min(s.world[c.SETTINGS_AT], s.world[c.NEXT_SCRAPE], s.world[c.NEXT_SECOND])

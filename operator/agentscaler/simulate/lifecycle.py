@@ -8,6 +8,8 @@ from agentscaler.simulate import state as c
 from agentscaler.simulate.breaker import reset_breaker
 from agentscaler.simulate.caches import clear_cache
 from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.memory import reset_memory, take_samples
+from agentscaler.simulate.routing import drop_connections
 from agentscaler.simulate.state import State
 
 UNKNOWN = c.MOST_WORKERS + 1
@@ -26,6 +28,8 @@ def conclude(s: State, r: int, fate: int) -> None:
         s.ints[c.KILLED_N] += 1
     elif fate == c.REFUSED:
         s.ints[c.REFUSED_N] += 1
+    elif fate == c.ABANDONED:
+        s.ints[c.ABANDONED_N] += 1
     if s.doomed[r]:
         s.ints[c.UNAVOIDABLE] += 1
     elif not s.wait[r] > s.constants[c.LATE_AFTER] or fate == c.TIMED_OUT:
@@ -37,26 +41,57 @@ def pass_time(s: State, p: int, t: float) -> None:
     """Let the pod's own clock and its CPU counter catch up with the world."""
     passed = t - s.pods[p, c.SEEN]
     s.pods[p, c.CLOCK] += passed * s.pods[p, c.SPEED]
-    s.counters[p, c.CPU_SECONDS] += passed * min(s.pods[p, c.CPU], s.constants[c.CPU_LIMIT])
+    cores = min(s.pods[p, c.CPU] * s.world[c.DEPENDENCY_SPEED], s.constants[c.CPU_LIMIT])
+    s.counters[p, c.CPU_SECONDS] += passed * cores
     s.pods[p, c.SEEN] = t
+    if s.pods[p, c.SAMPLE_AT] <= t:
+        take_samples(s, p, t)
+
+
+@compiled
+def oldest_run(s: State, p: int, waiting: bool) -> int:
+    """Return the slot of the run that arrived first, or -1. With `waiting`, consider only runs waiting for the pool."""
+    oldest = -1
+    for k in range(s.pod_ints[p, c.BUSY]):
+        if waiting and s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
+            continue
+        if oldest < 0 or s.slot_ints[p, k, c.REQUEST] < s.slot_ints[p, oldest, c.REQUEST]:
+            oldest = k
+    return oldest
 
 
 @compiled
 def plan(s: State, p: int) -> None:
     """Work out the pod's speed and when its next event is due."""
     cpu, most = s.pods[p, c.CPU], s.constants[c.CPU_LIMIT]
-    s.pods[p, c.SPEED] = most / cpu if cpu > most else 1.0
+    s.pods[p, c.SPEED] = min(most / cpu if cpu > most else 1.0, s.world[c.DEPENDENCY_SPEED])
     first = np.inf
     for k in range(s.pod_ints[p, c.BUSY]):
         for e in range(c.SLOT_TIMES):
             first = min(first, s.slot_times[p, k, e])
     s.pods[p, c.NEXT] = s.pods[p, c.SEEN] + max(first - s.pods[p, c.CLOCK], 0.0) / s.pods[p, c.SPEED]
+    s.pods[p, c.ABANDON_AT] = np.inf
+    if s.constants[c.TIMEOUT] < np.inf and s.pod_ints[p, c.BUSY] > 0:
+        arrived = s.arrival[s.slot_ints[p, oldest_run(s, p, False), c.REQUEST]]
+        s.pods[p, c.ABANDON_AT] = max(arrived + s.constants[c.TIMEOUT], s.pods[p, c.SEEN])
+        s.pods[p, c.NEXT] = min(s.pods[p, c.NEXT], s.pods[p, c.ABANDON_AT])
 
 
 @compiled
-def over_limit(s: State, p: int) -> bool:
-    """Whether the kernel kills the pod now."""
-    return bool(s.pods[p, c.MEM] + s.pods[p, c.CACHE_MB] > s.constants[c.MEM_LIMIT])
+def share_dependency(s: State) -> None:
+    """Slow down all runs equally while more of them are active than the shared dependency can serve."""
+    t, limit, active = s.world[c.NOW], s.constants[c.DEPENDENCY_LIMIT], s.ints[c.ACTIVE_N]
+    limited = active > limit and s.constants[c.DEPENDENCY_FROM] <= t < s.constants[c.DEPENDENCY_UNTIL]
+    speed = limit / active if limited else 1.0
+    if speed == s.world[c.DEPENDENCY_SPEED]:
+        return
+    for j in range(s.ints[c.LIVE]):
+        if s.pod_ints[s.live[j], c.BUSY] > 0:
+            pass_time(s, s.live[j], t)
+    s.world[c.DEPENDENCY_SPEED] = speed
+    for j in range(s.ints[c.LIVE]):
+        if s.pod_ints[s.live[j], c.BUSY] > 0:
+            plan(s, s.live[j])
 
 
 @compiled
@@ -64,7 +99,10 @@ def free_slot(s: State, p: int, k: int) -> None:
     """Take run `k` out of the pod."""
     last = s.pod_ints[p, c.BUSY] - 1
     s.pods[p, c.MEM] -= s.slot_mem[p, k]
-    s.pods[p, c.CPU] -= s.cores[s.slot_ints[p, k, c.REQUEST]]
+    if s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
+        s.pods[p, c.CPU] -= s.cores[s.slot_ints[p, k, c.REQUEST]]
+        s.pod_ints[p, c.ACTIVE] -= 1
+        s.ints[c.ACTIVE_N] -= 1
     if k != last:
         for e in range(c.SLOT_TIMES):
             s.slot_times[p, k, e] = s.slot_times[p, last, e]
@@ -147,6 +185,8 @@ def become_ready(s: State, p: int, t: float) -> None:
     s.pods[p, c.SEEN] = t
     s.pods[p, c.READY_AT] = t
     s.pods[p, c.CLOCK] = 0.0
+    reset_memory(s, p, t)
+    drop_connections(s, p)
     s.ints[c.VERSION] += 1
     plan(s, p)
 

@@ -45,13 +45,36 @@ class StartUp(StrEnum):
     LOGNORMAL = "lognormal"
 
 
-class Queue(StrEnum):
-    """Where requests wait."""
+class Routing(StrEnum):
+    """How runs are distributed over pods. Except with `SHARED`, each pod has its own queue."""
 
     SHARED = "shared"
-    """One queue of the deployment; a free worker of the least loaded pod takes the next request."""
-    POD = "pod"
-    """Each pod has its own; a new request joins the least loaded pod."""
+    """All pods take runs from one queue, as the consumers of a message broker do."""
+    LEAST_LOADED = "least-loaded"
+    """A load balancer sends each run to the pod with the fewest running and queued runs."""
+    RANDOM = "random"
+    """Each run goes to a random ready pod, as with a Kubernetes Service and one connection per run."""
+    PINNED = "pinned"
+    """Each run uses a random keep-alive connection, which stays with its first pod until that pod goes away."""
+
+
+@dataclass(frozen=True, slots=True)
+class Slowdown:
+    """A period in which the provider is slower: runs that arrive in it take `factor` times as long."""
+
+    factor: float
+    begin_seconds: float = 0.0
+    end_seconds: float = inf
+
+
+@dataclass(frozen=True, slots=True)
+class Dependency:
+    """A backend that all pods share. Above `concurrency` active runs in total, all runs slow down equally."""
+
+    concurrency: int
+    begin_seconds: float = 0.0
+    end_seconds: float = inf
+    """The limit applies only between these two times."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,9 +128,44 @@ class ServiceModel:
     """Of the calls, by level of the incident."""
     first_window_seconds: float = 300.0
     first_headroom: float = 1.3
+    pool_size: int | None = None
+    """Runs that make progress at a time in one pod. Further runs wait inside the agent and count as in flight."""
+    usable_cores: float = inf
+    """Cores that the agent can use, whatever its CPU limit: 1 for a single Python or Node.js process."""
+    timeout_seconds: float = inf
+    """Total latency after which a client disconnects. The run is cancelled and counts as failed."""
+    retains_memory: bool = False
+    """Whether the process keeps freed memory, so that its working set stays at its highest value."""
+    page_cache_mb_per_run: float = 0.0
+    """Page cache that each run leaves behind. It counts in the working set and never causes an OOM kill."""
+    page_cache_share: float = 0.95
+    """Share of the memory limit above which page cache is reclaimed."""
+    memory_noise_mb: float = 0.0
+    """Each memory sample is off by a uniform amount of up to this many megabytes."""
+
+    @property
+    def parallel_runs(self) -> int:
+        """Runs that a pod with the initial worker limit serves at full speed."""
+        by_cpu = self.usable_cores / self.cpu_mean_cores
+        return max(1, int(min(self.workers, self.pool_size or inf, by_cpu + 1e-9)))
+
+    @property
+    def queue_timeout_seconds(self) -> float:
+        """How long a client waits in a queue: its total timeout if it has one."""
+        return self.timeout_seconds if self.timeout_seconds < inf else self.give_up_after_seconds
+
+    def with_memory(self, base_mb: float, run_mb: float) -> ServiceModel:
+        """Return a model whose runs each hold `run_mb`, without peaks. With `run_mb=0` the heap is fixed."""
+        return replace(self, base_mb=base_mb, run_mb=run_mb, typical_most_mb=run_mb, heavy_most_mb=run_mb)
+
+    def with_cpu(self, run_cores: float) -> ServiceModel:
+        """Return a model whose runs each use `run_cores`."""
+        return replace(self, cpu_median_cores=run_cores, cpu_mean_cores=run_cores, cpu_sigma=0.0)
 
     def peaks(self, uniform: Floats, law: MemoryLaw) -> Floats:
         """Memory of runs at their peak, whole megabytes, for uniform draws."""
+        if self.typical_most_mb == self.heavy_most_mb == self.run_mb:
+            return np.full(len(uniform), float(self.run_mb))
         z = _normal(uniform)
         sigma = log(self.peak_p90_mb / self.peak_median_mb) / Z90
         logs = log(self.peak_median_mb) + sigma * z
@@ -145,7 +203,11 @@ class Variant:
     memory_limit_bytes: int = 6 * GIBIBYTE
     start_up_seconds: float | None = None
     """Of the fixed law, or the median of the other; None: the model's."""
-    queue: Queue = Queue.SHARED
+    routing: Routing = Routing.SHARED
+    connections: int = 100
+    """Keep-alive connections of all clients together, with pinned routing. 100 is the size of aiohttp's pool."""
+    close_when_queued: bool = False
+    """With pinned routing: a gate that has a queue answers `Connection: close`, and the client reconnects."""
     cache_bytes: int = 0
     """Cache of each pod at the start; 0: caches are not simulated."""
     cache_item_mb: float = 0.065536
@@ -155,6 +217,12 @@ class Variant:
     calls_per_minute: float = inf
     """The provider's limit; what goes beyond is answered 429."""
     tokens_per_minute: float = inf
+    memory_sample_seconds: float = 0.0
+    """Mean interval at which memory is sampled, independently of scrapes (15 for cAdvisor). 0: at each scrape."""
+    slowdown: Slowdown | None = None
+    dependency: Dependency | None = None
+    warm_up_seconds: float = 0.0
+    """Initial period that latency, failed share and mean pods leave out."""
     model: ServiceModel = ServiceModel()
 
     def with_workers(self, workers: int) -> Variant:

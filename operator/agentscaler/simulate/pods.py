@@ -14,11 +14,13 @@ from agentscaler.simulate.lifecycle import (
     die_of_memory,
     free_slot,
     lose_runs,
-    over_limit,
+    oldest_run,
     pass_time,
     plan,
     remove_pod,
 )
+from agentscaler.simulate.memory import update_memory
+from agentscaler.simulate.routing import close_if_queued
 from agentscaler.simulate.state import State
 
 LEAST_SECONDS = 0.05
@@ -88,6 +90,17 @@ def _set_times(s: State, p: int, k: int) -> None:
 
 
 @compiled
+def _activate(s: State, p: int, k: int, t: float) -> None:
+    """Give run `k` a place in the agent's pool: it calls the provider and uses CPU from now on."""
+    r = s.slot_ints[p, k, c.REQUEST]
+    s.slot_ints[p, k, c.OUTCOME] = call_outcome(s, r, t)
+    _set_times(s, p, k)
+    s.pods[p, c.CPU] += s.cores[r]
+    s.pod_ints[p, c.ACTIVE] += 1
+    s.ints[c.ACTIVE_N] += 1
+
+
+@compiled
 def start_run(s: State, p: int, r: int, t: float) -> None:
     """Request `r` gets a worker of pod `p`."""
     pass_time(s, p, t)
@@ -107,15 +120,17 @@ def start_run(s: State, p: int, r: int, t: float) -> None:
     trial = s.pod_ints[p, c.BREAKER] != c.CLOSED
     if trial:
         s.pod_ints[p, c.TRIALS_SENT] += 1
-    outcome = call_outcome(s, r, t)
     s.slot_ints[p, k, c.REQUEST] = r
-    s.slot_ints[p, k, c.OUTCOME] = outcome
     s.slot_ints[p, k, c.TRIAL] = trial
-    _set_times(s, p, k)
+    if s.pod_ints[p, c.ACTIVE] < s.constants[c.POOL_SIZE]:
+        _activate(s, p, k, t)
+    else:
+        s.slot_ints[p, k, c.OUTCOME] = c.NOT_SENT
+        for e in range(c.SLOT_TIMES):
+            s.slot_times[p, k, e] = np.inf
     s.slot_mem[p, k] = s.constants[c.MEM_RUN]
     s.pods[p, c.MEM] += s.constants[c.MEM_RUN]
-    s.pods[p, c.CPU] += s.cores[r]
-    if over_limit(s, p):
+    if update_memory(s, p):
         die_of_memory(s, p, t)
     else:
         plan(s, p)
@@ -137,8 +152,8 @@ def reply_to(s: State, p: int, k: int, t: float) -> None:
 
 
 @compiled
-def end_run(s: State, p: int, k: int, t: float) -> None:
-    """Run `k` ends by itself."""
+def end_run(s: State, p: int, k: int, t: float, fate: int) -> None:
+    """End run `k` as DONE, FAILED or ABANDONED, and pass its place in the agent's pool to the next run."""
     r = s.slot_ints[p, k, c.REQUEST]
     seconds = t - s.arrival[r]
     bucket = np.searchsorted(c.BOUNDS, seconds)
@@ -146,14 +161,30 @@ def end_run(s: State, p: int, k: int, t: float) -> None:
     s.counters[p, c.DURATION_SUM] += seconds
     s.counters[p, c.DURATION + bucket] += 1
     s.world[c.BUSY_SECONDS] += seconds - s.wait[r]
-    if s.slot_ints[p, k, c.OUTCOME] == c.OK:
+    if fate == c.DONE:
         s.fate[r] = c.DONE
+        s.latency[r] = seconds
         s.ints[c.DONE_N] += 1
         s.counters[p, c.SUCCESS_DURATION + bucket] += 1
     else:
         s.counters[p, c.ERRORS] += 1
-        conclude(s, r, c.FAILED)
+        conclude(s, r, fate)
+    s.pods[p, c.PAGE_CACHE_MB] += s.constants[c.PAGE_CACHE_PER_RUN]
+    close_if_queued(s, p, r)
     free_slot(s, p, k)
+    if s.pod_ints[p, c.ACTIVE] < min(s.pod_ints[p, c.BUSY], s.constants[c.POOL_SIZE]):
+        _activate(s, p, oldest_run(s, p, True), t)
+
+
+@compiled
+def _abandon(s: State, p: int, t: float) -> None:
+    """Cancel the oldest run, whose client has timed out."""
+    pass_time(s, p, t)
+    k = oldest_run(s, p, False)
+    unanswered = s.slot_ints[p, k, c.OUTCOME] == c.NOT_SENT or s.slot_times[p, k, c.REPLY] < np.inf
+    if unanswered and s.slot_ints[p, k, c.TRIAL] == 1 and s.pod_ints[p, c.TRIALS_SENT] > 0:
+        s.pod_ints[p, c.TRIALS_SENT] -= 1  # Otherwise a half-open breaker would wait for this trial forever.
+    end_run(s, p, k, t, c.ABANDONED)
 
 
 @compiled
@@ -187,6 +218,20 @@ def _next_in_pod(s: State, p: int, t: float) -> tuple[int, int]:
 
 
 @compiled
+def _run_event(s: State, p: int, t: float) -> None:
+    """Process the next event of the pod's runs."""
+    k, kind = _next_in_pod(s, p, t)
+    if kind == c.REPLY:
+        reply_to(s, p, k, t)
+    elif kind == c.PEAK_ON:
+        _to_peak(s, p, k)
+    elif kind == c.PEAK_OFF:
+        _from_peak(s, p, k)
+    else:
+        end_run(s, p, k, t, c.DONE if s.slot_ints[p, k, c.OUTCOME] == c.OK else c.FAILED)
+
+
+@compiled
 def pod_event(s: State, p: int, t: float) -> None:
     """Carry out the event of the pod that is due at `t`."""
     if s.pod_ints[p, c.STATUS] == c.STARTING:
@@ -196,16 +241,11 @@ def pod_event(s: State, p: int, t: float) -> None:
         lose_runs(s, p, t)
         remove_pod(s, p, t)
         return
-    k, kind = _next_in_pod(s, p, t)
-    if kind == c.REPLY:
-        reply_to(s, p, k, t)
-    elif kind == c.PEAK_ON:
-        _to_peak(s, p, k)
-    elif kind == c.PEAK_OFF:
-        _from_peak(s, p, k)
+    if t >= s.pods[p, c.ABANDON_AT]:
+        _abandon(s, p, t)
     else:
-        end_run(s, p, k, t)
-    if over_limit(s, p):
+        _run_event(s, p, t)
+    if update_memory(s, p):
         die_of_memory(s, p, t)
     elif s.pod_ints[p, c.STATUS] == c.DRAINING and s.pod_ints[p, c.BUSY] == 0:
         remove_pod(s, p, t)

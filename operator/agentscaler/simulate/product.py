@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from math import isnan
+from math import inf, isnan
 from time import perf_counter
 
 import numpy as np
@@ -100,19 +100,24 @@ class Agentscaler:
     decide_seconds: float = 0.0
     """Real time that `decide` took in all; no part of any result."""
     decided: int = 0
+    workers_max: int | None = None
+    """Overrides `tuning.workers.max` of the policy."""
+    replicas_max: int | None = None
+    """Overrides `tuning.replicas.max` of the policy."""
+    latency_seconds: float | None = None
+    """Adds an objective for the 95th percentile of latency to the policy."""
 
     def begin(self, variant: Variant, replicas: int) -> None:
         """Start from the size that runs, which the stabilisation memory holds."""
         if self.policy is None:
             self.policy = product_policy(variant.workers, cache=variant.cache_bytes > 0)
-        if not self.tune_breaker:
-            self.policy = replace(self.policy, breaker=BreakerPolicy(mode=Mode.OFF))
+        self.policy = self._with_overrides(self.policy)
         self.interval_seconds = float(self.policy.interval_seconds)
         self._target = Target(
             replicas=replicas,
             ready_replicas=replicas,
             memory_limit_bytes=variant.memory_limit_bytes,
-            cpu_limit_cores=variant.model.cpu_limit_cores,
+            cpu_limit_cores=variant.model.cpu_limit_cores if variant.model.cpu_limit_cores < inf else None,
             grace_seconds=variant.model.grace_seconds,
         )
         self.memory = replace(
@@ -123,6 +128,20 @@ class Agentscaler:
         self._buckets: tuple[tuple[float, float], ...] = ()
         self._buckets_at = -BUCKETS_SECONDS
         self._changing = True
+
+    def _with_overrides(self, policy: Policy) -> Policy:
+        if not self.tune_breaker:
+            policy = replace(policy, breaker=BreakerPolicy(mode=Mode.OFF))
+        if self.workers_max is not None:
+            workers = int(self.workers_max)
+            initial = min(policy.workers.initial or workers, workers)
+            policy = replace(policy, workers=replace(policy.workers, max=workers, initial=initial))
+        if self.replicas_max is not None:
+            policy = replace(policy, replicas=replace(policy.replicas, max=int(self.replicas_max)))
+        if self.latency_seconds is not None:
+            latency = QuantileObjective(0.95, float(self.latency_seconds))
+            policy = replace(policy, objectives=replace(policy.objectives, latency=latency))
+        return policy
 
     def act(self, view: View, now: float) -> Orders:
         """One tick of the operator."""
@@ -159,6 +178,7 @@ class Agentscaler:
         return replace(self._target, replicas=view.replicas, ready_replicas=ready, pods=pods)
 
     def _observe(self, view: View, now: float) -> Observation:
+        assert self.policy is not None
         at = self.epoch + view.observed_at
         signals: dict[SignalName, Signal] = {}
 
@@ -170,13 +190,18 @@ class Agentscaler:
             fresh(name, None if value is None else value * unit)
         for name, counter, window in RATES:
             fresh(name, view.rate(counter, window))
-        if self.policy is not None and self.policy.cache.mode is not Mode.OFF:
+        if self.policy.cache.mode is not Mode.OFF:
             signals |= _cache_signals(view, at)
         busy = view.gauge("in_flight")
         if not signals[SignalName.REQUEST_RATE_60].value and busy == 0.0:
             signals[SignalName.REQUEST_RATE_60] = IDLE
         signals[SignalName.ERROR_RATIO] = self._errors(view, at)
-        signals[SignalName.QUEUE_WAIT] = self._quantile(view, at)
+        objectives = self.policy.objectives
+        signals[SignalName.QUEUE_WAIT] = self._quantile(view, "queue_wait", objectives.queue_wait, at)
+        if objectives.latency is not None:
+            latency = self._quantile(view, "latency", objectives.latency, at)
+            # Runs that are in flight and never finish make latency unknown, not zero.
+            signals[SignalName.LATENCY] = EMPTY if latency is IDLE and busy else latency
         signals[SignalName.LATE_RATIO] = self._late(view, at)
         signals[SignalName.SERVICE_TIME] = self._service(view, at)
         if now - self._buckets_at >= BUCKETS_SECONDS:
@@ -193,15 +218,14 @@ class Agentscaler:
             return IDLE
         return Signal(min((view.rate("errors", window) or 0.0) / ended, 1.0), Health.FRESH, at)
 
-    def _quantile(self, view: View, at: float) -> Signal:
+    def _quantile(self, view: View, histogram: str, objective: QuantileObjective | None, at: float) -> Signal:
         assert self.policy is not None
-        objective = self.policy.objectives.queue_wait
         if objective is None:
             return EMPTY
-        wait = view.quantile("queue_wait", objective.quantile, self.policy.window_seconds)
-        if wait is None:
+        seconds = view.quantile(histogram, objective.quantile, self.policy.window_seconds)
+        if seconds is None:
             return EMPTY
-        return IDLE if isnan(wait) else Signal(wait, Health.FRESH, at)
+        return IDLE if isnan(seconds) else Signal(seconds, Health.FRESH, at)
 
     def _late(self, view: View, at: float) -> Signal:
         assert self.policy is not None

@@ -137,7 +137,7 @@ def play(case: Case, policy: Policy, timeline: Timeline | None = None) -> tuple[
     world.advance(end)
     hours = world.billed_seconds() / 3600
     world.state.world[c.NEXT_SCRAPE] = inf
-    world.advance(end + LAST_WAITS_SECONDS)
+    world.advance(end + max(LAST_WAITS_SECONDS, variant.model.queue_timeout_seconds))
     return world, Actions(changes, worker_changes), hours
 
 

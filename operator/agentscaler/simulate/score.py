@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 
 from agentscaler.simulate import state as c
+from agentscaler.simulate.model import Routing
 from agentscaler.simulate.world import World
 
 REVERSAL_SECONDS = 300.0
@@ -33,6 +34,10 @@ ROW_FIELDS = (
     "oom_kills",
     "lost_percent",
     "wasted_calls_percent",
+    "routing",
+    "p95_seconds",
+    "failed_percent",
+    "mean_pods",
 )
 """Fields of the published JSON rows, in order."""
 
@@ -90,6 +95,16 @@ class Row:
     """Refused by a breaker while the provider was well."""
     recovery_seconds: float | None = None
     """The longest stretch of minutes with more than 1 % late starts."""
+    routing: str = Routing.SHARED.value
+    abandoned: int = 0
+    """Runs whose client timed out after they had started."""
+    p50_seconds: float | None = None
+    p95_seconds: float | None = None
+    """Latency of successful runs, queue wait included; None if no run succeeded."""
+    failed_percent: float = 0.0
+    """Runs that timed out, failed, were rejected or were lost with their pod."""
+    mean_pods: float = 0.0
+    """Starting and draining pods included. This field and the three above leave out the variant's warm-up."""
 
     def published(self) -> dict[str, Any]:
         """The JSON row."""
@@ -135,6 +150,11 @@ def score(
     in_outage = int((outages.share_at(workload.requests["arrival"]) > 0).sum())
     minutes = float((outages.end - outages.begin).sum()) / 60
 
+    measured = s.arrival >= variant.warm_up_seconds
+    latency = s.latency[measured & (s.fate == c.DONE)]
+    p50, p95 = np.percentile(latency, [50, 95]).tolist() if len(latency) else (None, None)
+    pod_seconds = 3600 * replica_hours - world.warm_up_pod_seconds
+
     def percent(count: int) -> float:
         return 100.0 * count / n
 
@@ -167,6 +187,11 @@ def score(
         tokens_billed_percent=_billed(world),
         healthy_refusals=int(s.ints[c.HEALTHY_REFUSALS]),
         recovery_seconds=_longest_trouble(world),
+        routing=variant.routing.value,
+        p50_seconds=p50,
+        p95_seconds=p95,
+        failed_percent=100.0 * int((s.fate[measured] > c.DONE).sum()) / max(int(measured.sum()), 1),
+        mean_pods=pod_seconds / (workload.duration_seconds - variant.warm_up_seconds),
         **ints,
     )
 
@@ -177,6 +202,7 @@ _COUNTS = {
     "failed": c.FAILED_N,
     "lost": c.KILLED_N,
     "refused": c.REFUSED_N,
+    "abandoned": c.ABANDONED_N,
 }
 
 

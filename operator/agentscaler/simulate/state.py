@@ -19,26 +19,50 @@ CALL_WINDOW: Final = 512
 LATEST_CALLS: Final = 30
 """Of a window by time, as in the runtime."""
 SECONDS_KEPT: Final = 1024
+DRAWS: Final = 2**17
+"""Length of the table of random numbers, which the kernel reads cyclically."""
 BUCKETS: Final = (0.05, 0.1, 0.2, 0.35, 0.6, 1.0, 1.75, 3.0, 5.0, 10.0, 17.5, 30.0, 60.0, 120.0, 300.0, 600.0)
 """Of the contract, seconds; one more without a bound follows."""
 N_BUCKETS: Final = len(BUCKETS) + 1
 BOUNDS: Final = np.array([*BUCKETS, np.inf])
 
-# What became of a request.
-WAITING, RUNNING, DONE, TIMED_OUT, FAILED, KILLED, REFUSED = range(7)
+# State of a request; all states after DONE are failures. The client timed out either while the request was queued
+# (TIMED_OUT) or after it had started (ABANDONED).
+WAITING, RUNNING, DONE, TIMED_OUT, FAILED, KILLED, REFUSED, ABANDONED = range(8)
+
+# Routing, in the order of `model.Routing`.
+ROUTE_SHARED, ROUTE_LEAST_LOADED, ROUTE_RANDOM, ROUTE_PINNED = range(4)
 
 # Status of a pod.
 ABSENT, STARTING, READY, DRAINING = range(4)
 
-# Outcome of the upstream call of a run.
-OK, SERVER_ERROR, HANGS, THROTTLED = range(4)
+# Outcome of the upstream call of a run. NOT_SENT: the run is waiting for the agent's pool.
+OK, SERVER_ERROR, HANGS, THROTTLED, NOT_SENT = range(5)
 
 # State of a breaker.
 CLOSED, HALF_OPEN, OPEN = range(3)
 
 # Pods, floats.
-CREATED, READY_AT, CLOCK, SEEN, SPEED, NEXT, MEM, CPU, DEADLINE, OPEN_UNTIL, CACHE_MB, KILLED_AT, POD_FLOATS = range(13)
-# CLOCK is the pod's own time: it runs slower than the world's while the CPU limit throttles the pod.
+(
+    CREATED,
+    READY_AT,
+    CLOCK,  # The pod's own time. It runs slower than the world's while CPU or the shared dependency is saturated.
+    SEEN,
+    SPEED,
+    NEXT,
+    MEM,
+    CPU,
+    DEADLINE,
+    OPEN_UNTIL,
+    CACHE_MB,
+    KILLED_AT,
+    ABANDON_AT,  # When the client of the oldest run times out.
+    PAGE_CACHE_MB,
+    RETAINED_MB,
+    SAMPLE_AT,
+    SAMPLED_MB,
+    POD_FLOATS,
+) = range(18)
 
 # Pods, integers.
 (
@@ -56,8 +80,9 @@ CREATED, READY_AT, CLOCK, SEEN, SPEED, NEXT, MEM, CPU, DEADLINE, OPEN_UNTIL, CAC
     RESTARTS,
     BUSY_SCRAPED,
     BUSY_BEFORE,
+    ACTIVE,  # The runs among BUSY that are not waiting for the agent's pool.
     POD_INTS,
-) = range(15)
+) = range(16)
 
 # Times of a running request on its pod's clock.
 REPLY, PEAK_ON, PEAK_OFF, END, SLOT_TIMES = range(5)
@@ -113,8 +138,9 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     CACHE_LIMIT_MB,
     TOKENS_FRESH,
     TOKENS_CACHED,
+    DEPENDENCY_SPEED,
     WORLD_FLOATS,
-) = range(16)
+) = range(17)
 
 # The world, integers.
 (
@@ -143,8 +169,11 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     DONE_N,
     SENT_N,
     LEAVING_RUNS,
+    ACTIVE_N,
+    ABANDONED_N,
+    DRAWN,
     WORLD_INTS,
-) = range(26)
+) = range(29)
 
 # Constants of one run.
 (
@@ -160,15 +189,26 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     ERROR_AFTER,
     HANG_AFTER,
     THROTTLED_AFTER,
-    QUEUE_PER_POD,
+    ROUTING,
     CALLS_PER_MINUTE,
     TOKENS_PER_MINUTE,
     PEAK_SHARE,
     ITEM_MB,
     SECONDS_PER_TOKEN,
     STICKY,
+    CLOSE_WHEN_QUEUED,
+    POOL_SIZE,
+    TIMEOUT,
+    RETAINS_MEMORY,
+    PAGE_CACHE_PER_RUN,
+    RECLAIM_ABOVE,
+    MEM_NOISE,
+    SAMPLE_EVERY,
+    DEPENDENCY_LIMIT,
+    DEPENDENCY_FROM,
+    DEPENDENCY_UNTIL,
     CONSTANTS,
-) = range(20)
+) = range(31)
 
 # A breaker's settings: a window of 0 seconds counts the last `LEAST_CALLS` calls instead.
 THRESHOLD, OPEN_FOR, WINDOW, LEAST_CALLS, TRIALS, BREAKER_FIELDS = range(6)
@@ -198,12 +238,18 @@ class State(NamedTuple):
     """Input tokens that one found item spares request r."""
     fate: NDArray[np.int8]
     wait: NDArray[np.float32]
+    latency: NDArray[np.float32]
+    """Seconds from arrival to the response; NaN unless the run succeeded."""
     behind: NDArray[np.int32]
     """The next one in the same queue."""
     outage_begin: Floats
     outage_end: Floats
     outage_share: Floats
     start_up: Floats
+    draws: Floats
+    """Two rows of uniform random numbers; see `draws`."""
+    connections: Ints
+    """The pod at the other end of each keep-alive connection, or -1."""
     pods: Floats
     pod_ints: Ints
     newer: NDArray[np.int32]
@@ -238,7 +284,13 @@ class State(NamedTuple):
 
 
 def empty(
-    requests: dict[str, Any], constants: Floats, start_up: Floats, outages: tuple[Floats, Floats, Floats]
+    requests: dict[str, Any],
+    constants: Floats,
+    start_up: Floats,
+    outages: tuple[Floats, Floats, Floats],
+    *,
+    draws: Floats,
+    connections: int,
 ) -> State:
     """A world without pods at time 0.
 
@@ -247,6 +299,8 @@ def empty(
         constants: of this run.
         start_up: seconds that the n-th start of a pod takes.
         outages: begin, end and share of failing calls of each outage.
+        draws: uniform random numbers, of shape (2, DRAWS).
+        connections: number of keep-alive connections.
     """
     n, pods = len(requests["arrival"]), MOST_PODS
     rows = int(600 / constants[SCRAPE_EVERY]) + 16
@@ -255,16 +309,20 @@ def empty(
     world = np.zeros(WORLD_FLOATS)
     world[SETTINGS_AT] = np.inf
     world[NEXT_SECOND] = np.inf
+    world[DEPENDENCY_SPEED] = 1.0
     world[REQUEST_TOKENS], world[MODEL_TOKENS] = constants[CALLS_PER_MINUTE], constants[TOKENS_PER_MINUTE]
     return State(
         **requests,
         fate=np.zeros(n, np.int8),
         wait=np.full(n, np.nan, np.float32),
+        latency=np.full(n, np.nan, np.float32),
         behind=np.full(n, -1, np.int32),
         outage_begin=outages[0],
         outage_end=outages[1],
         outage_share=outages[2],
         start_up=start_up,
+        draws=draws,
+        connections=np.full(connections, -1, np.int64),
         pods=np.zeros((pods, POD_FLOATS)),
         pod_ints=np.zeros((pods, POD_INTS), np.int64),
         newer=np.full(lists, -1, np.int32),

@@ -108,12 +108,13 @@ def steps(world: World, noted: Timeline, replica_hours: float, step_seconds: flo
     kills = np.interp(edges, seconds, [0.0, *noted.oom_kills, float(s.ints[c.OOM_KILLS])])
     spared, fates = s.doomed == 0, {"timed_out": c.TIMED_OUT, "failed": c.FAILED, "killed": c.KILLED}
     fates["refused"] = c.REFUSED
-    badly = np.isin(s.fate, list(fates.values()))
+    fate = np.where(s.fate == c.ABANDONED, c.TIMED_OUT, s.fate)
+    badly = np.isin(fate, list(fates.values()))
     return Steps(
         step_seconds=step_seconds,
         arrivals=np.bincount(step, minlength=n).astype(np.float64),
         late=count(spared & ~badly & (s.wait > s.constants[c.LATE_AFTER])),
-        **{name: count(spared & (s.fate == fate)) for name, fate in fates.items()},
+        **{name: count(spared & (fate == value)) for name, value in fates.items()},
         unavoidable=count(~spared & badly),
         running=gauge(noted.running),
         queued=gauge(noted.queued),

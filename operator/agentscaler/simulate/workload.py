@@ -72,7 +72,7 @@ class Workload:
         until = min(model.first_window_seconds, self.duration_seconds)
         early = self.requests["arrival"] < until
         offered = float(self.held_seconds(model)[early].sum()) / until
-        return max(1, ceil(model.first_headroom * offered / model.workers))
+        return max(1, ceil(model.first_headroom * offered / model.parallel_runs))
 
 
 def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None) -> Workload:
@@ -91,6 +91,9 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
 
     arrival = np.ascontiguousarray(trace.arrivals_seconds, dtype=np.float64)
     service = _service(trace, model, stream(1), calls)
+    if (slow := variant.slowdown) is not None:
+        slowed = (slow.begin_seconds <= arrival) & (arrival < slow.end_seconds)
+        service = np.where(slowed, slow.factor * service, service)
     fail = stream(4).random(n)
     outages = _outages(trace.duration_seconds, model, stream(6)) if variant.outages else _no_outages()
     tokens = np.zeros(n)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from math import isfinite
+from math import inf, isfinite
+from zlib import crc32
 
 import numpy as np
 
@@ -11,7 +12,7 @@ from agentscaler.core.settings import Breaker
 from agentscaler.simulate import state as c
 from agentscaler.simulate.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM, begin, resize
 from agentscaler.simulate.kernel import advance
-from agentscaler.simulate.model import MEGABYTE, Queue, Variant
+from agentscaler.simulate.model import MEGABYTE, Routing, Variant
 from agentscaler.simulate.scrape import View
 from agentscaler.simulate.state import Floats
 from agentscaler.simulate.workload import Workload
@@ -65,8 +66,14 @@ class World:
         scrape_phase = phase % variant.scrape_seconds
         outages = workload.outages
         self.state = c.empty(
-            workload.requests, _constants(variant), workload.start_up, (outages.begin, outages.end, outages.share)
+            workload.requests,
+            _constants(variant),
+            workload.start_up,
+            (outages.begin, outages.end, outages.share),
+            draws=np.random.default_rng([workload.seed, crc32(workload.name.encode()), 10]).random((2, c.DRAWS)),
+            connections=variant.connections,
         )
+        self.warm_up_pod_seconds = 0.0
         self._scale_in = SCALE_IN[scale_in]
         ints, world = self.state.ints, self.state.world
         ints[c.WORKERS] = ints[c.NEW_WORKERS] = variant.model.workers
@@ -87,6 +94,9 @@ class World:
 
     def advance(self, until: float) -> None:
         """Let virtual time pass."""
+        if self.now < self.variant.warm_up_seconds <= until:
+            advance(self.state, float(self.variant.warm_up_seconds))
+            self.warm_up_pod_seconds = self.billed_seconds()
         advance(self.state, until)
 
     def view(self) -> View:
@@ -139,8 +149,9 @@ def _constants(variant: Variant) -> Floats:
     model, values = variant.model, np.zeros(c.CONSTANTS)
     values[c.MEM_BASE], values[c.MEM_RUN] = model.base_mb, model.run_mb
     values[c.MEM_LIMIT] = variant.memory_limit_bytes / MEGABYTE
-    values[c.CPU_LIMIT] = model.cpu_limit_cores
-    values[c.LATE_AFTER], values[c.GIVE_UP_AFTER] = model.late_after_seconds, model.give_up_after_seconds
+    values[c.CPU_LIMIT] = min(model.cpu_limit_cores, model.usable_cores)
+    values[c.LATE_AFTER], values[c.TIMEOUT] = model.late_after_seconds, model.timeout_seconds
+    values[c.GIVE_UP_AFTER] = model.queue_timeout_seconds
     values[c.PEAK_SHARE] = model.peak_share
     values[c.ITEM_MB] = variant.cache_item_mb if variant.cache_bytes else 0.0
     values[c.SECONDS_PER_TOKEN] = (model.call_per_1000_new_tokens - model.call_per_1000_cached_tokens) / 1000
@@ -150,6 +161,16 @@ def _constants(variant: Variant) -> Floats:
     values[c.DELIVERY] = model.delivery_seconds
     values[c.ERROR_AFTER], values[c.HANG_AFTER] = model.error_after_seconds, model.hang_after_seconds
     values[c.THROTTLED_AFTER] = model.throttled_after_seconds
-    values[c.QUEUE_PER_POD] = float(variant.queue is Queue.POD)
+    values[c.ROUTING] = list(Routing).index(variant.routing)
+    values[c.CLOSE_WHEN_QUEUED] = float(variant.close_when_queued)
+    values[c.POOL_SIZE] = model.pool_size or inf
+    values[c.RETAINS_MEMORY] = float(model.retains_memory)
+    values[c.PAGE_CACHE_PER_RUN] = model.page_cache_mb_per_run
+    values[c.RECLAIM_ABOVE] = model.page_cache_share * values[c.MEM_LIMIT]
+    values[c.MEM_NOISE], values[c.SAMPLE_EVERY] = model.memory_noise_mb, variant.memory_sample_seconds
+    values[c.DEPENDENCY_LIMIT] = inf
+    if (dependency := variant.dependency) is not None:
+        values[c.DEPENDENCY_LIMIT] = dependency.concurrency
+        values[c.DEPENDENCY_FROM], values[c.DEPENDENCY_UNTIL] = dependency.begin_seconds, dependency.end_seconds
     values[c.CALLS_PER_MINUTE], values[c.TOKENS_PER_MINUTE] = variant.calls_per_minute, variant.tokens_per_minute
     return values
