@@ -1,18 +1,22 @@
-"""The parts of the benchmark, run one after the other."""
+"""Run the parts of the benchmark."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from typing import TypeVar
 
 from rich.progress import Progress
 
 from agentscaler.simulate.clairvoyant import static_replicas
 from agentscaler.simulate.score import Row
-from benchmarks.control.cells import Entry, Group, case_of, each, rows_of
+from benchmarks.control import scenario_report
+from benchmarks.control.cells import PRODUCT, Entry, Group, case_of, each, rows_of
 from benchmarks.control.loads import AnyLoad
 from benchmarks.control.plan import OURS, Part
+from benchmarks.control.scenario_report import Outcome
+from benchmarks.control.scenarios import Scenario
 from benchmarks.control.table import Results
 from benchmarks.control.tuning import PAIR, Search, tuned
 from benchmarks.control.versions import Version
@@ -21,9 +25,24 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 
+class Only(StrEnum):
+    """A subset of the cells."""
+
+    OPERATOR = "operator"
+    BASELINES = "baselines"
+    """The cells that do not depend on the decision core."""
+
+    def select(self, part: Part) -> Part:
+        """Return the part without the other cells and without the targets that need them."""
+        ours = tuple(entry for entry in part.entries if entry.policy.startswith(PRODUCT))
+        if self is Only.BASELINES:
+            return replace(part, entries=tuple(entry for entry in part.entries if entry not in ours))
+        return replace(part, entries=ours, tuned=(), bar=part.bar and replace(part.bar, pair=None, rivals=()))
+
+
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """What is common to all parts."""
+    """The settings that all parts share."""
 
     loads: tuple[AnyLoad, ...]
     seeds: range
@@ -32,7 +51,7 @@ class Bench:
     versions: tuple[Version, ...] = ()
 
     def run(self, part: Part) -> tuple[Results, dict[str, list[Entry]]]:
-        """The rows of one variant, and the entries that were tuned for each load."""
+        """Return the rows of one part, and the entries that were tuned for each load."""
         found: dict[str, list[Entry]] = {load.name: [] for load in self.loads}
         for kind in part.tuned:
             if kind == "static":
@@ -56,18 +75,32 @@ class Bench:
             draws = [rows + more for rows, more in zip(draws, theirs, strict=True)]
         return Results(part.title, tuple(row for rows in draws for row in _with_pair(rows))), found
 
+    def run_scenarios(self, scenarios: Sequence[Scenario]) -> list[Outcome]:
+        """Run the agent scenarios and their references."""
+        cells = [(s.name, group) for s in scenarios for seed in self.seeds for group in scenario_report.groups(s, seed)]
+        found = self._all(scenario_report.TITLE, rows_of, [group for _, group in cells])
+        rows = [replace(row, trace=name) for (name, _), [row] in zip(cells, found, strict=True)]
+        return [
+            Outcome(
+                scenario,
+                [row for row in rows if row.trace == scenario.name and row.policy == PRODUCT],
+                [row for row in rows if row.trace == scenario.name and row.policy != PRODUCT],
+            )
+            for scenario in scenarios
+        ]
+
     def _all(self, title: str, function: Callable[[T], R], tasks: Sequence[T]) -> list[R]:
         bar = self.progress.add_task(title, total=len(tasks))
         return each(function, tasks, lambda: self.progress.advance(bar), self.processes)
 
 
 def static(group: Group) -> Entry:
-    """The fewest constant replicas for one draw."""
+    """Return the smallest constant replica count that meets the objective on one draw."""
     case = case_of(group)
     return Entry("static best", "static", (("replicas", static_replicas(case.workload, case.variant.model)),))
 
 
 def _with_pair(rows: list[Row]) -> list[Row]:
-    """Every row against the best fixed pair on the same draw, where that was run."""
+    """Add to each row its cost relative to the best fixed pair on the same draw, if that was run."""
     hours = next((row.replica_hours for row in rows if row.policy == PAIR), None)
     return [replace(row, cost_ratio_hindsight=row.replica_hours / hours) if hours else row for row in rows]

@@ -1,7 +1,8 @@
-"""Cells of the benchmark: one run each, kept outside of the work tree until what it depends on changes."""
+"""Cells of the benchmark. A cell is one simulation, cached outside the work tree until its inputs change."""
 
 from __future__ import annotations
 
+import ast
 import json
 import os
 from collections.abc import Callable, Iterable, Sequence
@@ -19,6 +20,7 @@ from agentscaler.simulate.policies import make
 from agentscaler.simulate.run import Case, prepare, simulate
 from agentscaler.simulate.score import Row
 from benchmarks.control.loads import AnyLoad, calls, draw
+from benchmarks.control.scenarios import RUN_SECONDS, RUN_SIGMA, Profile
 
 PROCESSES = 2
 FOLDER = Path(agentscaler.__file__).parent
@@ -41,7 +43,7 @@ R = TypeVar("R")
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One policy with its parameters. `label` stands in tables and rows."""
+    """One policy with its parameters. `label` appears in tables and rows."""
 
     label: str
     policy: str
@@ -62,18 +64,29 @@ def _hash(*parts: object) -> str:
     return sha256("\n".join(map(repr, parts)).encode()).hexdigest()
 
 
+def _code(file: Path) -> str:
+    """Return a module's code without comments and docstrings, so that editing them keeps the cache valid."""
+    tree = ast.parse(file.read_bytes())
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef):
+            node.body = [x for x in node.body if not (isinstance(x, ast.Expr) and isinstance(x.value, ast.Constant))]
+    return ast.dump(tree)
+
+
 def _sources(folder: str, without: Iterable[str] = ()) -> str:
     files = sorted((FOLDER / folder).rglob("*.py"))
-    return _hash(*(file.read_bytes() for file in files if file.name not in set(without)))
+    return _hash(*(_code(file) for file in files if file.name not in set(without)))
 
 
 BASELINES = ("behavior.py",)
-"""Of the core: what the baselines share with it."""
-ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *((FOLDER / "core" / name).read_bytes() for name in BASELINES))
-CORE = _hash(_sources("core"), (FOLDER / "simulate" / "product.py").read_bytes())
+"""The modules of the core that the baselines use too."""
+ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *(_code(FOLDER / "core" / name) for name in BASELINES))
+CORE = _hash(_sources("core"), _code(FOLDER / "simulate" / "product.py"))
 
 
 def _trace_sign(load: AnyLoad) -> str:
+    if isinstance(load, Profile):
+        return _hash(load, RUN_SECONDS, RUN_SIGMA)
     folder = suite.folder()
     file = getattr(load, "file", None)
     return _hash(load, (folder / file).stat().st_size if folder is not None and file is not None else None)
@@ -105,7 +118,7 @@ def cell_key(group: Group, entry: Entry) -> str:
 
 
 def rows_of(group: Group) -> list[Row]:
-    """The rows of a group, out of the store where they are."""
+    """Return the rows of a group, simulating only those that are not cached."""
     rows: dict[str, Row] = {}
     case: Case | None = None
     for entry in group.entries:
@@ -121,9 +134,11 @@ def rows_of(group: Group) -> list[Row]:
 
 
 def case_of(group: Group) -> Case:
-    """The workload, and what the clairvoyant pays for it (kept apart: variants share it)."""
+    """Return the workload and its clairvoyant cost, which is cached separately because variants share it."""
     trace = draw(group.load, group.seed)
     case = prepare(trace, group.variant, group.seed, calls(), reference=False)
+    if isinstance(group.load, Profile):  # Scenarios are compared with their own references.
+        return case
     key = _hash(ENGINE, "clairvoyant", _trace_sign(group.load), group.seed, group.variant.outages, group.variant.model)
     hours = _kept(key)
     if hours is None:
@@ -135,7 +150,7 @@ def case_of(group: Group) -> Case:
 def each(
     function: Callable[[T], R], tasks: Sequence[T], done: Callable[[], None], processes: int = PROCESSES
 ) -> list[R]:
-    """The results of all tasks, in their order, worked out side by side in new processes."""
+    """Run the tasks in parallel in new processes, and return their results in order."""
     with ProcessPoolExecutor(processes, mp_context=get_context("spawn")) as pool:
         futures = [pool.submit(function, task) for task in tasks]
         for _ in as_completed(futures):

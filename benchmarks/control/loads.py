@@ -1,4 +1,4 @@
-"""What the benchmark runs on: the public traces, or synthetic loads where they are not at hand."""
+"""The loads of the benchmark: the public traces, or synthetic loads if the traces are not available."""
 
 from __future__ import annotations
 
@@ -10,16 +10,17 @@ from agentscaler.simulate.state import Floats
 from agentscaler.simulate.suite import Load
 from agentscaler.simulate.workload import measured_calls
 from benchmarks.control.natures import Nature
+from benchmarks.control.scenarios import Profile
 
 
 @dataclass(frozen=True, slots=True)
 class Synthetic:
-    """A load made by a rule."""
+    """A load from `simulate.synthetic`."""
 
     name: str
 
 
-AnyLoad = Load | Synthetic | Nature
+AnyLoad = Load | Synthetic | Nature | Profile
 
 
 def loads(*, full: bool) -> tuple[AnyLoad, ...]:
@@ -29,7 +30,7 @@ def loads(*, full: bool) -> tuple[AnyLoad, ...]:
 
 
 def draw(load: AnyLoad, seed: int) -> Trace:
-    if isinstance(load, Nature):
+    if isinstance(load, Nature | Profile):
         return load.trace(seed)
     if isinstance(load, Synthetic):
         return replace(synthetic.trace(load.name, seed=seed), name=load.name)

@@ -1,10 +1,10 @@
-"""Which variants are run, by whom, and what is asked of them."""
+"""The parts of the benchmark that run on the traces: their variants, policies and targets."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agentscaler.simulate.model import MemoryLaw, Queue, StartUp, Variant, Workers
+from agentscaler.simulate.model import MemoryLaw, Routing, StartUp, Variant, Workers
 from benchmarks.control.bars import Bar
 from benchmarks.control.cells import Entry
 
@@ -14,21 +14,33 @@ HPA = Entry("HPA in-flight 70 %", "hpa-inflight")
 HPA_CPU = Entry("HPA CPU 80 %", "hpa-cpu")
 KEDA = Entry("KEDA", "keda")
 KPA = Entry("KPA", "kpa")
+HPA_BY_HAND = Entry("HPA 70 % of 20 workers", "hpa-inflight", (("workers", 20.0),))
+"""20 runs of 210 MB, with their peaks, fill about 80 % of the 6 GiB memory limit."""
+HPA_TARGETS = (
+    *(
+        Entry(f"HPA in-flight {percent} %", "hpa-inflight", (("target", percent / 100),))
+        for percent in (30, 40, 50, 60)
+    ),
+    HPA,
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One variant of the benchmark. `tuned` names the searches of `tuning.Search` that join it."""
+    """One variant of the benchmark, run on every trace."""
 
+    name: str
+    """Selects the part on the command line."""
     title: str
     variant: Variant
     entries: tuple[Entry, ...]
     bar: Bar | None
-    """None where no policy can keep the promise: then it compares, and judges nothing."""
+    """None if no policy can meet the objective. The part then only compares policies."""
     tuned: tuple[str, ...] = ()
+    """The kinds of `tuning.Search` whose best results join the entries."""
     outages: bool = False
     headline: bool = False
-    """Whether it stands in the first table, and other versions play it, too."""
+    """Whether the part appears in the summary table, and whether other checkouts run it too."""
 
 
 FROZEN = Variant()
@@ -37,7 +49,28 @@ HEAVY = Variant(workers=Workers.FREE, memory=MemoryLaw.HEAVY)
 
 PARTS = (
     Part(
-        "workers frozen, 15 s scrape",
+        "random-free",
+        "Random routing, free workers",
+        Variant(workers=Workers.FREE, routing=Routing.RANDOM),
+        (OURS, HPA_BY_HAND, HPA),
+        Bar(cost=0.72),
+        ("pair",),
+        headline=True,
+    ),
+    Part(
+        "random-8",
+        "Random routing, 8 workers",
+        Variant(routing=Routing.RANDOM),
+        (OURS, *HPA_TARGETS, KEDA, KPA),
+        Bar(late_traces=2, rivals=tuple(entry.label for entry in HPA_TARGETS)),
+        headline=True,
+    ),
+    Part("shared-free", "Shared queue, free workers", FREE, (OURS, HPA_BY_HAND, HPA), Bar(cost=0.66), headline=True),
+)
+MORE = (
+    Part(
+        "shared-8",
+        "Shared queue, 8 workers",
         FROZEN,
         (OURS, HPA, HPA_CPU, KEDA, KPA),
         Bar(cost=1.42, target=1.25, ramp_percent=1.5),
@@ -45,28 +78,39 @@ PARTS = (
         headline=True,
     ),
     Part(
-        "workers frozen, 5 s scrape",
+        "scrape-5s-8",
+        "Shared queue, 8 workers, 5 s scrape interval",
         Variant(scrape_seconds=5.0),
         (OURS, HPA),
         Bar(cost=1.42, target=1.24),
     ),
     Part(
-        "workers free, typical memory",
+        "pair-free",
+        "Shared queue, free workers, against the best fixed pair",
         FREE,
+        (OURS,),
+        Bar(pair=1.0, each_pair=True, lost_percent=0.1),
+        ("pair",),
+    ),
+    Part(
+        "heavy-free",
+        "Shared queue, free workers, heavy memory",
+        HEAVY,
         (OURS, HPA),
-        Bar(cost=0.64, pair=1.0, each_pair=True, lost_percent=0.1),
+        Bar(pair=1.2, ramp_percent=1.5),
         ("pair",),
         headline=True,
     ),
-    Part("workers free, heavy memory", HEAVY, (OURS, HPA), Bar(pair=1.2, ramp_percent=1.5), ("pair",), headline=True),
     Part(
-        "workers frozen, log-normal start-up",
+        "startup-8",
+        "Shared queue, 8 workers, log-normal startup",
         Variant(startup=StartUp.LOGNORMAL),
         (OURS, HPA, KPA),
         Bar(ramp_percent=1.5),
     ),
     Part(
-        "workers frozen, outages",
+        "outages-8",
+        "Shared queue, 8 workers, provider outages",
         Variant(outages=True),
         (OURS, FIXED_BREAKER, HPA, KPA),
         Bar(ramp_percent=1.5, actions=False),
@@ -74,40 +118,52 @@ PARTS = (
         headline=True,
     ),
     Part(
-        "workers free, a cache in each pod",
+        "cache-free",
+        "Shared queue, free workers, a cache in each pod",
         Variant(workers=Workers.FREE, cache_bytes=256 * 2**20, sticky=True),
         (OURS, HPA),
         Bar(),
         headline=True,
     ),
     Part(
-        "workers free, a provider's limit of 500 calls a minute",
+        "rate-limit-free",
+        "Shared queue, free workers, provider limit of 500 calls per minute",
         Variant(workers=Workers.FREE, calls_per_minute=500),
         (OURS, HPA),
         None,
         headline=True,
     ),
-)
-MORE = (
     Part(
-        "workers free, outages",
+        "outages-free",
+        "Shared queue, free workers, provider outages",
         Variant(workers=Workers.FREE, outages=True),
         (OURS, FIXED_BREAKER, HPA),
         Bar(actions=False),
         outages=True,
     ),
     Part(
-        "workers free, log-normal start-up",
+        "startup-free",
+        "Shared queue, free workers, log-normal startup",
         Variant(workers=Workers.FREE, startup=StartUp.LOGNORMAL),
         (OURS, HPA),
         Bar(),
     ),
     Part(
-        "workers free, heavy memory, 5 s scrape",
+        "heavy-scrape-5s-free",
+        "Shared queue, free workers, heavy memory, 5 s scrape interval",
         Variant(workers=Workers.FREE, memory=MemoryLaw.HEAVY, scrape_seconds=5.0),
         (OURS, HPA),
         Bar(),
     ),
-    Part("workers free, queue of each pod", Variant(workers=Workers.FREE, queue=Queue.POD), (OURS, HPA), Bar()),
-    Part("workers frozen, queue of each pod", Variant(queue=Queue.POD), (OURS, HPA), Bar()),
+    Part(
+        "least-loaded-free",
+        "Least-loaded routing, free workers",
+        Variant(workers=Workers.FREE, routing=Routing.LEAST_LOADED),
+        (OURS, HPA),
+        Bar(),
+    ),
+    Part(
+        "least-loaded-8", "Least-loaded routing, 8 workers", Variant(routing=Routing.LEAST_LOADED), (OURS, HPA), Bar()
+    ),
 )
+"""The parts that only `--full` runs."""

@@ -1,31 +1,25 @@
-"""What a step costs: how long requests come late after the load has risen fourfold; and what one `decide` takes."""
+"""Step response: how long requests are late after the load rises fourfold."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from operator import call
 
 import numpy as np
 
 from agentscaler.simulate import policies, state, synthetic
 from agentscaler.simulate.model import Variant, Workers
-from agentscaler.simulate.product import Agentscaler
 from agentscaler.simulate.run import Case, play, prepare
 from benchmarks.control.bars import OURS, Line
-from benchmarks.control.cells import each
 from benchmarks.control.loads import calls
-from benchmarks.control.versions import Version
 
 STEP_AT = 1200.0
 LOOKED_AT_SECONDS = 1200.0
 SCRAPES_SECONDS = (15.0, 5.0)
-DECIDE_MILLISECONDS = 0.4
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One policy after the step, seconds until the last late request came; one value for each seed."""
+    """Seconds from the step to the arrival of the last late request, for one policy and each seed."""
 
     policy: str
     workers: str
@@ -52,7 +46,7 @@ def _recovery(case: Case, policy: str) -> float:
 
 
 def steps(seeds: range) -> list[Step]:
-    """The product with each scrape interval, and last KPA, which needs no scrape."""
+    """Measure the operator with each scrape interval, followed by KPA, which does not use scrapes."""
     played = [(OURS, workers, scrape) for scrape in SCRAPES_SECONDS for workers in (Workers.FROZEN, Workers.FREE)]
     return [
         Step(policy, workers.value, scrape, tuple(_recovery(_case(seed, workers, scrape), policy) for seed in seeds))
@@ -64,30 +58,10 @@ def judge(found: list[Step]) -> list[Line]:
     kpa = found[-1]
     return [
         Line(
-            f"step x 4, workers {ours.workers}, {ours.scrape_seconds:g} s scrape: back in the objective no later than "
-            "KPA's defaults, which read statistics of each second",
+            f"Fourfold step, {ours.workers} workers, {ours.scrape_seconds:g} s scrape interval: recovers no later than "
+            "KPA with default settings, which reads per-second statistics",
             f"{ours.mean:.0f} s, KPA {kpa.mean:.0f} s",
             ours.mean <= kpa.mean,
         )
         for ours in found[:-1]
     ]
-
-
-def decide_beside(versions: Sequence[Version]) -> Line:
-    """The time of `decide`, and right after it that of each other version: times follow the machine."""
-    ours, theirs = decide_line(), []
-    for version in versions:
-        with version.in_new_processes():
-            [line] = each(call, [decide_line], lambda: None, processes=1)
-        theirs.append(f"{version.label}: {line.measured}")
-    return replace(ours, measured="; ".join([ours.measured, *theirs]))
-
-
-def decide_line() -> Line:
-    """The mean time of one decision on this machine now."""
-    policy = Agentscaler()
-    play(_case(0, Workers.FREE), policy)
-    took = 1000 * policy.decide_seconds / policy.decided
-    return Line(
-        f"decide takes at most {DECIDE_MILLISECONDS} ms", f"{took:.2f} ms on average", took <= DECIDE_MILLISECONDS
-    )

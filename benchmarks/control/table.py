@@ -15,7 +15,7 @@ GATE_PERCENT = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
-    """A value, and where 95 % of the bootstrap's values lie."""
+    """A value and its 95 % bootstrap interval."""
 
     value: float
     low: float
@@ -49,12 +49,17 @@ class Results:
     def cost(self, policy: str, trace: str) -> float:
         return self.mean(policy, trace, _cost)
 
+    def late_traces(self, policy: str) -> int:
+        """Count the traces on which the policy has more than 1 % of violations."""
+        traces = (trace for trace in self.traces if self.of(policy, trace))
+        return sum(self.mean(policy, trace, lambda row: row.violation_percent) > GATE_PERCENT for trace in traces)
+
     def worst(self, policy: str, value: Callable[[Row], float]) -> tuple[str, float]:
-        """The trace with the highest mean."""
+        """Return the trace with the highest mean, and that mean."""
         return max(((trace, self.mean(policy, trace, value)) for trace in self.traces), key=lambda found: found[1])
 
     def geometric(self, policy: str, value: Callable[[Row], float] | None = None) -> Estimate:
-        """Geometric mean over traces of the mean over seeds; whole seeds are drawn again, so that pairs stay."""
+        """Return the geometric mean over traces of the mean over seeds. The bootstrap resamples whole seeds."""
         value = value or _cost
         found = [[value(row) for row in self.of(policy, trace)] for trace in self.traces]
         table = np.array([values for values in found if values])
@@ -70,22 +75,22 @@ def _cost(row: Row) -> float:
 
 
 def markdown(results: Results) -> str:
-    """Cost over the clairvoyant @ violations in percent / actions per hour; above the gate the figure is struck out."""
+    """Render cost @ violations in percent / replica changes per hour. A cost with too many violations is struck out."""
     policies = results.policies
-    lines = [_line(["trace", *policies]), _line(["---"] * (len(policies) + 1))]
-    lines += [_line([trace, *(_cell(results, policy, trace) for policy in policies)]) for trace in results.traces]
-    lines.append(_line(["**geometric mean**", *(str(results.geometric(policy)) for policy in policies)]))
-    lines.append(_line(["traces above 1 %", *(str(_over(results, policy)) for policy in policies)]))
+    lines = [table_row(["trace", *policies]), table_row(["---"] * (len(policies) + 1))]
+    lines += [table_row([trace, *(_cell(results, policy, trace) for policy in policies)]) for trace in results.traces]
+    lines.append(table_row(["**geometric mean**", *(str(results.geometric(policy)) for policy in policies)]))
+    lines.append(table_row(["traces above 1 %", *(str(results.late_traces(policy)) for policy in policies)]))
     return "\n".join(lines)
 
 
 def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
-    """A line for each variant and policy (none named: all); actions and reversals of the worst trace, then means."""
-    columns = ["variant", "core", "cost", "over the best pair", "traces above 1 %", "actions/h", "reversals/h"]
+    """Render one row per variant and policy (default: all). Changes and reversals are those of the worst trace."""
+    columns = ["variant", "policy", "cost", "cost / best pair", "traces above 1 %", "changes/h", "reversals/h"]
     columns += ["violations %", "wasted calls %", "tokens billed %"]
-    lines = [_line(columns), _line(["---"] * len(columns))]
+    lines = [table_row(columns), table_row(["---"] * len(columns))]
     lines += [
-        _line([each.title, policy, *_summed_up(each, policy)])
+        table_row([each.title, policy, *_summed_up(each, policy)])
         for each in variants
         for policy in policies or each.policies
     ]
@@ -93,12 +98,15 @@ def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
 
 
 def _summed_up(results: Results, policy: str) -> list[str]:
+    missing = [trace for trace in results.traces if not results.of(policy, trace)]
+    partial = f" (without {', '.join(missing)})" if missing else ""
+    results = Results(results.title, tuple(results.of(policy)))  # A tuned policy may be missing on some traces.
     paired = Results(results.title, tuple(row for row in results.of(policy) if row.cost_ratio_hindsight))
     late = {trace: results.mean(policy, trace, lambda row: row.violation_percent) for trace in results.traces}
     rows = results.of(policy)
     billed = [row.tokens_billed_percent for row in rows if row.tokens_billed_percent is not None]
     return [
-        f"{results.geometric(policy).value:.3f}",
+        f"{results.geometric(policy).value:.3f}{partial}",
         f"{paired.geometric(policy, lambda row: row.cost_ratio_hindsight or 1.0).value:.3f}" if paired.rows else "-",
         ", ".join(f"{trace} {percent:.2f}" for trace, percent in late.items() if percent > GATE_PERCENT) or "none",
         f"{results.worst(policy, lambda row: row.actions_per_hour)[1]:.1f}",
@@ -110,23 +118,23 @@ def _summed_up(results: Results, policy: str) -> list[str]:
 
 
 def details(results: Results, policy: str) -> str:
-    """One policy, all figures."""
+    """Render all figures of one policy."""
     columns: dict[str, Callable[[Row], float]] = {
         "violations %": lambda row: row.violation_percent,
         "late %": lambda row: row.late_percent,
         "lost %": lambda row: row.lost_percent,
         "OOM kills": lambda row: row.oom_kills,
-        "lost task-s": lambda row: row.lost_seconds,
-        "actions/h": lambda row: row.actions_per_hour,
+        "lost run-seconds": lambda row: row.lost_seconds,
+        "changes/h": lambda row: row.actions_per_hour,
         "reversals/h": lambda row: row.reversals_per_hour,
         "worker changes/h": lambda row: row.worker_changes_per_hour,
         "recovery s": lambda row: row.recovery_seconds or 0.0,
         "tokens billed %": lambda row: row.tokens_billed_percent or 0.0,
     }
-    lines = [_line(["trace", "cost", *columns]), _line(["---"] * (len(columns) + 2))]
+    lines = [table_row(["trace", "cost", *columns]), table_row(["---"] * (len(columns) + 2))]
     for trace in results.traces:
         values = [f"{results.mean(policy, trace, value):.2f}" for value in columns.values()]
-        lines.append(_line([trace, str(_interval([_cost(row) for row in results.of(policy, trace)])), *values]))
+        lines.append(table_row([trace, str(_interval([_cost(row) for row in results.of(policy, trace)])), *values]))
     return "\n".join(lines)
 
 
@@ -146,13 +154,6 @@ def _cell(results: Results, policy: str, trace: str) -> str:
     return f"{shown} @{late:.2f} /{actions:.0f}"
 
 
-def _over(results: Results, policy: str) -> int:
-    return sum(
-        results.mean(policy, trace, lambda row: row.violation_percent) > GATE_PERCENT
-        for trace in results.traces
-        if results.of(policy, trace)
-    )
-
-
-def _line(cells: Iterable[str]) -> str:
+def table_row(cells: Iterable[str]) -> str:
+    """Render one row of a Markdown table."""
     return f"| {' | '.join(cells)} |"

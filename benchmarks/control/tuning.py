@@ -1,6 +1,7 @@
-"""The best of a grid for one trace, found on one seed: what a user would have to know in hindsight.
+"""Tune a baseline for one trace in hindsight, by a grid search on one seed.
 
-A pair has to keep the gate on the mean of all seeds, too: one that breaks it there is cheap for that.
+A fixed pair must also keep violations within 1 % on the mean of all seeds. Otherwise a pair that was lucky on one seed
+would win because it underprovisions.
 """
 
 from __future__ import annotations
@@ -8,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-from agentscaler.simulate.hindsight import Pair, best_pair
-from agentscaler.simulate.model import Variant
+from agentscaler.simulate.hindsight import LIMITS, Pair, best_pair
+from agentscaler.simulate.model import MemoryLaw, Variant
 from agentscaler.simulate.score import Row
 from benchmarks.control.cells import Entry, Group, rows_of
 from benchmarks.control.loads import AnyLoad
@@ -20,11 +21,13 @@ GATE_PERCENT = 1.0
 TARGETS = (0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 1.0)
 HPA_WINDOWS = (0, 60, 300)
 KPA_WINDOWS = (60, 120, 300)
+TYPICAL_LIMITS = (16, 20, 24)
+"""Worker counts to try with typical memory. Fewer cost more, and 28 runs with their peaks exceed the memory limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """What is to be tuned: `hpa`, `kpa` or `pair`."""
+    """One search. `kind` is `hpa`, `kpa` or `pair`."""
 
     load: AnyLoad
     variant: Variant
@@ -33,10 +36,11 @@ class Search:
 
 
 def tuned(search: Search) -> Entry | None:
-    """The cheapest entry within the gate; where none is, that with the fewest violations, or no pair."""
+    """Return the cheapest entry within 1 % of violations, else the one with the fewest (None for a pair)."""
     run = partial(_row, search)
     if search.kind == "pair":
-        found = best_pair(lambda pair: run(_pair(pair)), holds=partial(_holds, search))
+        limits = TYPICAL_LIMITS if search.variant.memory is MemoryLaw.TYPICAL else LIMITS
+        found = best_pair(lambda pair: run(_pair(pair)), limits, holds=partial(_holds, search))
         return None if found is None else _pair(found)
     policy, name, windows = (
         ("hpa-inflight", "stabilization_seconds", HPA_WINDOWS)
@@ -53,7 +57,7 @@ def tuned(search: Search) -> Entry | None:
 
 
 def _pair(found: Pair) -> Entry:
-    """The HPA on running work with a fixed worker limit."""
+    """Return the HPA on in-flight runs with a fixed worker limit."""
     return Entry(PAIR, "hpa-inflight", (("target", found.target), ("workers", float(found.limit))))
 
 

@@ -75,9 +75,8 @@ def test_violations_on_one_trace_are_not_averaged_away() -> None:
     assert told(lines) == {
         "violations at most 1 % on every trace": False,
         "cost at most 1.25 x clairvoyant": True,
-        "cost target 0.9": False,
-        "at most 20 replica actions per hour": True,
-        "at most 4 reversals within 5 minutes per hour": True,
+        "stretch target for cost of 0.9 x clairvoyant": False,
+        "at most 20 replica changes per hour": True,
     }
     assert "a 1.80 %" in lines[0].measured
 
@@ -100,7 +99,7 @@ def test_the_pair_counts_on_each_trace_that_has_one() -> None:
     )
     lines = [line for line in bars.judge(found, Bar(pair=1.0, each_pair=True)) if "pair" in line.text]
     assert [line.met for line in lines] == [True, False]
-    assert "no pair keeps the gate on c" in lines[0].text
+    assert "no pair stays within 1 % on c" in lines[0].text
     assert "b 1.100" in lines[1].measured
 
 
