@@ -19,7 +19,7 @@ from agentscaler.frameworks.describe import describe
 from agentscaler.frameworks.effective import effective
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.read.live_state import ConflictFacts, LiveState
-from agentscaler.kube.read.live_state_parser import deployment_facts
+from agentscaler.kube.read.live_state_parser import deployment_facts, pod_facts
 from agentscaler.kube.stored import settings_file
 from agentscaler.kube.watch.store import project
 from agentscaler.kube.write import status_conditions, status_document
@@ -335,3 +335,13 @@ def test_signals_are_rounded_for_people() -> None:
     shown = {each["name"]: each for each in built["signals"]}
     assert shown[str(SignalName.IN_FLIGHT)]["value"] == "2.12"
     assert shown[str(SignalName.MEMORY_MAX_BYTES)]["value"] == "123000000"
+
+
+@pytest.mark.parametrize(("age", "reason"), [(60, "PodsStarting"), (300, "PodsNotComing")])
+def test_reconciling_names_a_pod_that_is_overdue(age: float, reason: str) -> None:
+    waiting = {"name": "agent", "state": {"waiting": {"reason": "ImagePullBackOff"}}}
+    pod = pod_facts({"metadata": {"uid": "p", "name": "one-6"}, "status": {"containerStatuses": [waiting]}})
+    built = build(inputs(seen=live(6, 5, pods=(replace(pod, created_at=START - age),))), replicas=6)
+    (reconciling,) = (each for each in built["conditions"] if each["type"] == "Reconciling")
+    assert (reconciling["status"], reconciling["reason"]) == ("True", reason)
+    assert ("ImagePullBackOff of container agent" in reconciling["message"]) == (reason == "PodsNotComing")

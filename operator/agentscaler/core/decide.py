@@ -27,6 +27,7 @@ from agentscaler.core.limits import Cause, limits
 from agentscaler.core.memory import Change, Memory
 from agentscaler.core.modes import applied, inside, kept_by_hand
 from agentscaler.core.observation import Observation
+from agentscaler.core.pods import starting_pods
 from agentscaler.core.policy import Policy
 from agentscaler.core.replicas import size_fleet, slots
 from agentscaler.core.report import conditions, diagnose, hpa_replicas, reason_and_summary
@@ -101,6 +102,7 @@ def _remembered(s: Scene, settings: Settings) -> Memory:
         decided_at=s.now,
         tuned_at=s.now if tuned else memory.tuned_at,
         changes=(*changes, Change(s.now, more)) if more else changes,
+        starting_pods=tuple(pod.name for pod in starting_pods(s)),
         cut_tokens=tokens_after(s, gone=-more),
         open_order=order if is_open else None,
     )

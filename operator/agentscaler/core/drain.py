@@ -1,4 +1,4 @@
-"""Runs that end with their pod: scale-in cuts those that outlive its grace period, and may cut few."""
+"""The budget for runs that scale-in interrupts ("cuts") because they outlast the pod's termination grace period."""
 
 from __future__ import annotations
 
@@ -9,45 +9,73 @@ from agentscaler.core.observation import SignalName
 from agentscaler.core.scene import Scene
 
 CUT_SHARE = 0.0004
-"""Share of the runs that scale-in may cut, a 25th of what a promise of 99 % leaves. It is saved up for an hour."""
+"""Share of runs that scale-in may interrupt: a 25th of the error budget of a 99 % SLO. It accrues for up to an hour."""
 LONGEST_DRAIN_SECONDS = 12 * 3600.0
-"""A pod whose runs never end may go after so long."""
+"""In this time the budget grows by at least one run, or by a whole pod's runs if no run ever ends."""
 
 
 def cut_runs(s: Scene) -> float:
-    """Runs that are expected to be cut with the emptiest pod: those that outlive its grace period.
-
-    Of runs in flight the share that needs longer than g is 1 - E[min(D, g)] / E[D]: the residual life of renewals.
-    """
-    # Where runs go on and none has ended, nobody knows how long they take.
-    unknown = LONGEST_DRAIN_SECONDS if s.value(SignalName.REQUEST_RATE_600) == 0 else 0.0
-    service, work = s.value(SignalName.SERVICE_TIME) or unknown, s.work
-    if not service or work is None:
+    """Return the number of runs that removing the least loaded pod is expected to interrupt."""
+    if s.work is None or not s.work.running:
         return 0.0
-    mean = work.running / s.serving_pods
-    return max(1.0 - _work_within_grace(s, service) / service, 0.0) * max(mean - sqrt(mean), mean / 2)
+    share = max(_share_by_duration(s), _share_by_throughput(s, s.work.running), 0.0)
+    mean = s.work.running / s.serving_pods
+    return share * max(mean - sqrt(mean), mean / 2)
 
 
 def idle_pods(s: Scene) -> int:
-    """Pods that surely run nothing: scale-in takes them first."""
-    return max(s.serving_pods - ceil(s.work.running + s.work.queued), 0) if s.work is not None else 0
+    """Return the number of replicas that certainly have no runs. Scale-in removes them first."""
+    if s.work is None:
+        return 0
+    return _unstarted_replicas(s) + max(s.serving_pods - ceil(s.work.running + s.work.queued), 0)
 
 
 def tokens_after(s: Scene, gone: int) -> float:
-    """Runs that may be cut: they come with those that end, and go with the pods that go."""
+    """Return the budget after this decision: completed runs add to it, and the `gone` removed pods spend it."""
     earned, each = CUT_SHARE * s.amount(SignalName.REQUEST_RATE_60), cut_runs(s)
-    tokens = s.memory.cut_tokens + max(earned, each / LONGEST_DRAIN_SECONDS) * s.elapsed
+    # A small service earns too little ever to remove a pod. Runs that do end are healthy sessions, and are spared.
+    floor = (min(each, 1.0) if s.amount(SignalName.REQUEST_RATE_600) else each) / LONGEST_DRAIN_SECONDS
+    tokens = s.memory.cut_tokens + max(earned, floor) * s.elapsed
     return max(min(tokens - each * max(gone - idle_pods(s), 0), max(1.5 * each, earned * LASTING_SECONDS)), 0.0)
 
 
+def _unstarted_replicas(s: Scene) -> int:
+    """Count the replicas that have never been ready: Pending, starting, or not even created.
+
+    A pod that lost readiness may still have runs. Without the list of pods, the two cannot be told apart.
+    """
+    if not s.target.pods:
+        return 0
+    return max(s.target.replicas - s.serving_pods - sum(pod.was_ready for pod in s.target.pods), 0)
+
+
+def _share_by_duration(s: Scene) -> float:
+    """Estimate the share of in-flight runs that outlast the grace period g, from the durations D of completed runs.
+
+    By renewal theory (residual life) it is 1 - E[min(D, g)] / E[D].
+    """
+    service = s.value(SignalName.SERVICE_TIME)
+    return 1.0 - _work_within_grace(s, service) / service if service else 0.0
+
+
+def _share_by_throughput(s: Scene, running: float) -> float:
+    """Estimate the same share from how many runs complete within one grace period. It is negative for short runs.
+
+    Few long sessions end in ten minutes, and those may all be short ones. Their durations then say nothing about the
+    sessions that are still open, but their number does.
+    """
+    rate = s.value(SignalName.REQUEST_RATE_600)
+    return 0.0 if rate is None else 1.0 - rate * s.target.grace_seconds / running
+
+
 def _work_within_grace(s: Scene, service_seconds: float) -> float:
-    """E[min(D, g)]: trapezoids under the survival curve of the durations; without a histogram, an exponential law."""
+    """Return E[min(D, g)]: the area under the durations' survival curve, which is exponential without a histogram."""
     buckets, grace = s.observation.service_buckets, s.target.grace_seconds
     if len(buckets) < 2 or buckets[-1][1] <= 0:
         return service_seconds * (1.0 - exp(-grace / service_seconds))
     area, bound, below = 0.0, 0.0, 0.0
     for upper, share in buckets:
-        if upper > grace:  # towards a bound that is infinite the share stays as it is
+        if upper > grace:  # toward an infinite bound the share stays constant
             return area + (grace - bound) * (1.0 - below - (share - below) * (grace - bound) / (upper - bound) / 2)
         area, bound, below = area + (upper - bound) * (1.0 - (below + share) / 2), upper, share
     return area + (grace - bound) * (1.0 - below)

@@ -50,7 +50,7 @@ class Cause(Enum):
     STILL_FITS = Reason.WITHIN_TOLERANCE, "the load still fits, and scale-out starts when almost all workers are busy"
     RUNNING_RUNS = (
         Reason.DRAINING,
-        "removing a busy pod would interrupt about {runs:.2g} runs that outlast its {grace:.0f} s grace period",
+        "removing a busy pod would interrupt about {runs:.3g} runs (terminationGracePeriodSeconds is {grace:.0f})",
     )
     FAILING_PROVIDER = (
         Reason.HOLDING_DEPENDENCY,

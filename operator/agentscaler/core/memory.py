@@ -151,9 +151,11 @@ class Memory:
     """When a call to the provider last ended."""
     grown: Sample | None = None
     """Since when pods have held more than their runs explain, and the bytes of a run once that is sure; else 0."""
+    starting_pods: tuple[str, ...] = ()
+    """Names of the pods that had never been ready at the last decision."""
 
 
-LAST_MINUTES = ("known_since", "recalled_since", "work", "peaks", "needs", "called_at", "grown")
+LAST_MINUTES = ("known_since", "recalled_since", "work", "peaks", "needs", "called_at", "grown", "starting_pods")
 """What a restart reads from Prometheus again, or begins anew."""
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, told
+from agentscaler.core.pods import patience_seconds
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.manifests.gate_sidecar import CONTAINER
 from agentscaler.kube.read.live_state import DeploymentFacts
@@ -209,6 +210,8 @@ def _reconciling(inputs: Inputs, outcome: Outcome, stalled: Condition) -> Condit
         return Condition(kind, False, stalled.reason, "nothing moves until what Stalled names is mended")
     if deployment is None:
         return Condition(kind, True, Reason.PROGRESSING, "the Deployment is being made")
+    if overdue := _overdue_pods(inputs):
+        return Condition(kind, True, Reason.PODS_NOT_COMING, overdue)
     if deployment.rolling_out:
         return Condition(kind, True, Reason.ROLLING_OUT, "pods of the current template replace older ones")
     if deployment.changing or outcome.replicas != deployment.replicas:
@@ -219,6 +222,16 @@ def _reconciling(inputs: Inputs, outcome: Outcome, stalled: Condition) -> Condit
     if outcome.delivered.waiting:
         return Condition(kind, True, Reason.WAITING_FOR_REPORT, outcome.delivered.condition.message)
     return Condition(kind, False, Reason.STABLE, "what is asked for is there")
+
+
+def _overdue_pods(inputs: Inputs) -> str:
+    """Describe pods that should have started long ago, even if too few of them to stall scaling; else return ""."""
+    created_before = inputs.now - patience_seconds(inputs.before.learned)
+    for pod in inputs.live.pods:
+        if pod.current and not (pod.ready or pod.was_ready or pod.terminating) and pod.created_at < created_before:
+            cause = f" ({pod.stuck.kind})" if pod.stuck else ""
+            return f"Some pods are not becoming ready{cause}. Run `kubectl describe pod {pod.name}` for details."
+    return ""
 
 
 def _ready(inputs: Inputs, outcome: Outcome, found: Mapping[ConditionType, Condition]) -> Condition:
