@@ -71,6 +71,38 @@ async def test_runs_are_limited_queued_refused_and_counted() -> None:
     assert 'agent_rejected_total{reason="queue_full"} 1.0' in metrics
 
 
+async def test_connections_are_closed_only_while_there_is_a_queue() -> None:
+    agent = Agent()
+    async with serving(agent.app(workers=1)) as url, httpx.AsyncClient(base_url=url, timeout=30) as client:
+        runs = [asyncio.create_task(client.post("/runs")) for _ in range(3)]
+        await until(lambda: any(run.done() for run in runs), "one run is active, one is queued and one is rejected")
+        assert "connection" not in (await client.get("/")).headers
+        agent.go.set()
+        assert [each.headers["connection"] for each in await asyncio.gather(*runs)] == ["close"] * 3
+        assert "connection" not in (await client.post("/runs")).headers
+
+
+@pytest.mark.parametrize(("version", "expected"), [("1.1", [b"close"]), ("2", [])])
+async def test_the_connection_header_is_sent_once_and_only_over_http1(version: str, expected: list[bytes]) -> None:
+    own_headers = [(b"connection", b"keep-alive")] if version == "1.1" else []
+    seen: list[list[bytes]] = []
+
+    async def app(_scope: Any, _receive: Any, send: Any) -> None:
+        await asyncio.sleep(0.01)
+        await send({"type": "http.response.start", "status": 200, "headers": own_headers})
+
+    async def send(message: Any) -> None:
+        if message["type"] == "http.response.start":
+            seen.append([value for name, value in message["headers"] if name == b"connection"])
+
+    defaults = Settings(workers=WorkerSettings(max_concurrent=1))
+    scope = {"type": "http", "http_version": version, "method": "POST", "path": "/"}
+    async with Runtime(defaults=defaults, queue_size=1, memory_limit_bytes=2**40) as runtime:
+        middleware = Middleware(app, runtime)
+        await asyncio.gather(*(middleware(scope, asyncio.Queue[Any]().get, send) for _ in range(3)))
+    assert seen == [expected] * 3
+
+
 @pytest.mark.parametrize(("path", "runs"), [("/talk", 1), ("/never", 0)])
 async def test_a_websocket_is_a_run_and_other_paths_are_none(path: str, runs: int) -> None:
     agent = Agent()

@@ -12,7 +12,7 @@ from aiohttp import ClientError, web
 from agentscaler.gate.agent import Agent, AgentAwayError
 from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.tunnel import tunnel
-from agentscaler_runtime import RejectedError, Runs, Runtime
+from agentscaler_runtime import RejectedError, Run, Runs, Runtime
 
 WAITED: Final = "X-Queue-Wait-Seconds"
 """Header of the answer to a run: how long it waited for a worker."""
@@ -39,7 +39,7 @@ class Door:
                 answer = Answer()
                 answer.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
                 try:
-                    given = await self._pass(request, answer, socket=socket)
+                    given = await self._pass(request, answer, socket=socket, run=run)
                 except asyncio.CancelledError:
                     if answer.prepared and answer.status < 500:
                         # Its caller has read enough: many close a stream at its last event, before the agent does.
@@ -49,7 +49,9 @@ class Door:
                     run.fail()
                 return self._last(given)
         except RejectedError as refused:
-            return self._last(refusal(503, f"no run was started: {refused.reason}", refused.retry_after_seconds))
+            rejection = refusal(503, f"no run was started: {refused.reason}", refused.retry_after_seconds)
+            rejection.force_close()  # so that the retry can reach another pod
+            return rejection
 
     def _last(self, answer: web.StreamResponse) -> web.StreamResponse:
         """While the gate drains, each answer is the last one on its connection: the caller's next goes elsewhere."""
@@ -57,7 +59,9 @@ class Door:
             answer.force_close()
         return answer
 
-    async def _pass(self, request: web.BaseRequest, answer: Answer, *, socket: bool = False) -> web.StreamResponse:
+    async def _pass(
+        self, request: web.BaseRequest, answer: Answer, *, socket: bool = False, run: Run | None = None
+    ) -> web.StreamResponse:
         try:
             async with self._agent.answer(request, upgrade="websocket" if socket else "") as theirs:
                 if socket and theirs.status == 101:
@@ -67,6 +71,10 @@ class Door:
                 answer.set_status(theirs.status, theirs.reason)
                 answer.headers.extend(end_to_end(theirs.headers))
                 self._last(answer)
+                # Decided only here, before the headers are sent. A close that they did not announce would race with
+                # the client's next request.
+                if run is not None and self._runtime.should_close_connection(run):
+                    answer.force_close()
                 try:
                     await pass_on(request, theirs, answer)
                 except ConnectionError:  # of the caller, who hangs up; what the agent cuts is no such error

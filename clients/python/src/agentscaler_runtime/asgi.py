@@ -66,19 +66,27 @@ class Middleware:
             except RejectedError as refusal:
                 await _refuse(scope, send, refusal)
                 return
-            await self._app(scope, receive, _watched(run, send))
+            await self._app(scope, receive, self._wrap_send(scope, run, send))
+
+    def _wrap_send(self, scope: Message, run: Run, send: Send) -> Send:
+        async def forward(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                if message["status"] >= 500:
+                    run.fail()
+                waited = (b"x-queue-wait-seconds", f"{run.queue_wait_seconds:.3f}".encode())
+                headers = [*message.get("headers", ()), waited]
+                if _is_http1(scope) and self._runtime.should_close_connection(run):
+                    headers = [each for each in headers if each[0].lower() != b"connection"]
+                    headers.append((b"connection", b"close"))
+                message = {**message, "headers": headers}
+            await send(message)
+
+        return forward
 
 
-def _watched(run: Run, send: Send) -> Send:
-    async def pass_on(message: Message) -> None:
-        if message["type"] == "http.response.start":
-            if message["status"] >= 500:
-                run.fail()
-            waited = (b"x-queue-wait-seconds", f"{run.queue_wait_seconds:.3f}".encode())
-            message = {**message, "headers": [*message.get("headers", ()), waited]}
-        await send(message)
-
-    return pass_on
+def _is_http1(scope: Message) -> bool:
+    """Return whether the response may have a Connection header. HTTP/2 and HTTP/3 forbid it."""
+    return scope.get("http_version", "1.1") in {"1.0", "1.1"}
 
 
 async def _refuse(scope: Message, send: Send, refusal: RejectedError) -> None:
@@ -87,7 +95,10 @@ async def _refuse(scope: Message, send: Send, refusal: RejectedError) -> None:
         return
     body = json.dumps({"error": {"message": f"no run was started: {refusal.reason}", "type": "agentscaler"}}).encode()
     retry_after = str(max(1, math.ceil(refusal.retry_after_seconds)))
-    await _answer(send, 503, body, {"content-type": "application/json", "retry-after": retry_after})
+    headers = {"content-type": "application/json", "retry-after": retry_after}
+    if _is_http1(scope):
+        headers["connection"] = "close"  # so that the retry can reach another pod
+    await _answer(send, 503, body, headers)
 
 
 async def _answer(send: Send, status: int, body: bytes, headers: dict[str, str] | None = None) -> None:

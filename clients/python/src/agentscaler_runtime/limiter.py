@@ -78,7 +78,7 @@ class WorkerLimiter:
         """Waits for a worker; who gets one must `release` it.
 
         Returns:
-            The wait in seconds.
+            The wait in seconds. It is exactly 0 if a worker was free.
 
         Raises:
             RejectedError: The queue is full, or the run was refused while it waited.
@@ -87,7 +87,8 @@ class WorkerLimiter:
         # Who waits already comes first, even if a worker is free while memory is short.
         if not self._waiters and self._takes_worker(arrived_at, waits=False):
             self._start()
-            return self._observe(arrived_at)
+            self._metrics.queue_wait.observe(0.0)
+            return 0.0
         if len(self._waiters) >= self._queue_size:
             raise RejectedError(RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
         waiter = _Waiter(arrived_at, asyncio.get_running_loop().create_future())

@@ -43,7 +43,7 @@ class Run:
     """One admitted run.
 
     Attributes:
-        queue_wait_seconds: How long it waited for its worker.
+        queue_wait_seconds: How long the run waited for a worker. It is exactly 0 if a worker was free.
     """
 
     def __init__(self, queue_wait_seconds: float) -> None:
@@ -253,6 +253,17 @@ class Runtime:
             self.metrics.requests.labels(status).inc()
             self.metrics.duration.labels(status).observe(time.monotonic() - arrived_at)
             self._limiter.release()
+
+    def should_close_connection(self, run: Run) -> bool:
+        """Return whether the response to this run should carry `Connection: close`.
+
+        A Kubernetes Service picks a pod once per connection, so a keep-alive client never reaches new pods. Closing
+        the connections of a pod that has a queue makes its clients reconnect until they find a pod without one.
+
+        Call this just before the response headers are sent. The run's own wait counts too, because a stream sends its
+        headers right after it leaves the queue, when the queue may be empty for a moment.
+        """
+        return run.queue_wait_seconds > 0 or self._limiter.waiting > 0
 
     def provider(self, name: str) -> Provider:
         """The model provider of that name, with a circuit breaker of its own, made when it is first asked for.
