@@ -53,9 +53,10 @@ class Body:
 
 
 class Generator:
-    """Sends `POST /run` at random times to the ready pod with the fewest of its own outstanding requests.
+    """Sends `POST /run` at random times, and routes as a Kubernetes Service does.
 
-    Requests that a pod never took (connection refused) go to another one, as a proxy does; nothing else is retried.
+    Each new connection goes to a random ready pod, regardless of its load. If the pod refuses the connection, the
+    request goes to another pod. Nothing else is retried.
 
     Args:
         endpoints_url: The fleet's `/endpoints` with namespace and name; None: a Service picks the pods.
@@ -63,10 +64,13 @@ class Generator:
         rate_per_second: Mean arrivals; 0 is silence.
         max_duration_seconds: After that nothing more is sent.
         timeout_seconds: Of one request.
-        seed: Of arrival times, ties and keys.
+        seed: Seed for arrival times, routing and keys.
         body: See `set_body`.
-        keep_connections: Whether a connection serves one request after the other. It may be stale, which is a loss that
-            only a server can spare its callers that says when it goes.
+        keep_connections: Whether connections are reused. It needs `service_url`. A request on a stale connection is
+            lost, unless the server announces that it closes the connection.
+
+    Raises:
+        ValueError: `keep_connections` is set without `service_url`.
     """
 
     def __init__(
@@ -81,8 +85,10 @@ class Generator:
         body: Body = Body(),
         keep_connections: bool = False,
     ) -> None:
+        if keep_connections and service_url is None:
+            # The pod would be picked for each request, which would hide that keep-alive clients stay with their pod.
+            raise ValueError("keep_connections needs a Service: without one, each request opens its own connection")
         self.records: list[Record] = []
-        self.outstanding: Counter[str] = Counter()
         self.dropped: list[float] = []
         """When requests were due that were not sent, because too many were outstanding."""
         self._endpoints_url = endpoints_url
@@ -90,8 +96,8 @@ class Generator:
         self._timeout_seconds = timeout_seconds
         self._keep_connections = keep_connections
         # Three streams: neither answers nor keys may change when the next request comes.
-        self._arrivals, self._ties, self._keys = (
-            random.Random(f"{seed} {use}") for use in ("arrivals", "ties", "keys")
+        self._arrivals, self._routing, self._keys = (
+            random.Random(f"{seed} {use}") for use in ("arrivals", "routing", "keys")
         )
         self._changed = asyncio.Event()
         self._endpoints: dict[str, str] = {} if service_url is None else {SERVICE: service_url}
@@ -167,7 +173,6 @@ class Generator:
                 candidate = self._pick(refused)
                 if candidate is None:
                     break
-                self.outstanding[candidate] += 1
                 try:
                     status, queue_wait = await _post(session, self._endpoints[candidate], body)
                 except aiohttp.ClientConnectorError:
@@ -176,8 +181,6 @@ class Generator:
                 else:
                     pod = candidate
                     break
-                finally:
-                    self.outstanding[candidate] -= 1
         finally:
             self._in_flight -= 1
         now = time.time()
@@ -185,10 +188,7 @@ class Generator:
 
     def _pick(self, refused: Iterable[str]) -> str | None:
         names = sorted(self._endpoints.keys() - set(refused))
-        if not names:
-            return None
-        fewest = min(self.outstanding[name] for name in names)
-        return self._ties.choice([name for name in names if self.outstanding[name] == fewest])
+        return self._routing.choice(names) if names else None
 
     def _draw_body(self) -> dict[str, Any]:
         body: dict[str, Any] = {}

@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from itertools import pairwise
 
 import pytest
 from aiohttp import web
@@ -129,12 +130,18 @@ async def test_a_new_rate_takes_effect_at_once() -> None:
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def test_the_pod_with_the_fewest_outstanding_requests_is_taken() -> None:
+async def test_pods_are_picked_at_random_regardless_of_their_load() -> None:
     async with pods_that(stuck=hang, free=answer) as url:
-        generator = Generator(url, rate_per_second=50, max_duration_seconds=0.5, timeout_seconds=1)
+        generator = Generator(url, rate_per_second=200, max_duration_seconds=1, timeout_seconds=1)
         await generator.run()
-    by_pod = Counter(record.pod for record in generator.records)
-    assert by_pod["free"] > 5 * by_pod["stuck"]
+    pods = [record.pod for record in sorted(generator.records)]
+    assert 0.4 < pods.count("stuck") / len(pods) < 0.6
+    assert 0.35 < sum(a == b for a, b in pairwise(pods)) / len(pods) < 0.65  # round robin would give 0
+
+
+def test_keep_alive_needs_a_service() -> None:
+    with pytest.raises(ValueError, match="needs a Service"):
+        Generator("http://127.0.0.1:1", rate_per_second=1, max_duration_seconds=1, keep_connections=True)
 
 
 async def test_a_pod_that_refuses_the_connection_is_passed_over() -> None:
