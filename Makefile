@@ -9,6 +9,7 @@ N ?= 1000
 JSON ?=
 EFFORT ?= 10
 FRAMEWORKS := e2e/scenarios/test_frameworks.py
+CAPACITY := e2e/scenarios/test_capacity.py
 
 # The parts of the harness talk on loopback, where no proxy can follow; and files here are UTF-8 in every locale.
 export no_proxy := 127.0.0.1,localhost,$(or $(no_proxy),$(NO_PROXY))
@@ -18,7 +19,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test search e2e e2e-frameworks check format generate lock image bench-scale bench-gate bench-control clean
+.PHONY: help linux setup tools demo test search e2e e2e-frameworks e2e-capacity check format generate lock image bench-scale bench-gate bench-control clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -49,10 +50,13 @@ search: setup ## Search the decision core's properties for new faults (EFFORT=20
 	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/test_core_state.py tests/unit/test_core_external.py tests/unit/test_core_schedules.py
 
 e2e: tools ## Scenarios on kind: real containers, a kubelet, the image and the chart (root and docker.io, or a Docker of yours; FULL=1 with those of e2e-frameworks)
-	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 $(if $(FULL),,--ignore=$(FRAMEWORKS)) e2e/scenarios
+	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(CAPACITY) $(if $(FULL),,--ignore=$(FRAMEWORKS)) e2e/scenarios
 
 e2e-frameworks: tools ## An agent for each framework behind its gate, on kind
 	$(BIN)/python -m pytest --capture=sys --verbose $(FRAMEWORKS)
+
+e2e-capacity: tools ## Scale a gunicorn service with 4 sync workers on kind, with default settings (about 25 minutes)
+	$(BIN)/python -m pytest --capture=sys --verbose $(CAPACITY)
 
 check: setup ## Lint, types, layers, drift of generated files, lines and links of the docs
 	$(BIN)/ruff check
@@ -95,6 +99,7 @@ lock: ## Resolve the dependencies again
 	$(COMPILE) -c requirements.lock -o requirements-operator.lock pyproject.toml clients/python/pyproject.toml
 	$(COMPILE) -c requirements.lock -o e2e/agents/reference/requirements.lock clients/python/pyproject.toml e2e/agents/reference/requirements.in
 	$(COMPILE) -o e2e/agents/aiecs/requirements.lock e2e/agents/aiecs/requirements.in
+	$(COMPILE) -o e2e/agents/gunicorn/requirements.lock e2e/agents/gunicorn/requirements.in
 	$(COMPILE) -o benchmarks/gate/openai.lock benchmarks/gate/openai.in
 	$(COMPILE) -o e2e/agents/langgraph/requirements.lock e2e/agents/langgraph/requirements.in
 	$(COMPILE) -o e2e/harness/tools/go-bin.lock e2e/harness/tools/go-bin.in

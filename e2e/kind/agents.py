@@ -13,7 +13,15 @@ if TYPE_CHECKING:
 
     from e2e.kind.engine import Engine, Registry
 
-PORTS = {"aiecs": 8000, "csharp": 8080, "langgraph": 8000, "openai-go": 8080, "openai-node": 3000, "rust": 8080}
+PORTS = {
+    "aiecs": 8000,
+    "csharp": 8080,
+    "gunicorn": 8000,
+    "langgraph": 8000,
+    "openai-go": 8080,
+    "openai-node": 3000,
+    "rust": 8080,
+}
 """Where each of them listens. Its directory below ``e2e/agents`` has that name."""
 
 

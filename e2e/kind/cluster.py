@@ -144,6 +144,21 @@ class KindCluster(Administrator):
         argument = f"--timeout={timeout_seconds:.0f}s"
         self.kubectl("rollout", "status", f"{of_kind}/{name}", f"--namespace={namespace}", argument)
 
+    @contextmanager
+    def scrape_interval(self, seconds: int) -> Iterator[None]:
+        """Restart Prometheus with another scrape interval, and again with the usual one on exit. Its data is lost."""
+        usual = PROMETHEUS.read_text().replace("@IMAGE@", self.images.prometheus)
+        try:
+            self._restart_prometheus(re.sub(r"scrape_interval: \d+s", f"scrape_interval: {seconds}s", usual))
+            yield
+        finally:
+            self._restart_prometheus(usual)
+
+    def _restart_prometheus(self, manifest: str) -> None:
+        self.apply(manifest)
+        self.kubectl("rollout", "restart", "deployment/prometheus", "--namespace=monitoring")
+        self.wait_rolled_out("monitoring", "prometheus")
+
     def agent_deployment(self, namespace: str, name: str) -> dict[str, Any]:
         """An AgentDeployment as it is now."""
         return self.get(f"/apis/agentscaler.dev/v1alpha1/namespaces/{namespace}/agentdeployments/{name}")

@@ -20,14 +20,20 @@ RELEASE = "agentscaler"
 NAMESPACE = "agentscaler-system"
 
 
-def values(cluster: KindCluster) -> dict[str, Any]:
-    """Values for the cluster's own image and Prometheus, at the pace of its scrapes."""
-    return {
-        "image": {"tag": cluster.images.operator_tag},
-        "prometheus": {"main": {"url": PROMETHEUS_URL, "scrapeIntervalSeconds": 5}},
+def values(cluster: KindCluster, *, fast: bool = True) -> dict[str, Any]:
+    """Return the Helm values for the cluster's image and Prometheus.
+
+    Args:
+        cluster: The cluster to install into.
+        fast: Whether the operator keeps pace with scrapes every 5 s. Otherwise it has the chart's defaults.
+    """
+    required = {"image": {"tag": cluster.images.operator_tag}, "prometheus": {"main": {"url": PROMETHEUS_URL}}}
+    for_short_scenarios = {
+        "prometheus": {"main": {"scrapeIntervalSeconds": 5}},
         "settings": {"tickSeconds": 2, "objectMetrics": True},
         "podAnnotations": {"prometheus.io/scrape": "true"},
     }
+    return merged(required, for_short_scenarios) if fast else required
 
 
 def merged(low: Mapping[str, Any], high: Mapping[str, Any]) -> dict[str, Any]:
@@ -73,6 +79,7 @@ def install(
     chart: Path = CHART,
     over: Mapping[str, Any] | None = None,
     wait: bool = True,
+    fast: bool = True,
 ) -> None:
     """``helm upgrade --install``; returns when the operator is ready.
 
@@ -83,8 +90,9 @@ def install(
         chart: Directory of the chart.
         over: Values over those of ``values``.
         wait: Whether to wait for readiness.
+        fast: See ``values``.
     """
-    content = yaml.safe_dump(merged(values(cluster), over or {}))
+    content = yaml.safe_dump(merged(values(cluster, fast=fast), over or {}))
     waiting = ("--wait", "--timeout", "300s") if wait else ()
     where = ("--namespace", namespace, "--create-namespace")
     with stage(f"helm upgrade --install {release}"):
