@@ -18,7 +18,7 @@ namespace Agentscaler
         {
             var read = new AppSettings();
             var root = Json.Parse(text) as Dictionary<string, object>;
-            foreach (var member in root ?? throw new FormatException("the settings file must hold one object"))
+            foreach (var member in root ?? throw new FormatException("the settings file must contain one JSON object"))
                 read.Add(member.Key, member.Value);
             return read;
         }

@@ -23,7 +23,7 @@ namespace Agentscaler
             for (var at = text.Length - text.TrimStart(' ', '\t', '\r', '\n').Length; at < text.Length;)
             {
                 var found = Token.Match(text, at);
-                tokens.Enqueue(found.Success ? found.Groups[1].Value : throw new FormatException("not JSON at character " + at));
+                tokens.Enqueue(found.Success ? found.Groups[1].Value : throw new FormatException("invalid JSON at character " + at));
                 at += found.Length;
             }
             var value = Value(tokens, 0);
@@ -69,9 +69,9 @@ namespace Agentscaler
         }
 
         private static string Next(Queue<string> tokens) =>
-            tokens.Count > 0 ? tokens.Dequeue() : throw new FormatException("not JSON: it ends too early");
+            tokens.Count > 0 ? tokens.Dequeue() : throw new FormatException("invalid JSON: unexpected end of input");
 
-        private static FormatException Unexpected(string token) => new FormatException("not JSON: unexpected " + token);
+        private static FormatException Unexpected(string token) => new FormatException("invalid JSON: unexpected " + token);
 
         private static string Unescaped(string token) =>
             Regex.Replace(token.Substring(1, token.Length - 2), @"\\(?:u(....)|(.))", found => found.Groups[1].Success

@@ -43,10 +43,10 @@ namespace Agentscaler
 
         /// <summary>The watcher's own two metrics in the Prometheus text format.</summary>
         public string Metrics() => FormattableString.Invariant(
-$@"# HELP agent_tuning_applied_generation Generation of the settings in force; 0: no file was applied yet.
+$@"# HELP agent_tuning_applied_generation Generation of the applied settings, or 0 if no settings file has been applied.
 # TYPE agent_tuning_applied_generation gauge
 agent_tuning_applied_generation {Interlocked.Read(ref generation)}
-# HELP agent_tuning_errors_total Settings files that could not be read or broke the schema, once for each broken content.
+# HELP agent_tuning_errors_total Settings files that were unreadable or invalid, counted once per distinct content.
 # TYPE agent_tuning_errors_total counter
 agent_tuning_errors_total {Interlocked.Read(ref errors)}
 ");
@@ -78,13 +78,13 @@ agent_tuning_errors_total {Interlocked.Read(ref errors)}
             catch (Exception error) when (error is FormatException || error is ArgumentException)
             {
                 Interlocked.Increment(ref errors);
-                Log("the settings are broken, the last good ones stay: " + error.Message);
+                Log("Cannot apply the settings, so the previous ones are kept: " + error.Message);
                 return;
             }
             apply(settings);
             Interlocked.Exchange(ref generation, tuning.Generation); // last: it says that all of the above is in force
-            var unknown = tuning.Unknown.Count == 0 ? "" : "; without effect: " + string.Join(", ", tuning.Unknown);
-            Log($"settings are in force, generation {generation}{unknown}");
+            var unknown = tuning.Unknown.Count == 0 ? "" : " Ignoring unknown keys: " + string.Join(", ", tuning.Unknown);
+            Log($"Applied settings generation {generation}.{unknown}");
         }
 
         private string[] Read() => names.Select((name, at) => name == null ? null : Read(name, seen[at])).ToArray();

@@ -1,6 +1,6 @@
 // Package tuning reads the settings that Agentscaler delivers to an agent, while the agent runs.
 //
-// The contract that it keeps is docs/contract.md of the Agentscaler repository.
+// The contract that it keeps is docs/reference/agent-contract.md of the Agentscaler repository.
 package tuning
 
 import (
@@ -79,7 +79,7 @@ func (t *Tuning) leaves() map[[2]string]leaf {
 // Parse reads a tuning.json; an absent key leaves the default. What is not JSON or breaks the schema is an error.
 func Parse(content []byte, defaults Settings) (Tuning, error) {
 	if len(content) > maxFileBytes || !utf8.Valid(content) {
-		return Tuning{}, fmt.Errorf("tuning.json must hold at most %d bytes of UTF-8", maxFileBytes)
+		return Tuning{}, fmt.Errorf("tuning.json must be valid UTF-8 of at most %d bytes", maxFileBytes)
 	}
 	tuning := Tuning{Settings: defaults}
 	if err := tuning.read("", content, tuning.leaves()); err != nil {
@@ -95,7 +95,7 @@ func (t *Tuning) read(section string, raw []byte, leaves map[[2]string]leaf) err
 	var found map[string]json.RawMessage // encoding/json matches the fields of structs in any case
 	err := json.Unmarshal(raw, &found)
 	if err != nil || found == nil {
-		return fmt.Errorf("tuning.json %s is no object: %.40q (%v)", section, raw, err)
+		return fmt.Errorf("tuning.json %s must be an object: %.40q (%v)", section, raw, err)
 	}
 	for key, value := range found {
 		if each, known := leaves[[2]string{section, key}]; known {

@@ -48,11 +48,11 @@ func New[N any](
 	w := &Watcher[N]{directory: directory, defaults: defaults, native: native, apply: apply}
 	w.errors = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "agent_tuning_errors_total",
-		Help: "Settings files that could not be read or broke the schema, once for each broken content.",
+		Help: "Settings files that were unreadable or invalid, counted once per distinct content.",
 	})
 	registry.MustRegister(w.errors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "agent_tuning_applied_generation",
-		Help: "Generation of the settings in force; 0: no file was applied yet.",
+		Help: "Generation of the applied settings, or 0 if no settings file has been applied.",
 	}, func() float64 { return float64(w.generation.Load()) }))
 	return w
 }
@@ -86,15 +86,15 @@ func (w *Watcher[N]) Poll() {
 	}
 	if err != nil {
 		w.errors.Inc()
-		slog.Error("the settings are broken, the last good ones stay", "why", err)
+		slog.Error("Cannot apply the settings, so the previous ones are kept", "why", err)
 		return
 	}
 	if len(tuning.Unknown) > 0 {
-		slog.Warn("tuning.json has keys that this agent does not know", "keys", tuning.Unknown)
+		slog.Warn("Ignoring unknown keys in tuning.json", "keys", tuning.Unknown)
 	}
 	w.apply(tuning.Settings, native)
 	w.generation.Store(tuning.Generation) // last: it says that all of the above is in force
-	slog.Info("settings are in force", "generation", tuning.Generation)
+	slog.Info("Applied the settings", "generation", tuning.Generation)
 }
 
 // read gives the contents of one moment: where ..data is swapped between the two files, it begins again.

@@ -87,10 +87,10 @@ func (s *stage) expect(want *applied, generation, failures float64) {
 		s.t.Errorf("applied %v, not %v", got, want)
 	}
 	report := fmt.Sprintf(`
-# HELP agent_tuning_applied_generation Generation of the settings in force; 0: no file was applied yet.
+# HELP agent_tuning_applied_generation Generation of the applied settings, or 0 if no settings file has been applied.
 # TYPE agent_tuning_applied_generation gauge
 agent_tuning_applied_generation %v
-# HELP agent_tuning_errors_total Settings files that could not be read or broke the schema, once for each broken content.
+# HELP agent_tuning_errors_total Settings files that were unreadable or invalid, counted once per distinct content.
 # TYPE agent_tuning_errors_total counter
 agent_tuning_errors_total %v
 `, generation, failures)

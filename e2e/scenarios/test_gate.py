@@ -135,5 +135,5 @@ def test_new_runs_wait_while_the_agents_container_is_restarted(cluster: KindClus
     with cluster.port_forward(namespace, f"pod/{pod}", PORT) as door:
         ended = cluster.kubectl("exec", *where, "--container=agent", "--", *END, check=False)  # may die with the agent
         wait(lambda: restarted(door), f"a new container of the agent, and an answer to each run ({ended.stderr=})")
-    assert "runs wait" in cluster.kubectl("logs", *where, f"--container={GATE}").stdout
+    assert "Runs are queued" in cluster.kubectl("logs", *where, f"--container={GATE}").stdout
     assert statuses("initContainerStatuses") == {GATE: of_the_gate}

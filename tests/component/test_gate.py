@@ -29,6 +29,7 @@ from yarl import URL
 
 from agentscaler.gate.address import Address
 from agentscaler.gate.agent import PATIENCE_SECONDS as AGENT_PATIENCE_SECONDS
+from agentscaler.gate.command import build_parser
 from agentscaler.gate.serve import Options, serve
 from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, wait_until
 from tests.component.agent_stage import until as until_true
@@ -151,7 +152,7 @@ class Gate:
         self.directory = directory
         self.agent_port, self.door, self.admin = free_port(), free_port(), free_port()
         argv = [sys.executable, "-m", "agentscaler", "gate", f"--agent=http://127.0.0.1:{self.agent_port}"]
-        argv += [f"--door=127.0.0.1:{self.door}", f"--admin=127.0.0.1:{self.admin}", f"--settings-dir={directory}"]
+        argv += [f"--listen=127.0.0.1:{self.door}", f"--admin=127.0.0.1:{self.admin}", f"--settings-dir={directory}"]
         self.process = Process([*argv, "--drain-seconds=0.5", *more], log=directory / "gate.log", cwd=ROOT)
         self.url = f"http://127.0.0.1:{self.door}"
         self.admin_url = f"http://127.0.0.1:{self.admin}"
@@ -378,7 +379,7 @@ async def test_who_leaves_a_stream_that_began_well_is_no_failure_of_the_agent(
         assert await reader.read(30_000)
         writer.transport.abort()
     await metric(caller, gate, 'agent_requests_total{status="success"}', 30)
-    assert "the agent has cut" not in (gate.directory / "gate.log").read_text()
+    assert "The agent closed the connection" not in (gate.directory / "gate.log").read_text()
 
 
 async def test_what_the_agent_cuts_is_cut_and_what_fails_is_counted(gate: Gate, caller: ClientSession) -> None:
@@ -389,7 +390,7 @@ async def test_what_the_agent_cuts_is_cut_and_what_fails_is_counted(gate: Gate, 
         assert (answer.status, await answer.text()) == (500, "broken")
     await metric(caller, gate, 'agent_requests_total{status="error"}', 2)
     log = (gate.directory / "gate.log").read_text()
-    assert "the agent has cut its answer to a POST" in log
+    assert "The agent closed the connection in the middle of its response to a POST" in log
     assert "/cut" not in log  # paths hold tokens of webhooks, and what people wrote
 
 
@@ -461,7 +462,7 @@ async def test_web_sockets_beside_the_runs_take_no_worker(gate: Gate, caller: Cl
 @pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
 async def test_a_pod_that_ends_loses_no_run(gate: Gate, server: Server, caller: ClientSession) -> None:
     async with caller.get(f"{gate.admin_url}/drained") as answer:  # a liveness probe restarts the agent alone
-        assert await answer.text() == "no drain has begun\n"
+        assert await answer.text() == "not draining\n"
 
     async def run() -> tuple[int, str | None]:
         async with caller.post(f"{gate.url}/waits") as answer:
@@ -554,7 +555,7 @@ async def test_runs_wait_no_longer_than_the_patience_for_an_agent_that_stays_awa
             await until(caller, f"http://{admin}/livez", 200)
             for run in [asyncio.create_task(caller.post(f"http://{door}/")) for _ in range(3)]:
                 async with await run as answer:
-                    assert (answer.status, "does not listen" in await answer.text()) == (503, True)
+                    assert (answer.status, "not accepting connections" in await answer.text()) == (503, True)
     finally:
         gate.cancel()
         await asyncio.wait([gate])
@@ -570,12 +571,18 @@ async def test_only_the_pod_itself_begins_its_end(gate: Gate, caller: ClientSess
         assert answer.status == 200
 
 
+def test_the_old_flag_names_are_aliases() -> None:
+    parse = build_parser().parse_args
+    assert parse(["--door=:1", "--line=:2"]) == parse(["--listen=:1", "--egress-listen=:2"]) != parse([])
+
+
 @pytest.mark.parametrize(
     ("option", "said"),
     [
-        ("--agent=127.0.0.1:8080", "write http://HOST:PORT"),
-        ("--agent=https://agent", "write http://HOST:PORT"),
-        ("--door=8080", "write HOST:PORT"),
+        ("--agent=127.0.0.1:8080", "Use http://HOST:PORT"),
+        ("--agent=https://agent", "Use http://HOST:PORT"),
+        ("--listen=8080", "Use HOST:PORT"),
+        ("--door=8080", "Use HOST:PORT"),
         ("--workers=0", "--workers must be at least 1"),
         ("--work=1", "unrecognized arguments: --work=1"),
     ],

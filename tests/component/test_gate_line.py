@@ -91,7 +91,7 @@ class Line(Gate):
         self.port = free_port()
         names = [f"--provider={name}=http://127.0.0.1:{provider_port}" for name in ("openai", "anthropic")]
         names.append(f"--provider=own=http://127.0.0.1:{provider_port}/api/v1/")
-        super().__init__(directory, f"--line=127.0.0.1:{self.port}", *names, *more)
+        super().__init__(directory, f"--egress-listen=127.0.0.1:{self.port}", *names, *more)
         self.line = f"http://127.0.0.1:{self.port}"
 
 
@@ -391,8 +391,8 @@ async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Pr
         agent.close()
     log = (tmp_path / "gate.log").read_text()
     assert "DEBUG" in log
-    assert "openai has cut its answer" in log
-    assert "the agent has not answered a POST" in log
+    assert "Provider openai closed the connection in the middle" in log
+    assert "The agent did not respond to a POST" in log
     assert 'agent_provider_calls_total{outcome="429",provider="openai"} 1.0' in told
     assert [line for line in (log + told).splitlines() if KEY in line] == []
 
@@ -451,13 +451,13 @@ async def test_the_way_out_is_by_the_proxy_and_the_authorities_of_the_environmen
 @pytest.mark.parametrize(
     ("texts", "said"),
     [
-        (["https://a"], "write NAME=URL"),
-        (["a/b=https://a"], "write NAME=URL"),
-        (["a=ftp://a"], "a: this is no address"),
-        (["a=https://[a"], "a: this is no address"),
-        (["a=$(UNSET)"], "a: this is no address"),
-        (["a=https://key@a"], "keys come with each call"),
-        (["a=https://a", "a=https://b"], "a is there twice"),
+        (["https://a"], "Use NAME=URL"),
+        (["a/b=https://a"], "Use NAME=URL"),
+        (["a=ftp://a"], "The URL of a is not valid"),
+        (["a=https://[a"], "The URL of a is not valid"),
+        (["a=$(UNSET)"], "The URL of a is not valid"),
+        (["a=https://key@a"], "must not contain credentials"),
+        (["a=https://a", "a=https://b"], "The name a is used twice"),
     ],
 )
 def test_what_is_no_provider_is_said(texts: list[str], said: str) -> None:
@@ -468,8 +468,8 @@ def test_what_is_no_provider_is_said(texts: list[str], said: str) -> None:
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        (["--line=:1", "--provider=openai"], "--provider openai: this is no address"),
-        (["--provider=openai=https://a"], "say where it listens"),
+        (["--line=:1", "--provider=openai"], "--provider: The URL of openai is not valid"),
+        (["--provider=openai=https://a"], "requires the egress proxy"),
     ],
 )
 def test_what_cannot_be_is_said(tmp_path: Path, options: list[str], said: str) -> None:

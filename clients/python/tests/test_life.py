@@ -23,7 +23,7 @@ async def test_a_runtime_serves_until_it_is_left_and_again_when_it_is_entered_ag
     runtime = Runtime(settings_directory=tmp_path)
     for _ in range(2):
         async with runtime:
-            with pytest.raises(RuntimeError, match="make a new one"):
+            with pytest.raises(RuntimeError, match="Create a new one"):
                 await runtime.__aenter__()
             assert runtime.ready
             async with runtime.run():

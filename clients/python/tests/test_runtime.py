@@ -207,7 +207,7 @@ async def test_half_open_admits_as_many_runs_as_trial_calls_are_left(tmp_path: P
         await settle()
         begun.set()
         results = await asyncio.gather(*tasks, return_exceptions=True)
-        assert [str(each)[:6] for each in results] == ["answer"] * 2 + ["run re"] * 3
+        assert [str(each)[:20] for each in results] == ["answer"] * 2 + ["The run was rejected"] * 3
         assert runtime.breaker.state is BreakerState.CLOSED
 
 
@@ -254,7 +254,7 @@ async def test_settings_are_still_followed_after_a_surprise(
     async with Runtime(settings_directory=tmp_path) as runtime:
         with monkeypatch.context() as patch:
             patch.setattr(runtime.cache, "sweep", lambda: 1 / 0)
-            await until(lambda: "following the settings failed" in caplog.text, "the failure is logged")
+            await until(lambda: "Could not check or apply the settings" in caplog.text, "the failure is logged")
         write(tmp_path, 8)
         await applied(runtime, 8)
 

@@ -112,6 +112,4 @@ def test_unknown_keys_are_logged_once_for_each_content(
     (tmp_path / "tuning.json").write_text('{"generation": 1, "colour": "blue"}')
     assert file.poll() is not None
     assert file.poll() is None
-    assert [record.getMessage() for record in caplog.records] == [
-        "tuning.json has keys that this agent does not know: colour"
-    ]
+    assert [record.getMessage() for record in caplog.records] == ["Ignoring unknown keys in tuning.json: colour"]

@@ -114,7 +114,7 @@ impl Tuning {
 }
 
 fn object<'a>(name: &str, value: &'a Value) -> Result<&'a Map<String, Value>, Broken> {
-    value.as_object().ok_or_else(|| format!("tuning.json: {name} is no object: {value}").into())
+    value.as_object().ok_or_else(|| format!("tuning.json: {name} must be an object, not {value}").into())
 }
 
 fn whole(key: &str, value: &Value, minimum: u64, maximum: u64) -> Result<u64, Broken> {

@@ -58,9 +58,9 @@ impl<N> Watcher<N> {
         registry: &Registry,
         apply: impl FnMut(&Settings, Option<&N>) -> InForce + Send + 'static,
     ) -> Result<Self, prometheus::Error> {
-        let help = "Generation of the settings in force; 0: no file was applied yet.";
+        let help = "Generation of the applied settings, or 0 if no settings file has been applied.";
         let generation = IntGauge::new("agent_tuning_applied_generation", help)?;
-        let help = "Settings files that could not be read or broke the schema, once for each broken content.";
+        let help = "Settings files that were unreadable or invalid, counted once per distinct content.";
         let errors = IntCounter::new("agent_tuning_errors_total", help)?;
         registry.register(Box::new(generation.clone()))?;
         registry.register(Box::new(errors.clone()))?;
@@ -90,7 +90,7 @@ impl<N> Watcher<N> {
             Ok((tuning, native)) => self.put_in_force(&tuning, native.as_ref()),
             Err(error) => {
                 self.errors.inc();
-                log::error!("the settings are broken, the last good ones stay: {error}");
+                log::error!("Cannot apply the settings, so the previous ones are kept: {error}");
             }
         }
     }
@@ -106,14 +106,14 @@ impl<N> Watcher<N> {
 
     fn put_in_force(&mut self, tuning: &Tuning, native: Option<&N>) {
         if !tuning.unknown.is_empty() {
-            log::warn!("tuning.json has keys that this agent does not know: {}", tuning.unknown.join(", "));
+            log::warn!("Ignoring unknown keys in tuning.json: {}", tuning.unknown.join(", "));
         }
         match (self.apply)(&tuning.settings, native) {
             InForce::All => {
                 self.generation.set(tuning.generation as i64); // below 2^53. Last: it says that all of them are in force
-                log::info!("settings of generation {} are in force", tuning.generation);
+                log::info!("Applied settings generation {}.", tuning.generation);
             }
-            InForce::AfterRestart => log::warn!("settings of generation {} need a restart", tuning.generation),
+            InForce::AfterRestart => log::warn!("Settings generation {} requires a restart.", tuning.generation),
         }
     }
 

@@ -22,7 +22,7 @@ class Address:
         """
         host, colon, port = text.rpartition(":")
         if not colon or not port.isdecimal() or not 0 <= int(port) <= 65_535:
-            raise ValueError(f"{text!r} is no address: write HOST:PORT, or :PORT for every address")
+            raise ValueError(f"{text!r} is not a valid address. Use HOST:PORT, or :PORT for all interfaces.")
         return cls(host.strip("[]"), int(port))
 
     def __str__(self) -> str:

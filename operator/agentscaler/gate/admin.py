@@ -44,11 +44,13 @@ class Admin:
                 return await self._drain(request, begins=request.path == "/drain")
             case "/drained":
                 return await self._drained()
-        return web.Response(status=404, text="there are /metrics, /readyz, /livez, /drain, /resume and /drained\n")
+        return web.Response(
+            status=404, text="Not found. The paths are /metrics, /readyz, /livez, /drain, /resume and /drained.\n"
+        )
 
     async def _drain(self, request: web.BaseRequest, *, begins: bool) -> web.Response:
         if request.remote not in _OF_THE_POD:
-            return web.Response(status=403, text="only a process of the pod may begin its drain, or end it\n")
+            return web.Response(status=403, text="Only a process in the same pod can start or cancel a drain.\n")
         if begins:
             self._runtime.drain()
         else:
@@ -60,7 +62,7 @@ class Admin:
         if not self._runtime.ready:
             return web.Response(status=503, text="draining\n")
         if not self._agent.listens:
-            return web.Response(status=503, text="the agent does not listen\n")
+            return web.Response(status=503, text="The agent is not accepting connections.\n")
         return web.Response(text="ok\n")
 
     async def _drained(self) -> web.Response:
@@ -71,7 +73,7 @@ class Admin:
                 await drained
         finally:
             drained.cancel()
-        return web.Response(text="drained\n" if not self._runtime.ready else "no drain has begun\n")
+        return web.Response(text="drained\n" if not self._runtime.ready else "not draining\n")
 
     async def _let_the_agent_go(self) -> None:
         """The door shuts first: a run that got in later would find no agent, and who is refused tries another pod."""

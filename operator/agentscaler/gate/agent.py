@@ -111,7 +111,11 @@ class Agent:
 
     def _gone(self, error: ClientError) -> None:
         if self.listens:
-            log.warning("nobody listens at %s, runs wait: %s", self._url, reason(error))
+            log.warning(
+                "The agent at %s is not accepting connections (%s). Runs are queued until it does.",
+                self._url,
+                reason(error),
+            )
             self._listens = False
             self._away_since = time.monotonic()
         self._look_out()
@@ -129,7 +133,11 @@ class Agent:
                 )
             except (OSError, TimeoutError):
                 if not told and not self.worth_waiting:
-                    log.warning("nobody listens at %s, runs are refused", self._url)
+                    log.warning(
+                        "The agent at %s is still not accepting connections, so runs are rejected. "
+                        "Check that the agent is running and listens on this port.",
+                        self._url,
+                    )
                     told = True
                 await asyncio.sleep(_LOOK_EVERY_SECONDS)
             else:

@@ -40,7 +40,9 @@ async def watched(agent: URL, registry: CollectorRegistry) -> AsyncIterator[None
     if agent.host not in {"127.0.0.1", "localhost", "::1"} or agent.port is None:
         yield
         return
-    gauge = Gauge("agent_bypassing_connections", "Callers that reach the agent without its gate.", registry=registry)
+    gauge = Gauge(
+        "agent_bypassing_connections", "Number of client connections that bypass the gate.", registry=registry
+    )
     task = asyncio.create_task(_watch(agent.port, gauge))
     try:
         yield

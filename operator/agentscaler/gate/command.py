@@ -11,7 +11,7 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from agentscaler.gate.address import Address
 from agentscaler.gate.drain import begin
@@ -20,9 +20,14 @@ from agentscaler.gate.without_tls import leave_out_tls
 if TYPE_CHECKING:
     from agentscaler.gate.serve import Options
 
+_DESCRIPTION: Final = (
+    "Run the gate, a sidecar reverse proxy in front of an agent. It limits concurrent runs (agent requests), queues "
+    "the excess, exports metrics, and drains in-flight runs before the pod terminates."
+)
+
 
 def gate(words: Sequence[str]) -> None:
-    """Stand in front of an agent: limit its runs, queue them, measure them, and lose none when the agent goes."""
+    """Run `agentscaler gate` with these arguments."""
     given = _read(words)
     if given.patch is not None:
         from agentscaler.cli.gate_patch import print_patch  # noqa: PLC0415 (see the module)
@@ -30,12 +35,12 @@ def gate(words: Sequence[str]) -> None:
         print_patch(given.patch, given.namespace)
         return
     logging.basicConfig(level=logging.INFO, stream=sys.stderr, format="%(asctime)s %(levelname)s %(name)s %(message)s")
-    door, admin = _address("--door", given.door), _address("--admin", given.admin)
+    door, admin = _address("--listen", given.listen), _address("--admin", given.admin)
     if given.drain:
         if wrong := begin(admin.port):
             _fail(wrong)
         return
-    if given.line is None:
+    if given.egress_listen is None:
         leave_out_tls()
     try:
         import asyncio  # noqa: PLC0415 (see the module)
@@ -47,59 +52,103 @@ def gate(words: Sequence[str]) -> None:
     except ModuleNotFoundError as error:
         if error.name != "agentscaler_runtime":
             raise
-        _fail("agentscaler-runtime is not installed: pip install ./clients/python in a clone of the project")
+        _fail(
+            "The package agentscaler-runtime is missing. Run `pip install ./clients/python` in a clone of the project."
+        )
     url = URL(given.agent)
     if url.scheme != "http" or not url.host or url.path != "/":
-        _fail(f"--agent {given.agent!r}: write http://HOST:PORT, without a path")
+        _fail(f"--agent: {given.agent!r} is not a valid agent URL. Use http://HOST:PORT, without a path.")
     runs = Runs(tuple(each.upper() for each in given.run_method or ["POST"]), tuple(given.run_path or ["/*"]))
     options = Options(url, door, admin, given.settings_dir, given.workers, given.queue_size, given.drain_seconds, runs)
-    if given.line is not None or given.provider:
-        options = _with_line(options, given.line, given.provider)
+    if given.egress_listen is not None or given.provider:
+        options = _with_line(options, given.egress_listen, given.provider)
     try:
         asyncio.run(serve(options))
     except OSError as error:
-        _fail(str(error))
+        _fail(f"Cannot listen: {error}. Check --listen, --admin and --egress-listen.")
 
 
-def _read(words: Sequence[str]) -> Namespace:
-    parser = ArgumentParser("agentscaler gate", "agentscaler gate [OPTIONS]", gate.__doc__, allow_abbrev=False)
+def build_parser() -> ArgumentParser:
+    """Return the parser for the options of `agentscaler gate`."""
+    parser = ArgumentParser("agentscaler gate", "agentscaler gate [OPTIONS]", _DESCRIPTION, allow_abbrev=False)
 
-    def option(name: str, metavar: str, text: str, default: object = None, **more: Any) -> None:
+    def option(names: str, metavar: str, text: str, default: object = None, **more: Any) -> None:
         text = text if default is None else f"{text} Default: {default}."
-        parser.add_argument(name, metavar=metavar, help=text, default=default, **more)
+        parser.add_argument(*names.split(), metavar=metavar, help=text, default=default, **more)
 
-    option("--agent", "URL", "Where the agent listens, http://HOST:PORT.", "http://127.0.0.1:8080")
-    option("--door", "HOST:PORT", "Where its callers come in.", ":15080")
-    option("--admin", "HOST:PORT", "Of /metrics, /readyz and /livez.", ":15091")
+    option("--agent", "URL", "URL of the agent, as http://HOST:PORT.", "http://127.0.0.1:8080")
+    option("--listen --door", "HOST:PORT", "Address on which the gate accepts client requests.", ":15080")
+    option("--admin", "HOST:PORT", "Address on which the gate serves /metrics, /readyz and /livez.", ":15091")
     option(
-        "--settings-dir", "DIR", "Of tuning.json. Default: AGENTSCALER_SETTINGS_DIR, else /etc/agentscaler.", type=Path
+        "--settings-dir",
+        "DIR",
+        "Directory that contains tuning.json. Default: $AGENTSCALER_SETTINGS_DIR, or /etc/agentscaler if it is unset.",
+        type=Path,
     )
-    option("--workers", "NUMBER", "Runs at a time, until tuning.json says otherwise.", 8, type=int)
-    option("--queue-size", "NUMBER", "Runs that may wait for a worker; more are refused.", 100, type=int)
     option(
-        "--run-method", "METHOD", "Requests of this method are runs; may be repeated. Default: POST.", action="append"
+        "--workers", "NUMBER", "Maximum number of concurrent runs. A value in tuning.json overrides it.", 8, type=int
+    )
+    option(
+        "--queue-size",
+        "NUMBER",
+        "Maximum number of runs that wait for a worker. Further runs are rejected with status 503.",
+        100,
+        type=int,
+    )
+    option(
+        "--run-method",
+        "METHOD",
+        "HTTP method of the requests that count as runs. Can be repeated. Default: POST.",
+        action="append",
     )
     option(
         "--run-path",
         "PATH",
-        "Of these, only those to this path are runs, as in '/v1/*'; may be repeated. Default: all.",
+        "Path pattern of the requests that count as runs, for example '/v1/*'. Can be repeated. Default: all paths.",
         action="append",
     )
-    option("--line", "HOST:PORT", "Serve model providers here, each below its name; calls wait while one is away.")
     option(
-        "--provider", "NAME=URL", "Of the line; may be repeated. Default: openai, anthropic, google.", action="append"
+        "--egress-listen --line",
+        "HOST:PORT",
+        "Address of the egress proxy, which serves each model provider under /NAME and holds calls during a provider "
+        "outage. Default: no egress proxy.",
     )
     option(
-        "--drain-seconds", "SECONDS", "After SIGTERM new connections are served for so long at least.", 3.0, type=float
+        "--provider",
+        "NAME=URL",
+        "Model provider that the egress proxy serves. Can be repeated. Default: openai, anthropic and google.",
+        action="append",
     )
-    parser.add_argument("--drain", action="store_true", help="Tell the gate at --admin to begin its drain, and exit.")
     option(
-        "--patch", "deployment/NAME", "Print an adopted Deployment's gate for `kubectl patch --patch-file`, and exit."
+        "--drain-seconds",
+        "SECONDS",
+        "Minimum time for which the gate still accepts new connections after SIGTERM.",
+        3.0,
+        type=float,
     )
-    parser.add_argument("--namespace", "-n", help="Of --patch. Default: that of the current context.")
+    parser.add_argument(
+        "--drain", action="store_true", help="Start draining the local gate on the --admin port, and exit."
+    )
+    option(
+        "--patch",
+        "deployment/NAME",
+        "Print a patch that adds the gate to an adopted Deployment, for `kubectl patch --patch-file`, and exit.",
+    )
+    parser.add_argument(
+        "--namespace", "-n", help="Namespace of the Deployment for --patch. Default: that of the current context."
+    )
+    return parser
+
+
+def _read(words: Sequence[str]) -> Namespace:
+    parser = build_parser()
     given = parser.parse_args(words)
-    if given.workers < 1 or given.queue_size < 0 or not given.drain_seconds >= 0:  # nor is NaN
-        parser.error("--workers must be at least 1, --queue-size and --drain-seconds at least 0")
+    if given.workers < 1:
+        parser.error("--workers must be at least 1.")
+    if given.queue_size < 0:
+        parser.error("--queue-size must be at least 0.")
+    if not given.drain_seconds >= 0:  # also rejects NaN
+        parser.error("--drain-seconds must be at least 0.")
     return given
 
 
@@ -107,12 +156,12 @@ def _with_line(options: Options, line: str | None, provider: list[str] | None) -
     from agentscaler.gate.line import parse_providers  # noqa: PLC0415 (see the module)
 
     if line is None:
-        _fail("--provider is for the line: say where it listens, --line=127.0.0.1:15081")
-    options = replace(options, line=_address("--line", line))
+        _fail("--provider requires the egress proxy. Enable it, for example with --egress-listen=127.0.0.1:15081.")
+    options = replace(options, line=_address("--egress-listen", line))
     try:
         return replace(options, providers=parse_providers(provider)) if provider else options
     except ValueError as error:
-        _fail(f"--provider {error}")
+        _fail(f"--provider: {error}")
 
 
 def _address(option: str, text: str) -> Address:

@@ -49,7 +49,7 @@ class Door:
                     run.fail()
                 return self._last(given)
         except RejectedError as refused:
-            rejection = refusal(503, f"no run was started: {refused.reason}", refused.retry_after_seconds)
+            rejection = refusal(503, refused.message, refused.retry_after_seconds)
             rejection.force_close()  # so that the retry can reach another pod
             return rejection
 
@@ -80,13 +80,19 @@ class Door:
                 except ConnectionError:  # of the caller, who hangs up; what the agent cuts is no such error
                     return Written(status=answer.status)
                 except ClientError as error:
-                    log.warning("the agent has cut its answer to a %s: %s", request.method, reason(error))
+                    log.warning(
+                        "The agent closed the connection in the middle of its response to a %s request: %s",
+                        request.method,
+                        reason(error),
+                    )
                     if request.transport is not None:
                         request.transport.abort()  # else its caller would take the piece for the whole
                     return Written(status=502)
                 return answer
         except AgentAwayError:
-            return refusal(503, "the agent does not listen", 5)
+            return refusal(
+                503, "The request was not forwarded because the agent is not accepting connections. Retry later.", 5
+            )
         except (ClientError, OSError) as error:
-            log.warning("the agent has not answered a %s: %s", request.method, reason(error))
-            return refusal(502, "the agent has closed the connection without an answer", 1)
+            log.warning("The agent did not respond to a %s request: %s", request.method, reason(error))
+            return refusal(502, "The agent closed the connection without a response.", 1)

@@ -25,9 +25,8 @@ def begin(port: int) -> str:
             connection.sendall(b"POST /drain HTTP/1.1\r\nHost: gate\r\nConnection: close\r\n\r\n")
             answer = connection.recv(64).decode("latin-1").split(" ", 2)
     except OSError as error:
-        return f"no gate answers at port {port} of this machine: {error}"
+        return f"Cannot reach a gate at 127.0.0.1:{port}: {error}. Check that it is running with this --admin port."
     if answer[1:2] != ["200"]:
-        return (
-            f"what listens at port {port} of this machine is no gate: it answered {' '.join(answer[1:2]) or 'nothing'}"
-        )
+        status = f"status {answer[1]}" if answer[1:] else "no status"
+        return f"The server at 127.0.0.1:{port} is not a gate's admin port: it returned {status}. Check --admin."
     return ""

@@ -43,13 +43,18 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
             url = URL()
         # The address may come out of a Secret: nothing of it is told.
         if not re.fullmatch(r"[\w.-]+", name):
-            raise ValueError("begins with no name: write NAME=URL, as in openai=https://api.openai.com")
+            raise ValueError("The value must begin with a name. Use NAME=URL, such as openai=https://api.openai.com.")
         if url.scheme not in ("http", "https") or not url.host:
-            raise ValueError(f"{name}: this is no address of a provider, as https://api.openai.com is one")
+            raise ValueError(
+                f"The URL of {name} is not valid. Use an HTTP or HTTPS URL, such as https://api.openai.com."
+            )
         if url.user or url.query_string or url.fragment:
-            raise ValueError(f"{name}: write the address without login and query; keys come with each call")
+            raise ValueError(
+                f"The URL of {name} must not contain credentials, a query or a fragment. "
+                "The agent sends its API key with each call."
+            )
         if name in providers:
-            raise ValueError(f"{name} is there twice: give each its own name")
+            raise ValueError(f"The name {name} is used twice. Give each provider a unique name.")
         providers[name] = url
     return providers
 
@@ -108,7 +113,7 @@ class Line:
         name, _, path = request.raw_path.removeprefix("/").partition("/")
         way = self._ways.get(name)
         if way is None:
-            return refusal(404, f"the line leads to /{', /'.join(self._ways)} and nowhere else", 1)
+            return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._ways)}.", 1)
         if self._runtime.running == 0:
             self._metrics.outside_runs.inc()
         with Body(request, self._room) as body:

@@ -21,16 +21,32 @@ class LineMetrics:
 
     def __init__(self, registry: CollectorRegistry, providers: Sequence[Provider]) -> None:
         self._pausing: Tally[str] = Tally()
-        state = Gauge("agent_provider_breaker_state", "0 closed, 1 half-open, 2 open.", ["provider"], registry=registry)
-        held = Gauge("agent_provider_held_calls", "Calls that wait now.", ["provider"], registry=registry)
+        state = Gauge(
+            "agent_provider_breaker_state",
+            "State of the provider's circuit breaker: 0 closed, 1 half-open, 2 open.",
+            ["provider"],
+            registry=registry,
+        )
+        held = Gauge(
+            "agent_provider_held_calls",
+            "Number of calls that the egress proxy is holding.",
+            ["provider"],
+            registry=registry,
+        )
         self.calls = Counter(
-            "agent_provider_calls", "Calls that were sent and ended.", ["provider", "outcome"], registry=registry
+            "agent_provider_calls",
+            "Completed calls to the provider, by outcome.",
+            ["provider", "outcome"],
+            registry=registry,
         )
         self._tokens = Counter(
-            "agent_provider_tokens", "Tokens that answers report.", ["provider", "direction"], registry=registry
+            "agent_provider_tokens",
+            "Tokens reported in the provider's responses.",
+            ["provider", "direction"],
+            registry=registry,
         )
         self.outside_runs = Counter(
-            "agent_calls_outside_runs", "Calls that began while no run was open.", registry=registry
+            "agent_calls_outside_runs", "Provider calls that started while no run was in flight.", registry=registry
         )
         for each in providers:
             state.labels(each.name).set_function(partial(getattr, each, "state"))

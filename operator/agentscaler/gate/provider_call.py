@@ -79,7 +79,12 @@ class ProviderCall:
         except _HungUpError:
             return Written(status=499)
         except CircuitOpenError as error:
-            return refusal(503, f"{self._provider.name} is away", error.retry_after_seconds, _NOT_AGAIN)
+            return refusal(
+                503,
+                f"Provider {self._provider.name} is unavailable, and the call cannot be held any longer.",
+                error.retry_after_seconds,
+                _NOT_AGAIN,
+            )
         except ClientError as error:
             return self._unanswered(error, begun=answer.prepared)
         finally:
@@ -127,19 +132,19 @@ class ProviderCall:
     def _unanswered(self, error: ClientError, *, begun: bool) -> web.StreamResponse | float:
         name = self._provider.name
         if begun:
-            log.warning("%s has cut its answer: %s", name, reason(error))
+            log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
             if self._request.transport is not None:
                 self._request.transport.abort()  # else the agent would take the piece for the whole
             return Written(status=502)
         if not self._failed:
-            log.warning("%s has not answered: %s", name, reason(error))
+            log.warning("Provider %s did not respond: %s", name, reason(error))
         reached = isinstance(error, ClientSSLError) or not isinstance(
             error, ClientConnectorError | ConnectionTimeoutError
         )
         pause_seconds = self._pause_seconds(500 if reached else None, {})
         if pause_seconds is not None:
             return pause_seconds
-        return refusal(502, f"{name} has not answered", 1, _NOT_AGAIN if self._failed else {})
+        return refusal(502, f"Provider {name} did not respond.", 1, _NOT_AGAIN if self._failed else {})
 
     def _pause_seconds(self, status: int | None, headers: Mapping[str, str]) -> float | None:
         """Until the next attempt; None: the agent is to know of this one."""

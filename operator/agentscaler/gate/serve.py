@@ -78,8 +78,8 @@ async def serve(options: Options) -> None:
         if options.line is not None:
             line = await stack.enter_async_context(Line(runtime, options.providers))
             await stack.enter_async_context(Port(line.handle, options.line))
-            log.info("the line to %s is at %s", ", ".join(options.providers), options.line)
-        log.info("serving %s at %s", options.agent, options.door)
+            log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.line)
+        log.info("Listening on %s and forwarding to %s.", options.door, options.agent)
         await told.wait()
         agent.give_up()  # in a pod it has ended before its gate is told to
         runtime.drain()

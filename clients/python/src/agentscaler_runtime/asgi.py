@@ -91,9 +91,9 @@ def _is_http1(scope: Message) -> bool:
 
 async def _refuse(scope: Message, send: Send, refusal: RejectedError) -> None:
     if scope["type"] == "websocket":
-        await send({"type": "websocket.close", "code": TRY_AGAIN_LATER, "reason": f"refused: {refusal.reason}"})
+        await send({"type": "websocket.close", "code": TRY_AGAIN_LATER, "reason": refusal.message})
         return
-    body = json.dumps({"error": {"message": f"no run was started: {refusal.reason}", "type": "agentscaler"}}).encode()
+    body = json.dumps({"error": {"message": refusal.message, "type": "agentscaler"}}).encode()
     retry_after = str(max(1, math.ceil(refusal.retry_after_seconds)))
     headers = {"content-type": "application/json", "retry-after": retry_after}
     if _is_http1(scope):

@@ -1,6 +1,7 @@
 """What the runtime raises."""
 
 from enum import StrEnum
+from typing import Final
 
 
 class RejectReason(StrEnum):
@@ -12,16 +13,26 @@ class RejectReason(StrEnum):
     DRAINING = "draining"
 
 
+_CAUSES: Final = {
+    RejectReason.QUEUE_FULL: "the queue is full",
+    RejectReason.MEMORY: "the pod is low on memory",
+    RejectReason.BREAKER: "a circuit breaker is open",
+    RejectReason.DRAINING: "the pod is shutting down",
+}
+
+
 class RejectedError(Exception):
     """A run was refused before it got a worker. Nothing was started: the caller may try again elsewhere.
 
     Attributes:
         reason: Why it was refused.
+        message: The reason as a sentence, for the body of an error response.
         retry_after_seconds: When another attempt makes sense, in seconds; fit for the header `Retry-After`.
     """
 
     def __init__(self, reason: RejectReason, retry_after_seconds: float) -> None:
-        super().__init__(f"run refused: {reason}, retry after {retry_after_seconds:.1f} s")
+        self.message = f"The run was rejected because {_CAUSES.get(reason, 'it cannot start')} ({reason})."
+        super().__init__(f"{self.message} Retry after {retry_after_seconds:.1f} s.")
         self.reason = reason
         self.retry_after_seconds = retry_after_seconds
 
@@ -34,7 +45,7 @@ class CircuitOpenError(Exception):
     """
 
     def __init__(self, retry_after_seconds: float) -> None:
-        super().__init__(f"circuit breaker is open, retry after {retry_after_seconds:.1f} s")
+        super().__init__(f"The circuit breaker is open. Retry after {retry_after_seconds:.1f} s.")
         self.retry_after_seconds = retry_after_seconds
 
 

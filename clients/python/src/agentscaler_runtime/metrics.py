@@ -1,4 +1,4 @@
-"""The metrics of the contract (docs/contract.md)."""
+"""The metrics of the contract (docs/reference/agent-contract.md)."""
 
 import math
 import os
@@ -54,40 +54,46 @@ class Metrics:
         if of_process:
             with suppress(ValueError):  # the registry has one already, as prometheus_client's global one does
                 ProcessCollector(registry=self.registry)
-        self.requests = self._counter("agent_requests", "Runs that got a worker and ended.", "status")
+        self.requests = self._counter(
+            "agent_requests", "Completed runs, by status. Rejected runs are not included.", "status"
+        )
         self.duration = Histogram(
             "agent_request_duration_seconds",
-            "The whole run as its caller sees it, wait in the queue included.",
+            "Duration of a run as the client sees it, including the queue wait.",
             ["status"],
             buckets=BUCKETS_SECONDS,
             registry=self.registry,
         )
         self.queue_wait = Histogram(
             "agent_queue_wait_seconds",
-            "From arrival until the wait for a worker ended.",
+            "Time that a run waited in the queue for a worker.",
             buckets=BUCKETS_SECONDS,
             registry=self.registry,
         )
-        self.inflight = self._gauge("agent_inflight_requests", "Runs that have a worker now.")
-        self.queue_depth = self._gauge("agent_queue_depth", "Runs that wait for a worker now.")
-        self.rejected = self._counter("agent_rejected", "Runs refused before they got a worker.", "reason")
-        self.worker_limit = self._gauge("agent_worker_limit", "Workers in force.", "livemax")  # they are the pod's
-        self.cache_hits = self._counter("agent_cache_hits", "Lookups answered without a load of their own.")
-        self.cache_misses = self._counter("agent_cache_misses", "Lookups that had to load.")
-        self.cache_evictions = self._counter("agent_cache_evictions", "Entries dropped to keep within the size.")
-        self.cache_expired = self._counter("agent_cache_expired", "Entries dropped because of their age.")
-        self.cache_bytes = self._gauge("agent_cache_bytes", "What the cache holds now.")
-        self.cache_limit_bytes = self._gauge("agent_cache_limit_bytes", "Cache size in force.")
-        self.breaker_state = self._gauge("agent_breaker_state", "0 closed, 1 half-open, 2 open.", "livemax")
-        self.upstream_calls = self._counter("agent_upstream_calls", "Upstream calls sent and ended.", "outcome")
-        self.upstream_errors = self._counter("agent_upstream_errors", "Upstream calls that failed.", "kind")
+        self.inflight = self._gauge("agent_inflight_requests", "Number of runs in progress.")
+        self.queue_depth = self._gauge("agent_queue_depth", "Number of runs waiting for a worker.")
+        self.rejected = self._counter("agent_rejected", "Runs rejected before they started, by reason.", "reason")
+        self.worker_limit = self._gauge("agent_worker_limit", "Current limit on concurrent runs.", "livemax")  # per pod
+        self.cache_hits = self._counter("agent_cache_hits", "Cache lookups that did not start a load.")
+        self.cache_misses = self._counter("agent_cache_misses", "Cache lookups that started a load.")
+        self.cache_evictions = self._counter(
+            "agent_cache_evictions", "Cache entries evicted to stay within the size limit."
+        )
+        self.cache_expired = self._counter("agent_cache_expired", "Cache entries removed because their TTL expired.")
+        self.cache_bytes = self._gauge("agent_cache_bytes", "Current size of the cache in bytes.")
+        self.cache_limit_bytes = self._gauge("agent_cache_limit_bytes", "Current size limit of the cache in bytes.")
+        self.breaker_state = self._gauge(
+            "agent_breaker_state", "State of the circuit breaker: 0 closed, 1 half-open, 2 open.", "livemax"
+        )
+        self.upstream_calls = self._counter("agent_upstream_calls", "Completed upstream calls, by outcome.", "outcome")
+        self.upstream_errors = self._counter("agent_upstream_errors", "Failed upstream calls, by kind.", "kind")
         self.applied_generation = self._gauge(
             "agent_tuning_applied_generation",
-            "Generation of the settings in force; 0: no file applied yet.",
+            "Generation of the applied settings, or 0 if no settings file has been applied.",
             "livemin",
         )
         self.tuning_errors = self._counter(
-            "agent_tuning_errors", "Settings files that could not be read or broke the schema."
+            "agent_tuning_errors", "Settings files that were unreadable or invalid, counted once per distinct content."
         )
         for status in ("success", "error"):
             self.requests.labels(status)

@@ -190,7 +190,7 @@ class Runtime:
 
     async def __aenter__(self) -> Self:
         if self.serves:
-            raise RuntimeError("this Runtime serves already: make a new one")
+            raise RuntimeError("This Runtime has already been entered. Create a new one.")
         if self._entered:
             self.resume()  # as in tests, which start an application again and again
         shared = shared_directory()
@@ -199,13 +199,16 @@ class Runtime:
             self._share_cache()
         elif not self._file.claim():
             logger.warning(
-                "another process follows the same settings, and each of them runs all the workers that are meant for "
-                "the pod: name an empty directory in PROMETHEUS_MULTIPROC_DIR for all of them, and they share"
+                "Another process reads the same settings directory, so each process applies the worker limit of the "
+                "whole pod. To share the limit, set PROMETHEUS_MULTIPROC_DIR to one empty directory in all of them."
             )
         self._apply_new_settings()
         if self._drain_on_sigterm:
             if signal.getsignal(signal.SIGTERM) not in (signal.SIG_DFL, signal.SIG_IGN):
-                logger.warning("SIGTERM no longer reaches its handler so far; in a server leave drain_on_sigterm off")
+                logger.warning(
+                    "drain_on_sigterm replaces the existing SIGTERM handler. "
+                    "In a server that handles SIGTERM itself, leave drain_on_sigterm off."
+                )
             asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self.drain)
         self._follower = asyncio.create_task(self._follow(), name="agentscaler-runtime")
         self._entered = True
@@ -233,7 +236,7 @@ class Runtime:
             RuntimeError: The runtime was not entered.
         """
         if not self._entered:
-            raise RuntimeError("nothing is tuned or measured yet: enter the runtime first, `async with runtime:`")
+            raise RuntimeError("The runtime has not been started. Enter it first with `async with runtime:`.")
         arrived_at = time.monotonic()
         try:
             wait_seconds, reservation = await self._admit()
@@ -283,7 +286,7 @@ class Runtime:
         if self._draining.is_set():
             return
         self._draining.set()
-        logger.info("draining: %s runs to finish", self._limiter.running)
+        logger.info("Draining. Runs in flight: %s.", self._limiter.running)
         if self._drain_delay_seconds > 0:
             self._shutting = asyncio.get_running_loop().call_later(self._drain_delay_seconds, self._shut_door)
         else:
@@ -296,7 +299,7 @@ class Runtime:
         if self._draining.is_set():
             self._draining.clear()
             self._shut.clear()
-            logger.info("the drain was taken back")
+            logger.info("The drain was canceled.")
 
     def _shut_door(self) -> None:
         self._shut.set()
@@ -353,7 +356,7 @@ class Runtime:
             try:
                 self._tick()
             except Exception:  # a bug or an odd disk must not freeze the settings for the rest of the process's life
-                logger.exception("following the settings failed, next attempt follows")
+                logger.exception("Could not check or apply the settings. The runtime will retry.")
 
     async def _pause(self) -> None:
         if self._pod is None:
@@ -428,4 +431,4 @@ class Runtime:
             raise
         self._settings = settings
         self._generation = tuning.generation  # last: it says that all of the above is in force
-        logger.info("settings of generation %s are in force", tuning.generation)
+        logger.info("Applied settings generation %s.", tuning.generation)

@@ -67,9 +67,9 @@ def _document(content: bytes) -> dict[str, Any]:
     try:
         document = json.loads(content.decode("utf-8"), parse_constant=_refuse_constant)
     except (ValueError, RecursionError) as error:
-        raise TuningError(f"not JSON: {error}") from error
+        raise TuningError(f"invalid JSON: {error}") from error
     if not isinstance(document, dict):
-        raise TuningError("the file must hold one JSON object")
+        raise TuningError("the file must contain one JSON object")
     return document
 
 

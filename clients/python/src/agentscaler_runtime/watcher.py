@@ -68,7 +68,7 @@ class SettingsFile:
             return None
         self._seen = content
         if tuning.unknown_keys:
-            logger.warning("tuning.json has keys that this agent does not know: %s", ", ".join(tuning.unknown_keys))
+            logger.warning("Ignoring unknown keys in tuning.json: %s", ", ".join(tuning.unknown_keys))
         return tuning
 
     def forget(self) -> None:
@@ -80,4 +80,4 @@ class SettingsFile:
             return
         self._seen = seen
         self._metrics.tuning_errors.inc()
-        logger.error("tuning.json is broken, the last good settings stay: %s", why)
+        logger.error("Cannot apply tuning.json, so the previous settings are kept: %s", why)
