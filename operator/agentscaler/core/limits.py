@@ -91,6 +91,16 @@ class Cause(Enum):
         "spec.replicas requests fewer replicas than the load needs",
         "spec.replicas requests fewer replicas than are running. They are removed as soon as the load allows.",
     )
+    WAITING_FOR_REPORT = (
+        Reason.WAITING_FOR_REPORT,
+        "scale-in waits until the pods report their new worker count",
+        "Scale-in waits until the pods report their new worker count.",
+    )
+    UNKNOWN_POD_RUNS = (
+        Reason.HOLDING_UNKNOWN,
+        "scale-in waits until the in-flight runs of every ready pod are known, so that the idlest pods go first",
+        "Scale-in waits until the in-flight runs of every ready pod are known. Check that Prometheus scrapes all pods.",
+    )
     PAUSED_SCALE_IN = Reason.PAUSED, "scale-in is paused"
     PAUSED_SCALE_OUT = Reason.PAUSED, "scale-out is paused", "Scale-out is paused."
     MEMORY = Reason.MEMORY_LIMITED, "a pod has enough memory for {runs} concurrent runs"
@@ -230,6 +240,14 @@ def state(s: Scene) -> Iterator[Limit]:
         yield Limit(Cause.STATE, least=now if order is None else min(now, order))
 
 
+def scale_in_preconditions(s: Scene) -> Iterator[Limit]:
+    """Keep the live replicas while the remaining pods could not take over, or the idlest pods cannot be chosen."""
+    if s.target.workers_pending:
+        yield Limit(Cause.WAITING_FOR_REPORT, least=s.target.replicas)
+    if s.target.pod_runs_unknown:
+        yield Limit(Cause.UNKNOWN_POD_RUNS, least=s.target.replicas)
+
+
 def pause_of_one_direction(s: Scene) -> Iterator[Limit]:
     """Apply a scale-in or scale-out pause. The memory guard has higher priority and can override it."""
     if s.policy.paused_scale_in:
@@ -278,6 +296,7 @@ GUARDS: tuple[Callable[[Scene], Iterator[Limit]], ...] = (
     missing_pods,
     behavior,
     state,
+    scale_in_preconditions,
     pause_of_one_direction,
     memory,
     full_pause,

@@ -37,8 +37,8 @@ def heed_orders(s: Scene) -> Memory:
         memory = replace(memory, needs=(Sample(s.now, float(named)),))
         if named != target.replicas:  # what was there before counts no more
             memory = replace(memory, work=(), peaks=())
-        if named and s.is_paused:
-            return memory  # nothing moves now: the size stands when the pause ends. Zero does not wait for that.
+        if named and (s.is_paused or target.workers_pending):
+            return memory  # the request stays open until it can be applied. A request for zero does not wait.
         memory = replace(memory, open_order=max(named, p.min))
     # Of an object that is new only the schema's default may be a number that nobody wrote.
     written = p.manual != (ReplicaPolicy.manual if memory.manual_replicas is None else memory.manual_replicas)

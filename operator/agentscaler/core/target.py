@@ -54,3 +54,10 @@ class Target:
     """Ready pods of older ReplicaSets: they serve on in a rollout, and get their share of new pods."""
     image: str = ""
     """Image of the agent container in the pod template; empty if it is not known."""
+    workers_pending: bool = False
+    """Some pods have not yet reported the worker count that a scale-in relies on."""
+    pod_runs_unknown: bool = False
+    """The in-flight runs of some ready pod are unknown, so the pods to remove cannot be chosen.
+
+    The operator checks this and `workers_pending` only when a decision would scale in, and then decides again.
+    """
