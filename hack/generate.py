@@ -12,6 +12,7 @@ from typing import Final
 
 from hack import (
     api_reference,
+    cli_reference,
     conditions_reference,
     constants_reference,
     framework_pages,
@@ -29,6 +30,7 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     yield from version.files(root)
     reference = root / "docs" / "reference"
     yield reference / "api.md", api_reference.generate()
+    yield reference / "cli.md", cli_reference.generate()
     yield reference / "conditions.md", conditions_reference.generate()
     yield reference / "metrics.md", metrics_reference.generate()
     yield reference / "signals.md", markdown.with_generated(reference / "signals.md", signals_reference.generate())

@@ -10,7 +10,7 @@ from agentscaler.api import crd
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.limits import Cause
 from agentscaler.telemetry import Telemetry
-from hack import api_reference, conditions_reference, constants_reference, generate, markdown
+from hack import api_reference, cli_reference, conditions_reference, constants_reference, generate, markdown
 from hack.docstrings import assignments
 
 ROOT = Path(__file__).parents[2]
@@ -67,6 +67,12 @@ def test_every_field_has_a_section_or_a_link_to_one() -> None:
     root = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     paths = [path for part in ("spec", "status") for path, _ in api_reference.leaves(root[part], part)]
     assert [path for path in paths if path.removesuffix("[]") not in sections and not path.startswith(linked)] == []
+
+
+def test_cli_page_lists_typer_and_argparse_options() -> None:
+    page = cli_reference.generate()
+    assert "--all-namespaces" in page.partition("## `agentscaler status`")[2].partition("\n## ")[0]
+    assert "--queue-size" in page.partition("## `agentscaler gate`")[2].partition("\n## ")[0]
 
 
 def test_metrics_page_lists_every_exported_metric() -> None:

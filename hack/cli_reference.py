@@ -1,0 +1,86 @@
+"""Generate docs/reference/cli.md from the definitions of the commands."""
+
+from __future__ import annotations
+
+import inspect
+from argparse import SUPPRESS, ArgumentParser
+from collections.abc import Iterator
+from enum import Enum, EnumType
+from typing import Any, Final
+
+from typer.main import get_command
+
+from agentscaler.cli import app
+from agentscaler.gate.command import build_parser
+from hack import markdown
+
+_INTRODUCTION: Final = """\
+The Python package installs the command `agentscaler`. It also installs `kubectl-agentscaler`, so
+`kubectl agentscaler explain NAME` works too. `agentscaler --version` prints the version, and `--help` describes any
+command. For how to get the package, see [Install](../getting-started/install.md)."""
+_HEADER: Final = ("Argument or option", "Description")
+
+
+def generate() -> str:
+    """Return the text of the page."""
+    group: Any = get_command(app)
+    commands = {name: command for name, command in sorted(group.commands.items()) if not command.hidden}
+    summaries = (
+        (f"[`{name}`](#agentscaler-{name})", markdown.escape(command.get_short_help_str(limit=200)))
+        for name, command in commands.items()
+    )
+    blocks = [_INTRODUCTION, markdown.table(("Command", "Description"), summaries)]
+    for name, command in commands.items():
+        # The gate parses its options with argparse, which needs less memory than typer.
+        rows = list(_argparse_rows(build_parser()) if name == "gate" else _typer_rows(command))
+        arguments = (_argument(each) for each in command.params if each.param_type_name == "argument")
+        usage = " ".join(("agentscaler", name, *(["[OPTIONS]"] if rows else []), *arguments))
+        blocks += [
+            f"## `agentscaler {name}`",
+            markdown.paragraphs(inspect.cleandoc(command.help).partition("\f")[0]),
+            f"```text\n{usage}\n```",
+            markdown.table(_HEADER, rows) if rows else "",
+            markdown.paragraphs(command.epilog or ""),
+        ]
+    return markdown.page("Command line", "the definitions of the commands", blocks)
+
+
+def _typer_rows(command: Any) -> Iterator[tuple[str, str]]:
+    for each in command.params:
+        if each.hidden:
+            continue
+        if each.param_type_name == "argument":
+            name = f"`{_argument(each)}`"
+        else:
+            name = _option([*each.opts, *each.secondary_opts], "" if each.is_flag else _metavar(each))
+        default = each.default.value if isinstance(each.default, Enum) else each.default
+        kind = each.type_descriptor.annotation
+        notes = (
+            f"Values: {markdown.codes(member.value for member in kind)}." if isinstance(kind, EnumType) else "",
+            f"Default: `{default}`."
+            if each.show_default and default is not False and default not in (None, "")
+            else "",
+            f"Environment variable: `{each.envvar}`." if each.envvar else "",
+            "Required." if each.required else "",
+        )
+        yield name, " ".join((markdown.escape(each.help or ""), *notes))
+
+
+def _argument(parameter: Any) -> str:
+    name = parameter.metavar or parameter.name.upper()
+    return name if parameter.required else f"[{name}]"
+
+
+def _metavar(option: Any) -> str:
+    return option.metavar or ("NUMBER" if option.type_descriptor.annotation in {int, float} else "VALUE")
+
+
+def _argparse_rows(parser: ArgumentParser) -> Iterator[tuple[str, str]]:
+    for action in parser._actions:  # noqa: SLF001 (argparse has no public list of options)
+        if action.dest != "help" and action.help != SUPPRESS:
+            metavar = "" if action.nargs == 0 else str(action.metavar or "VALUE")
+            yield _option(list(action.option_strings), metavar), markdown.escape((action.help or "") % vars(action))
+
+
+def _option(names: list[str], metavar: str) -> str:
+    return markdown.codes([f"{names[0]} {metavar}".strip(), *names[1:]])
