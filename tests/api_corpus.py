@@ -35,29 +35,29 @@ def override(name: str = "latency", **fields: Any) -> dict[str, Any]:
 MIN_ABOVE_MAX = "min must not be above max: lower min or raise max"
 BELOW_MIN = "initial must not be below min: raise initial or lower min"
 ABOVE_MAX = "initial must not be above max: lower initial or raise max"
-LABEL = "a name must be a DNS label: use lower case letters, digits and '-'"
+LABEL = "the name must be a DNS label: use lowercase letters, digits and '-'"
 ONE_TARGET = "exactly one of template and scaleTargetRef must be set"
-SIZE = "a size is at most 1Ti: write it as 256Mi, 1G or plain bytes"
-QUANTILE = 'quantile must lie between 0 and 1: write it as a string such as "0.99"'
+SIZE = "the size must be a quantity up to 1Ti, such as 256Mi or 1G"
+QUANTILE = 'quantile must be between 0 and 1: write it as a string such as "0.99"'
 ERRORS = "targetPercent must be above 0 and below 100"
 MEMORY = "targetPercent must be above 9 and below 96"
 TOLERANCE = "tolerance must be a ratio"
 SCALE = "scale must be a positive factor"
-METRIC = "metric must be the bare name of a Prometheus metric"
-MATCHERS = "matchers must name Prometheus labels"
-SIGNALS = "overrides must name signals: one of latency, duration"
-WINDOW = "signals.windowSeconds must not be shorter than tuning.intervalSeconds: widen the window"
-RESTART = "delivery.mode Restart needs template: an adopted Deployment is never restarted; use Hot"
-TIME = 'a time of day is written with hours and minutes: "08:30", and "24:00" for the end of the day'
-ZONE = "timeZone must be a name of the time zone database: write it as Europe/Berlin or UTC"
+METRIC = "metric must be a Prometheus metric name without a selector"
+MATCHERS = "matchers must use Prometheus label names"
+SIGNALS = "the keys of overrides must be signal names: latency, duration"
+WINDOW = "signals.windowSeconds must be at least tuning.intervalSeconds: increase the window"
+RESTART = "delivery.mode Restart requires template, because an adopted Deployment is never restarted: use Hot"
+TIME = 'the time must have the form HH:MM, such as "08:30"; use "24:00" for the end of the day'
+ZONE = "timeZone must be an IANA time zone name, such as Europe/Berlin or UTC"
 START_END = 'start must differ from end and come before "24:00": write a whole day as start "00:00", end "24:00"'
-NO_BOUND = "a schedule needs min or max: say which bound it sets"
-BASED = "delivery.baseConfigMap needs a framework that has a settings file of its own: name it in framework"
-DROPS = "delivery.mode Restart needs statefulness none: a restart drops what pods keep in memory; use Hot"
+NO_BOUND = "a schedule must set min, max or both"
+BASED = "delivery.baseConfigMap requires a framework that has its own settings file: set spec.framework"
+DROPS = "delivery.mode Restart requires statefulness none, because a restart discards in-memory state: use Hot"
 PER_REPLICA = 'targetPerReplica must be above 0: write it as 20 or as a string such as "0.5"'
-PARAMETERS = "parameters must have names of letters, digits and '_', not starting with a digit"
-OWN_PARAMETERS = "parameters namespace and name are the object's own: leave them out"
-CONTAINER = "container must be the name of one of template.spec.containers: correct it or leave it out"
+PARAMETERS = "parameter names may contain only letters, digits and '_', and must not start with a digit"
+OWN_PARAMETERS = "the parameters namespace and name are filled in by the operator: remove them"
+CONTAINER = "container must name one of template.spec.containers: correct it or remove it"
 
 
 def _ranges(path: str, low: Any, middle: Any, high: Any, *, initial: bool = True) -> list[Case]:
@@ -218,7 +218,7 @@ CASES: tuple[Case, ...] = (
     Case(
         "restarts whenever pods come or go",
         owned(gate={"line": ["openai"], "maxConcurrentCalls": 40}, delivery={"mode": "Restart"}),
-        "spec.gate.maxConcurrentCalls: gate.maxConcurrentCalls needs delivery.mode Hot",
+        "spec.gate.maxConcurrentCalls: gate.maxConcurrentCalls requires delivery.mode Hot",
     ),
     Case(
         "a path without its slash",
@@ -354,7 +354,7 @@ CASES: tuple[Case, ...] = (
     Case(
         "failures alone",
         override("failedRequests", kind="Counter"),
-        "spec.signals.overrides: failedRequests needs requests beside it",
+        "spec.signals.overrides: failedRequests requires an override for requests",
     ),
     Case("latency as a gauge", override(kind="Gauge"), "spec.signals.overrides: kind must be Histogram for latency"),
     Case(

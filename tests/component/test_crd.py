@@ -147,8 +147,8 @@ def test_a_name_that_pods_can_carry_is_accepted(cluster: ControlPlane, namespace
             {"scaleTargetRef": TARGET | {"name": "another"}},
             "spec.scaleTargetRef: Invalid value",
         ),
-        ({"scaleTargetRef": TARGET}, owned(), "template and scaleTargetRef cannot be exchanged: delete this object"),
-        (owned(), {"scaleTargetRef": TARGET}, "template and scaleTargetRef cannot be exchanged: delete this object"),
+        ({"scaleTargetRef": TARGET}, owned(), "cannot switch between template and scaleTargetRef: delete this object"),
+        (owned(), {"scaleTargetRef": TARGET}, "cannot switch between template and scaleTargetRef: delete this object"),
     ],
 )
 def test_the_target_cannot_be_changed(
@@ -295,7 +295,7 @@ def test_get_tells_whether_it_is_fine_and_why_it_moved(cluster: ControlPlane, na
 
 def test_explain_tells_the_meaning_of_a_field(cluster: ControlPlane) -> None:
     def told() -> bool:
-        return "Smallest cache" in cluster.kubectl("explain", "agd.spec.tuning.cache.min", check=False).stdout
+        return "Minimum cache size" in cluster.kubectl("explain", "agd.spec.tuning.cache.min", check=False).stdout
 
     wait_until(told, PATIENCE_SECONDS, "the meaning: OpenAPI follows a CRD after a while")
 

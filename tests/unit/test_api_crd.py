@@ -113,7 +113,7 @@ def test_a_check_fails_on_a_file_that_differs(
         text = written.read_text()
         written.write_text(text + " ")
         assert crd.main() == 1
-        assert f"{written.name} is not what the models say: generate it again" in capsys.readouterr().err
+        assert f"{written.name} is out of date: run `make generate`" in capsys.readouterr().err
         written.write_text(text)
 
 
@@ -185,4 +185,4 @@ def test_what_a_structural_schema_cannot_say_is_refused() -> None:
 def test_a_message_with_braces_reaches_the_person() -> None:
     rule = Rule("self", "write {a: 1}", lambda _: False)
     with pytest.raises(ValueError, match=r"write \{a: 1\}"):
-        rule.judge(None)
+        rule.validate(None)

@@ -94,7 +94,7 @@ def test_a_manifest_that_kubectl_takes_is_read(tmp_path: Path, content: bytes) -
         (b"kind: AgentDeployment\nname: caf\xe9\n", ["line 2", "UTF-8"]),
         (b"a: 1\nb: [", ["line 2", "not YAML", "expected"]),
         (b"\x00", ["not YAML"]),
-        (b"kind: List\nitems:\n", ["one AgentDeployment is needed", "none"]),
+        (b"kind: List\nitems:\n", ["expected exactly one AgentDeployment", "none"]),
     ],
 )
 def test_a_file_that_cannot_be_read_says_where_and_why(tmp_path: Path, content: bytes, words: list[str]) -> None:

@@ -23,31 +23,31 @@ spec:
     - name: Ready
       type: string
       jsonPath: .status.conditions[?(@.type=="Ready")].status
-      description: Available, delivered, signals known.
+      description: Whether the service is Ready.
     - name: Status
       type: string
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
-      description: Why it is Ready or not.
+      description: Reason of the Ready condition.
     - name: Replicas
       type: integer
       jsonPath: .status.replicas
-      description: Pods of the target.
+      description: Number of pods.
     - name: Workers
       type: integer
       jsonPath: .status.settings.workers
-      description: Concurrent runs in one pod.
+      description: Concurrency limit per pod.
     - name: Cache
       type: string
       jsonPath: .status.settings.cache.size
-      description: Size of the cache of one pod.
+      description: Cache size per pod.
     - name: Diagnosis
       type: string
       jsonPath: .status.diagnosis
-      description: What limits the service.
+      description: Capacity state or bottleneck.
     - name: Reason
       type: string
       jsonPath: .status.lastDecision.reason
-      description: Why the last decision moved something.
+      description: Reason for the last change.
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -55,7 +55,7 @@ spec:
     - name: Summary
       type: string
       jsonPath: .status.lastDecision.summary
-      description: What the last decision moved, and why.
+      description: The last change and its cause.
       priority: 1
     subresources:
       status: {}
@@ -65,7 +65,8 @@ spec:
         labelSelectorPath: .status.selector
     schema:
       openAPIV3Schema:
-        description: An LLM-agent service that is kept inside its objectives at the least cost.
+        description: An LLM agent service whose replicas, concurrency limit, cache and circuit breaker are tuned to meet its
+          SLOs at the lowest cost.
         type: object
         required:
         - spec
@@ -81,39 +82,40 @@ spec:
                 type: string
                 maxLength: 253
           spec:
-            description: What the user wants of one agent service.
+            description: Desired state of the agent service.
             type: object
             x-kubernetes-validations:
-            - message: 'exactly one of template and scaleTargetRef must be set: template to have the operator run the pods,
-                scaleTargetRef to adopt an existing Deployment'
+            - message: 'exactly one of template and scaleTargetRef must be set: use template to have the operator create a
+                Deployment, or scaleTargetRef to adopt an existing one'
               rule: has(self.template) != has(self.scaleTargetRef)
-            - message: 'template and scaleTargetRef cannot be exchanged: delete this object and create a new one'
+            - message: 'cannot switch between template and scaleTargetRef: delete this object and create a new one'
               rule: has(self.template) == has(oldSelf.template)
             - fieldPath: .scaleTargetRef
-              message: 'scaleTargetRef cannot be changed: delete this object and create one for the other Deployment'
+              message: 'scaleTargetRef is immutable: delete this object and create a new one for the other Deployment'
               rule: '!has(self.scaleTargetRef) || !has(oldSelf.scaleTargetRef) || self.scaleTargetRef == oldSelf.scaleTargetRef'
             - fieldPath: .container
-              message: 'container must be the name of one of template.spec.containers: correct it or leave it out'
+              message: 'container must name one of template.spec.containers: correct it or remove it'
               rule: '!has(self.container) || !has(self.template) || self.template.spec.containers.exists(c, c.name == self.container)'
             - fieldPath: .delivery.mode
-              message: 'delivery.mode Restart needs template: an adopted Deployment is never restarted; use Hot'
+              message: 'delivery.mode Restart requires template, because an adopted Deployment is never restarted: use Hot'
               rule: '!has(self.delivery) || !has(self.delivery.mode) || self.delivery.mode != ''Restart'' || has(self.template)'
             - fieldPath: .delivery.mode
-              message: 'delivery.mode Restart needs statefulness none: a restart drops what pods keep in memory; use Hot'
+              message: 'delivery.mode Restart requires statefulness none, because a restart discards in-memory state: use
+                Hot'
               rule: '!has(self.delivery) || !has(self.delivery.mode) || self.delivery.mode != ''Restart'' || !has(self.statefulness)
                 || self.statefulness == ''none'''
             - fieldPath: .delivery.baseConfigMap
-              message: 'delivery.baseConfigMap needs a framework that has a settings file of its own: name it in framework'
+              message: 'delivery.baseConfigMap requires a framework that has its own settings file: set spec.framework'
               rule: '!has(self.delivery) || !has(self.delivery.baseConfigMap) || (has(self.framework) && !(self.framework
                 in [''generic'', ''opentelemetry'']))'
             - fieldPath: .gate.maxConcurrentCalls
-              message: 'gate.maxConcurrentCalls needs delivery.mode Hot: it is divided anew whenever pods come or go, and
-                each time would restart them all'
+              message: 'gate.maxConcurrentCalls requires delivery.mode Hot, because each pod''s share changes with the replica
+                count and every change would restart all pods: use Hot'
               rule: '!has(self.gate) || !has(self.gate.maxConcurrentCalls) || !has(self.delivery) || !has(self.delivery.mode)
                 || self.delivery.mode != ''Restart'''
             - fieldPath: .signals.windowSeconds
-              message: 'signals.windowSeconds must not be shorter than tuning.intervalSeconds: widen the window (60, 120,
-                300, 600) or shorten the interval'
+              message: 'signals.windowSeconds must be at least tuning.intervalSeconds: increase the window (60, 120, 300,
+                600) or decrease the interval'
               rule: '!has(self.signals) || !has(self.signals.windowSeconds) || !has(self.tuning) || !has(self.tuning.intervalSeconds)
                 || self.signals.windowSeconds >= self.tuning.intervalSeconds'
             properties:
@@ -128,10 +130,11 @@ spec:
                 - aiecs
                 - agentgraph
                 type: string
-                description: 'What the agent is made of: it says the names of metrics, the defaults and the settings file.
-                  Effective default: generic.'
+                description: 'Framework that the agent is built with. It selects the metric names, the defaults and the settings
+                  file. Effective default: generic.'
               template:
-                description: Pod template of a Deployment that the operator makes under this object's name. Or set scaleTargetRef.
+                description: Pod template. The operator creates a Deployment from it with the same name as this object. Set
+                  either template or scaleTargetRef.
                 required:
                 - spec
                 type: object
@@ -152,13 +155,13 @@ spec:
                           type: string
                     x-kubernetes-preserve-unknown-fields: true
                   spec:
-                    description: Spec of the pods.
+                    description: Pod spec. All fields of a Kubernetes pod spec are allowed.
                     required:
                     - containers
                     type: object
                     properties:
                       containers:
-                        description: Containers of the pod, at least one.
+                        description: Containers of the pod. At least one is required.
                         maxItems: 32
                         minItems: 1
                         type: array
@@ -166,24 +169,24 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                         items:
-                          description: A container; all fields of a pod's container are allowed.
+                          description: A container. All fields of a Kubernetes container are allowed.
                           required:
                           - name
                           type: object
                           properties:
                             name:
-                              description: Name of the container, a DNS label, once in the pod.
+                              description: 'Name of the container: a DNS label, unique in the pod.'
                               maxLength: 63
                               minLength: 1
                               type: string
                               x-kubernetes-validations:
-                              - message: 'a name must be a DNS label: use lower case letters, digits and ''-'', no ''-'' at
-                                  an end'
+                              - message: 'the name must be a DNS label: use lowercase letters, digits and ''-'' (not at either
+                                  end)'
                                 rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                           x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-preserve-unknown-fields: true
               scaleTargetRef:
-                description: Existing Deployment to adopt; its template is never touched. It cannot be changed later.
+                description: Existing Deployment to adopt. The operator never modifies its pod template. Immutable.
                 required:
                 - apiVersion
                 - kind
@@ -201,28 +204,30 @@ spec:
                     enum:
                     - Deployment
                   name:
-                    description: Name of the target, in the namespace of this object; at most 46 characters, since its pods'
-                      names are longer.
+                    description: Name of the Deployment, in the same namespace. At most 46 characters, to leave room for the
+                      suffix of pod names.
                     maxLength: 46
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: 'a name must be a DNS label: use lower case letters, digits and ''-'', no ''-'' at an end'
+                    - message: 'the name must be a DNS label: use lowercase letters, digits and ''-'' (not at either end)'
                       rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               container:
                 maxLength: 63
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'a name must be a DNS label: use lower case letters, digits and ''-'', no ''-'' at an end'
+                - message: 'the name must be a DNS label: use lowercase letters, digits and ''-'' (not at either end)'
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-                description: 'Container of the agent: its limits and memory count, and it gets the settings. Effective default:
-                  the one that mounts the settings (adopted Deployments), else that of the annotation `kubectl.kubernetes.io/default-container`,
-                  else the first that is no known sidecar.'
+                description: 'Name of the agent container. The operator reads its resource limits and memory use, and delivers
+                  the settings to it. Effective default: the container that mounts the settings (adopted Deployments), then
+                  the one in the `kubectl.kubernetes.io/default-container` annotation, then the first that is not a known
+                  sidecar.'
               gate:
-                description: 'A sidecar in front of the agent''s port that limits, queues and measures its runs, in any language
-                  and with no change of the agent. The template of an adopted Deployment is never touched: `agentscaler gate
-                  --patch` prints what it needs. Effective default: none, and the agent does so itself.'
+                description: 'Adds the gate, a sidecar proxy that limits, queues and measures runs (agent requests). It works
+                  with HTTP agents in any language, without code changes. `gate: {}` enables it. For an adopted Deployment,
+                  apply the patch that `agentscaler gate --patch` prints. Effective default: no gate; the agent limits and
+                  measures its own runs.'
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .line
@@ -315,10 +320,10 @@ spec:
                       restart pods. Effective default: the operator''s image at the time of the last change of the pod template.'
               replicas:
                 default: 1
-                description: 'Number of pods where tuning.replicas.mode is not Auto; with Auto a change restarts from that
-                  size once. Where the mode is not Auto, the number that is written for it counts: one that stood here in
-                  mode Auto, or that the API server filled in, moves nothing. 0 stops the service and its tuning until somebody
-                  writes another number: no request waits for a pod, and no schedule brings one back.'
+                description: Number of pods. If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues
+                  from that count. In Recommend and Off, a value that you write is applied as is; the default, or a value
+                  left over from mode Auto, does not change the count. 0 scales the service to zero and stops tuning until
+                  you set another value. Neither requests nor schedules start pods.
                 maximum: 1000
                 minimum: 0
                 type: integer
@@ -327,60 +332,60 @@ spec:
                 - none
                 - inMemory
                 type: string
-                description: 'What a pod takes along when it goes. inMemory: replicas never shrink by themselves; a person
-                  takes pods away, by a size, a bound or a schedule. Effective default: none.'
+                description: 'Whether pods hold state that is lost when they terminate. With inMemory, the operator scales
+                  in only when spec.replicas, a maximum or a schedule requires it. Effective default: none.'
               objectives:
-                description: What the service promises.
+                description: Service level objectives (SLOs). The operator aims to meet them at the lowest cost.
                 type: object
                 properties:
                   queueWait:
-                    description: 'Time before a run starts: what capacity can change. Effective default: 0.99 within 5000
-                      ms.'
+                    description: 'SLO for the time that a run waits before it starts. Capacity controls this part of the latency.
+                      Effective default: 0.99 within 5000 ms.'
                     required:
                     - quantile
                     - targetMilliseconds
                     type: object
                     properties:
                       quantile:
-                        description: Share of runs for which the target holds, a decimal string between 0 and 1, such as "0.99".
+                        description: Fraction of runs that must meet the target, as a string between 0 and 1, such as "0.99".
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: 'quantile must lie between 0 and 1: write it as a string such as "0.99"'
+                        - message: 'quantile must be between 0 and 1: write it as a string such as "0.99"'
                           rule: self.matches('^0?[.][0-9]{0,5}[1-9][0-9]{0,5}$')
                       targetMilliseconds:
-                        description: Largest duration allowed at the quantile, in milliseconds.
+                        description: Maximum duration at that quantile, in milliseconds.
                         maximum: 86400000
                         minimum: 1
                         type: integer
                   latency:
-                    description: 'Time of a whole run, its wait included. Effective default: none.'
+                    description: 'SLO for the total time of a run, including its queue wait. Effective default: none.'
                     required:
                     - quantile
                     - targetMilliseconds
                     type: object
                     properties:
                       quantile:
-                        description: Share of runs for which the target holds, a decimal string between 0 and 1, such as "0.99".
+                        description: Fraction of runs that must meet the target, as a string between 0 and 1, such as "0.99".
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: 'quantile must lie between 0 and 1: write it as a string such as "0.99"'
+                        - message: 'quantile must be between 0 and 1: write it as a string such as "0.99"'
                           rule: self.matches('^0?[.][0-9]{0,5}[1-9][0-9]{0,5}$')
                       targetMilliseconds:
-                        description: Largest duration allowed at the quantile, in milliseconds.
+                        description: Maximum duration at that quantile, in milliseconds.
                         maximum: 86400000
                         minimum: 1
                         type: integer
                   errorRate:
-                    description: 'Failed runs. Effective default: 1 percent.'
+                    description: 'SLO for the share of failed runs. Effective default: 1 percent.'
                     required:
                     - targetPercent
                     type: object
                     properties:
                       targetPercent:
-                        description: 'Largest share of ended runs that may fail, in percent, above 0 and below 100: 1, or
-                          "0.5".'
+                        description: Maximum percentage of completed runs that may fail, above 0 and below 100, such as 1
+                          or "0.5".
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -388,14 +393,14 @@ spec:
                           rule: string(self).matches('^[0-9]{1,12}([.][0-9]{1,12})?$') && double(string(self)) > 0.0 && double(string(self))
                             < 100.0
                   memory:
-                    description: 'Memory against its limit; without a limit it is off, and a condition says so. Effective
-                      default: 80 percent.'
+                    description: 'Target for memory use. Without a memory limit it is ignored, and the MetricsAvailable condition
+                      says so. Effective default: 80 percent.'
                     required:
                     - targetPercent
                     type: object
                     properties:
                       targetPercent:
-                        description: Largest working set of any pod in percent of its memory limit, 10 to 95.
+                        description: Maximum working set of any pod, as a percentage of its memory limit, from 10 to 95.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -407,12 +412,12 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'a name must be a DNS label: use lower case letters, digits and ''-'', no ''-'' at an end'
+                - message: 'the name must be a DNS label: use lowercase letters, digits and ''-'' (not at either end)'
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-                description: 'Name of one of the Prometheus servers that the administrator configured. Effective default:
-                  default.'
+                description: 'Name of the Prometheus server to query, from the operator''s configuration. Effective default:
+                  the operator''s default server.'
               signals:
-                description: How the signals are measured.
+                description: How the operator reads the agent's metrics from Prometheus.
                 type: object
                 properties:
                   windowSeconds:
@@ -422,13 +427,13 @@ spec:
                     - 300
                     - 600
                     type: integer
-                    description: 'Window of quantiles and ratios, in seconds, not shorter than the interval. Effective default:
-                      120.'
+                    description: 'Time window for quantiles and ratios, in seconds. It must be at least tuning.intervalSeconds.
+                      Effective default: 120.'
                   overrides:
                     maxProperties: 23
                     type: object
                     x-kubernetes-validations:
-                    - message: 'overrides must name signals: one of latency, duration, queueWait, requests, failedRequests,
+                    - message: 'the keys of overrides must be signal names: latency, duration, queueWait, requests, failedRequests,
                         rejectedByBreaker, rejected, cacheHits, cacheMisses, cacheEvictions, cacheExpired, upstream429, upstream5xx,
                         upstreamTimeout, upstreamCalls, cpu, inFlight, queueDepth, workerLimit, cacheBytes, breakerState,
                         appliedGeneration, memory'
@@ -436,44 +441,44 @@ spec:
                         'rejected', 'cacheHits', 'cacheMisses', 'cacheEvictions', 'cacheExpired', 'upstream429', 'upstream5xx',
                         'upstreamTimeout', 'upstreamCalls', 'cpu', 'inFlight', 'queueDepth', 'workerLimit', 'cacheBytes',
                         'breakerState', 'appliedGeneration', 'memory'])
-                    - message: 'kind must be Histogram for latency, duration, queueWait: name a metric of that kind'
+                    - message: 'kind must be Histogram for latency, duration, queueWait: use a metric of that kind'
                       rule: '[''latency'', ''duration'', ''queueWait''].all(name, !(name in self) || self[name].kind in [''Histogram''])'
                     - message: 'kind must be Counter or Histogram for requests, failedRequests, rejectedByBreaker, rejected,
                         cacheHits, cacheMisses, cacheEvictions, cacheExpired, upstream429, upstream5xx, upstreamTimeout, upstreamCalls,
-                        cpu: name a metric of that kind'
+                        cpu: use a metric of that kind'
                       rule: '[''requests'', ''failedRequests'', ''rejectedByBreaker'', ''rejected'', ''cacheHits'', ''cacheMisses'',
                         ''cacheEvictions'', ''cacheExpired'', ''upstream429'', ''upstream5xx'', ''upstreamTimeout'', ''upstreamCalls'',
                         ''cpu''].all(name, !(name in self) || self[name].kind in [''Counter'', ''Histogram''])'
                     - message: 'kind must be Gauge for inFlight, queueDepth, workerLimit, cacheBytes, breakerState, appliedGeneration,
-                        memory: name a metric of that kind'
+                        memory: use a metric of that kind'
                       rule: '[''inFlight'', ''queueDepth'', ''workerLimit'', ''cacheBytes'', ''breakerState'', ''appliedGeneration'',
                         ''memory''].all(name, !(name in self) || self[name].kind in [''Gauge''])'
-                    - message: 'failedRequests needs requests beside it: a share needs both counters from one source'
+                    - message: 'failedRequests requires an override for requests: the error ratio needs both from one source'
                       rule: '!(''failedRequests'' in self) || ''requests'' in self'
-                    description: 'Metrics that replace those of the framework preset, by signal. Histograms: latency, duration,
-                      queueWait. Counters: requests, failedRequests, rejectedByBreaker, rejected, cacheHits, cacheMisses,
+                    description: 'Metrics that replace those of the framework preset, keyed by signal name. Histograms: latency,
+                      duration, queueWait. Counters: requests, failedRequests, rejectedByBreaker, rejected, cacheHits, cacheMisses,
                       cacheEvictions, cacheExpired, upstream429, upstream5xx, upstreamTimeout, upstreamCalls, cpu. Gauges:
-                      inFlight, queueDepth, workerLimit, cacheBytes, breakerState, appliedGeneration, memory. latency is of
-                      successful runs, duration of all (default: as latency).'
+                      inFlight, queueDepth, workerLimit, cacheBytes, breakerState, appliedGeneration, memory. latency covers
+                      successful runs; duration covers all runs and defaults to the latency metric.'
                     additionalProperties:
-                      description: The metric that carries one signal.
+                      description: The metric from which a signal is read.
                       required:
                       - metric
                       - kind
                       type: object
                       properties:
                         metric:
-                          description: Name of the metric; of a histogram without `_bucket`, `_sum` or `_count`.
+                          description: Metric name. For a histogram, omit `_bucket`, `_sum` and `_count`.
                           maxLength: 200
                           minLength: 1
                           type: string
                           x-kubernetes-validations:
-                          - message: 'metric must be the bare name of a Prometheus metric: letters, digits, ''_'', '':'',
-                              ''.'', ''/'' and ''-''; labels belong into matchers'
+                          - message: 'metric must be a Prometheus metric name without a selector: use letters, digits, ''_'',
+                              '':'', ''.'', ''/'' and ''-'', and put labels in matchers'
                             rule: self.matches('^[a-zA-Z_:][a-zA-Z0-9_:./-]*$')
                         kind:
-                          description: How the metric is read. A histogram may be classic or native; where a Counter is wanted,
-                            its count is read.
+                          description: Metric type. Classic and native histograms both work. If the signal is a counter, a
+                            histogram's count is used.
                           enum:
                           - Histogram
                           - Counter
@@ -483,10 +488,10 @@ spec:
                           maxProperties: 10
                           type: object
                           x-kubernetes-validations:
-                          - message: 'matchers must name Prometheus labels: letters, digits, ''_'', ''.'', ''/'' and ''-'',
+                          - message: 'matchers must use Prometheus label names: letters, digits, ''_'', ''.'', ''/'' and ''-'',
                               not starting with ''__'''
                             rule: self.all(label, label.matches('^[a-zA-Z_][a-zA-Z0-9_./-]*$') && !label.startsWith('__'))
-                          description: Label values that select the series; a value that starts with ~ is an anchored regular
+                          description: Label values that select the series. A value that starts with ~ is an anchored regular
                             expression.
                           additionalProperties:
                             maxLength: 256
@@ -497,19 +502,18 @@ spec:
                           minimum: 1
                           pattern: ^(0*[1-9][0-9]{0,11}([.][0-9]{1,12})?|0+[.][0-9]*[1-9][0-9]*)$
                           x-kubernetes-int-or-string: true
-                          description: 'Factor to the signal''s unit (seconds, bytes, cores): "0.001" where the metric counts
-                            milliseconds.'
+                          description: Factor that converts the metric to seconds, bytes or cores, such as "0.001" for milliseconds.
               tuning:
-                description: What the operator may change, and within which bounds.
+                description: Mode and bounds of each setting that the operator tunes.
                 type: object
                 properties:
                   intervalSeconds:
                     maximum: 300
                     minimum: 5
                     type: integer
-                    description: 'Seconds between two decisions. Effective default: 15.'
+                    description: 'Time between scaling decisions, in seconds. Effective default: 15.'
                   replicas:
-                    description: Number of pods.
+                    description: Autoscaling of the replica count.
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .min
@@ -523,31 +527,33 @@ spec:
                         - 'Off'
                         - false
                         x-kubernetes-preserve-unknown-fields: true
-                        description: 'Auto decides; Recommend only reports; with it and with Off what is written to spec.replicas
-                          is law, and the size stays until then. Effective default: Auto.'
+                        description: 'Autoscaling mode. Auto: the operator sets the replica count. Recommend (a dry run):
+                          it only reports a count in status.recommended. Off: no autoscaling. In Recommend and Off, the count
+                          changes only when spec.replicas changes. Effective default: Auto.'
                       min:
                         maximum: 1000
                         minimum: 1
                         type: integer
-                        description: 'Fewest pods that Auto may choose. Effective default: 1.'
+                        description: 'Minimum replicas in mode Auto. Effective default: 1.'
                       max:
                         maximum: 1000
                         minimum: 1
                         type: integer
-                        description: 'Most pods that Auto may choose. Effective default: 10, or min where that is higher.'
+                        description: 'Maximum replicas in mode Auto. Effective default: 10, or min if that is higher.'
                       behavior:
-                        description: 'Rate limits and stabilization with the HPA''s meaning. Absent: the operator''s own shaping.'
+                        description: Rate limits and stabilization windows, as in an HPA. If omitted, the operator uses its
+                          own stabilization and no rate limit.
                         type: object
                         properties:
                           scaleUp:
-                            description: Limits of adding pods.
+                            description: Rules for scaling out.
                             type: object
                             properties:
                               stabilizationWindowSeconds:
                                 maximum: 3600
                                 minimum: 0
                                 type: integer
-                                description: 'Seconds of past recommendations of which the safest counts. Effective default:
+                                description: 'Seconds of past recommendations to consider; the safest applies. Effective default:
                                   0 up, 300 down.'
                               selectPolicy:
                                 enum:
@@ -555,16 +561,16 @@ spec:
                                 - Min
                                 - Disabled
                                 type: string
-                                description: 'Which policy counts when there are several; Disabled forbids the direction.
-                                  Effective default: Max.'
+                                description: 'Which of several policies applies. Disabled blocks this direction. Effective
+                                  default: Max.'
                               policies:
                                 maxItems: 10
                                 minItems: 1
                                 type: array
-                                description: 'Rate limits. Effective default: up 100 percent or 4 pods in 15 s, down 100 percent
-                                  in 15 s.'
+                                description: 'Rate limits. Effective default: per 15 s, 100 percent or 4 pods up and 100 percent
+                                  down.'
                                 items:
-                                  description: One rate limit, as in autoscaling/v2.
+                                  description: A limit on the rate of scaling, as in autoscaling/v2.
                                   required:
                                   - type
                                   - value
@@ -578,7 +584,7 @@ spec:
                                       - Percent
                                       type: string
                                     value:
-                                      description: Largest change within the period, in pods or percent.
+                                      description: Maximum change per period, in pods or percent.
                                       maximum: 10000
                                       minimum: 1
                                       type: integer
@@ -593,16 +599,16 @@ spec:
                                 x-kubernetes-validations:
                                 - message: 'tolerance must be a ratio: write it as a string such as "0.05" or "50m"'
                                   rule: string(self).matches('^[0-9]{1,6}([.][0-9]{1,6})?m?$')
-                                description: 'Relative change that is ignored, such as "0.05". Effective default: 0.1.'
+                                description: 'Largest relative change to ignore, such as "0.05". Effective default: 0.1.'
                           scaleDown:
-                            description: Limits of removing pods.
+                            description: Rules for scaling in.
                             type: object
                             properties:
                               stabilizationWindowSeconds:
                                 maximum: 3600
                                 minimum: 0
                                 type: integer
-                                description: 'Seconds of past recommendations of which the safest counts. Effective default:
+                                description: 'Seconds of past recommendations to consider; the safest applies. Effective default:
                                   0 up, 300 down.'
                               selectPolicy:
                                 enum:
@@ -610,16 +616,16 @@ spec:
                                 - Min
                                 - Disabled
                                 type: string
-                                description: 'Which policy counts when there are several; Disabled forbids the direction.
-                                  Effective default: Max.'
+                                description: 'Which of several policies applies. Disabled blocks this direction. Effective
+                                  default: Max.'
                               policies:
                                 maxItems: 10
                                 minItems: 1
                                 type: array
-                                description: 'Rate limits. Effective default: up 100 percent or 4 pods in 15 s, down 100 percent
-                                  in 15 s.'
+                                description: 'Rate limits. Effective default: per 15 s, 100 percent or 4 pods up and 100 percent
+                                  down.'
                                 items:
-                                  description: One rate limit, as in autoscaling/v2.
+                                  description: A limit on the rate of scaling, as in autoscaling/v2.
                                   required:
                                   - type
                                   - value
@@ -633,7 +639,7 @@ spec:
                                       - Percent
                                       type: string
                                     value:
-                                      description: Largest change within the period, in pods or percent.
+                                      description: Maximum change per period, in pods or percent.
                                       maximum: 10000
                                       minimum: 1
                                       type: integer
@@ -648,14 +654,14 @@ spec:
                                 x-kubernetes-validations:
                                 - message: 'tolerance must be a ratio: write it as a string such as "0.05" or "50m"'
                                   rule: string(self).matches('^[0-9]{1,6}([.][0-9]{1,6})?m?$')
-                                description: 'Relative change that is ignored, such as "0.05". Effective default: 0.1.'
+                                description: 'Largest relative change to ignore, such as "0.05". Effective default: 0.1.'
                       schedules:
                         maxItems: 16
                         type: array
-                        description: Other bounds at certain times, with mode Auto. Of several that hold, the highest min
-                          and the lowest max count; where these cross, min wins. Both are reached at once.
+                        description: Recurring time windows with different bounds, in mode Auto. If windows overlap, the highest
+                          min and the lowest max apply; if those conflict, min wins. Rate limits do not delay these bounds.
                         items:
-                          description: Other bounds of replicas, at times that come back.
+                          description: A recurring time window with its own replica bounds.
                           required:
                           - start
                           - end
@@ -664,7 +670,7 @@ spec:
                           - fieldPath: .min
                             message: 'min must not be above max: lower min or raise max'
                             rule: '!has(self.min) || !has(self.max) || self.min <= self.max'
-                          - message: 'a schedule needs min or max: say which bound it sets'
+                          - message: a schedule must set min, max or both
                             rule: has(self.min) || has(self.max)
                           - fieldPath: .start
                             message: 'start must differ from end and come before "24:00": write a whole day as start "00:00",
@@ -676,16 +682,16 @@ spec:
                               minLength: 1
                               type: string
                               x-kubernetes-validations:
-                              - message: 'a name must be a DNS label: use lower case letters, digits and ''-'', no ''-'' at
-                                  an end'
+                              - message: 'the name must be a DNS label: use lowercase letters, digits and ''-'' (not at either
+                                  end)'
                                 rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-                              description: 'What conditions and decisions call it. Effective default: its place in the list,
-                                such as schedule-0.'
+                              description: 'Name shown in conditions and decisions. Effective default: its index, such as
+                                schedule-0.'
                             days:
                               maxItems: 7
                               minItems: 1
                               type: array
-                              description: 'Days on which it begins. Effective default: all.'
+                              description: 'Days on which the window starts. Effective default: every day.'
                               items:
                                 enum:
                                 - Mon
@@ -697,95 +703,98 @@ spec:
                                 - Sun
                                 type: string
                             start:
-                              description: First minute, such as "08:30". One that a change of the clock skips counts as long
-                                after midnight as on other days; of one that comes twice the first counts.
+                              description: Start time, inclusive, such as "08:30". A time skipped by daylight saving is read
+                                with the previous UTC offset. If a time occurs twice, the first occurrence applies.
                               maxLength: 5
                               type: string
                               x-kubernetes-validations:
-                              - message: 'a time of day is written with hours and minutes: "08:30", and "24:00" for the end
-                                  of the day'
+                              - message: the time must have the form HH:MM, such as "08:30"; use "24:00" for the end of the
+                                  day
                                 rule: self.matches('^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$')
                             end:
-                              description: First minute after it; if not later than start, that of the next day.
+                              description: End time, exclusive. If it is earlier than start, the window ends on the next day.
                               maxLength: 5
                               type: string
                               x-kubernetes-validations:
-                              - message: 'a time of day is written with hours and minutes: "08:30", and "24:00" for the end
-                                  of the day'
+                              - message: the time must have the form HH:MM, such as "08:30"; use "24:00" for the end of the
+                                  day
                                 rule: self.matches('^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$')
                             timeZone:
                               maxLength: 64
                               minLength: 1
                               type: string
                               x-kubernetes-validations:
-                              - message: 'timeZone must be a name of the time zone database: write it as Europe/Berlin or
-                                  UTC'
+                              - message: timeZone must be an IANA time zone name, such as Europe/Berlin or UTC
                                 rule: self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')
-                              description: 'Zone of start and end, a name such as Europe/Berlin. Effective default: UTC.'
+                              description: 'IANA time zone of start and end, such as Europe/Berlin. Effective default: UTC.'
                             min:
                               maximum: 1000
                               minimum: 0
                               type: integer
-                              description: 'Fewest pods while it lasts. 0: none where there was no run for ten minutes; nothing
-                                but externalDemand, a person or the end of the schedule brings them back, since no request
-                                waits for a pod. Effective default: that of replicas, or max where that is lower.'
+                              description: 'Minimum replicas during the window. 0 allows scale to zero after ten minutes without
+                                a run. Requests do not start pods: only externalDemand, manual scaling or the end of the window
+                                does. Effective default: tuning.replicas.min, or max if that is lower.'
                             max:
                               maximum: 1000
                               minimum: 0
                               type: integer
-                              description: 'Most pods while it lasts; 0 stops the service. Effective default: that of replicas,
-                                or min where that is higher.'
+                              description: 'Maximum replicas during the window. 0 stops the service. Effective default: tuning.replicas.max,
+                                or min if that is higher.'
                       fallback:
-                        description: 'Size while demand is not known, as of KEDA. Absent: the size is held.'
+                        description: Replica count while the load is unknown, as in KEDA. If omitted, the current count is
+                          kept.
                         required:
                         - failureThreshold
                         - replicas
                         type: object
                         properties:
                           failureThreshold:
-                            description: 'So many observations in a row do not tell the demand: there are no metrics, or they
-                              are not to be trusted. They come at the pace of intervalSeconds.'
+                            description: Number of consecutive observations without usable metrics before the fallback applies.
+                              There is one observation per intervalSeconds.
                             maximum: 1000
                             minimum: 1
                             type: integer
                           replicas:
-                            description: Fewest pods from then on until demand is known, within the bounds; never fewer than
-                              there are.
+                            description: Minimum replicas until the load is known again, limited by min and max. The fallback
+                              never scales in.
                             maximum: 1000
                             minimum: 1
                             type: integer
                       externalDemand:
-                        description: Demand beside that of the agent's own signals. The larger need counts; while it is not
-                          known no pod goes.
+                        description: Scales on an external metric, such as a queue length, in addition to the agent's own
+                          metrics. The higher replica count applies. While the metric is unknown, the operator does not scale
+                          in.
                         required:
                         - template
                         - targetPerReplica
                         type: object
                         properties:
                           template:
-                            description: Name of one of the demand templates that the administrator configured for the Prometheus
-                              server.
+                            description: Name of a PromQL template in the demandTemplates of the operator's Prometheus server
+                              configuration.
                             maxLength: 63
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - message: 'a name must be a DNS label: use lower case letters, digits and ''-'', no ''-'' at
-                                an end'
+                            - message: 'the name must be a DNS label: use lowercase letters, digits and ''-'' (not at either
+                                end)'
                               rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                           parameters:
                             maxProperties: 8
                             type: object
                             x-kubernetes-validations:
-                            - message: parameters must have names of letters, digits and '_', not starting with a digit
+                            - message: parameter names may contain only letters, digits and '_', and must not start with a
+                                digit
                               rule: self.all(name, name.matches('^[a-zA-Z_][a-zA-Z0-9_]*$'))
-                            - message: 'parameters namespace and name are the object''s own: leave them out'
+                            - message: 'the parameters namespace and name are filled in by the operator: remove them'
                               rule: '!(''namespace'' in self) && !(''name'' in self)'
-                            description: What the template leaves open, such as the name of a queue. Each value is taken literally.
+                            description: Values for the template's placeholders, such as a queue name. They are inserted literally.
                             additionalProperties:
                               maxLength: 256
                               type: string
                           targetPerReplica:
-                            description: 'What one pod is there for, in the unit of the template: 20 messages, or "0.5".'
+                            description: 'Target value of the metric per pod, for example 20 messages. Write a fraction as
+                              a string: "0.5".'
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
@@ -793,7 +802,7 @@ spec:
                               rule: string(self).matches('^[0-9]{1,12}([.][0-9]{1,12})?$') && double(string(self)) > 0.0 &&
                                 double(string(self)) < 1000000000000.0
                   workers:
-                    description: Concurrent runs in one pod.
+                    description: 'Concurrency limit per pod: how many runs one pod executes at a time.'
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .min
@@ -813,26 +822,26 @@ spec:
                         - 'Off'
                         - false
                         x-kubernetes-preserve-unknown-fields: true
-                        description: 'Auto decides; Recommend reports; with it and with Off initial is delivered, or what
-                          is in force stays. Effective default: Auto.'
+                        description: 'Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto,
+                          initial applies if set; otherwise the current value is kept. Effective default: Auto.'
                       min:
                         maximum: 10000
                         minimum: 1
                         type: integer
-                        description: 'Fewest concurrent runs. Effective default: 1.'
+                        description: 'Minimum concurrency limit. Effective default: 1.'
                       max:
                         maximum: 10000
                         minimum: 1
                         type: integer
-                        description: 'Most concurrent runs; memory may allow fewer. Effective default: 64, or what min and
-                          initial need.'
+                        description: 'Maximum concurrency limit. The operator chooses less if memory requires it. Effective
+                          default: 64, or min or initial if higher.'
                       initial:
                         maximum: 10000
                         minimum: 1
                         type: integer
-                        description: 'Where to start. Effective default: the limit that the agent reports.'
+                        description: 'Initial concurrency limit. Effective default: the limit that the agent reports.'
                   cache:
-                    description: Size and lifetime of the cache of one pod.
+                    description: Size and TTL of each pod's cache.
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .min
@@ -855,35 +864,35 @@ spec:
                         - 'Off'
                         - false
                         x-kubernetes-preserve-unknown-fields: true
-                        description: 'Auto decides; Recommend reports; with it and with Off initial is delivered, or what
-                          is in force stays. Effective default: Auto.'
+                        description: 'Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto,
+                          initial applies if set; otherwise the current value is kept. Effective default: Auto.'
                       min:
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: 'a size is at most 1Ti: write it as 256Mi, 1G or plain bytes'
+                        - message: the size must be a quantity up to 1Ti, such as 256Mi or 1G
                           rule: string(self).matches('^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$') && quantity(string(self)).compareTo(quantity('1Ti'))
                             <= 0
-                        description: 'Smallest cache, a quantity such as 64Mi. Effective default: 64Mi.'
+                        description: 'Minimum cache size, as a quantity. Effective default: 64Mi.'
                       max:
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: 'a size is at most 1Ti: write it as 256Mi, 1G or plain bytes'
+                        - message: the size must be a quantity up to 1Ti, such as 256Mi or 1G
                           rule: string(self).matches('^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$') && quantity(string(self)).compareTo(quantity('1Ti'))
                             <= 0
-                        description: 'Largest cache, a quantity such as 1Gi. Effective default: 1Gi.'
+                        description: 'Maximum cache size, as a quantity. Effective default: 1Gi.'
                       initial:
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: 'a size is at most 1Ti: write it as 256Mi, 1G or plain bytes'
+                        - message: the size must be a quantity up to 1Ti, such as 256Mi or 1G
                           rule: string(self).matches('^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$') && quantity(string(self)).compareTo(quantity('1Ti'))
                             <= 0
-                        description: 'Where to start, a quantity. Effective default: with mode Auto the geometric middle of
-                          the bounds.'
+                        description: 'Initial cache size, as a quantity. Effective default: in mode Auto, the geometric mean
+                          of min and max.'
                       ttlSeconds:
-                        description: Lifetime of entries.
+                        description: Time to live (TTL) of cache entries.
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .min
@@ -900,20 +909,20 @@ spec:
                             maximum: 604800
                             minimum: 1
                             type: integer
-                            description: 'Shortest lifetime, in seconds. Effective default: 60.'
+                            description: 'Minimum TTL, in seconds. Effective default: 60.'
                           max:
                             maximum: 604800
                             minimum: 1
                             type: integer
-                            description: 'Longest lifetime, in seconds. Effective default: 3600.'
+                            description: 'Maximum TTL, in seconds. Effective default: 3600.'
                           initial:
                             maximum: 604800
                             minimum: 1
                             type: integer
-                            description: 'Where to start, in seconds. Effective default: with mode Auto the geometric middle
-                              of the bounds.'
+                            description: 'Initial TTL, in seconds. Effective default: in mode Auto, the geometric mean of
+                              min and max.'
                   circuitBreaker:
-                    description: Circuit breaker of one pod.
+                    description: Circuit breaker for provider calls, with resilience4j's field names.
                     type: object
                     properties:
                       mode:
@@ -923,8 +932,8 @@ spec:
                         - 'Off'
                         - false
                         x-kubernetes-preserve-unknown-fields: true
-                        description: 'Auto decides; Recommend reports; with it and with Off initial is delivered, or what
-                          is in force stays. Effective default: Auto.'
+                        description: 'Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto,
+                          initial applies if set; otherwise the current value is kept. Effective default: Auto.'
                       failureRateThresholdPercent:
                         description: Failure rate at which the breaker opens.
                         type: object
@@ -943,20 +952,20 @@ spec:
                             maximum: 100
                             minimum: 1
                             type: integer
-                            description: 'Lowest threshold, in percent. Effective default: 20.'
+                            description: 'Minimum threshold, in percent. Effective default: 20.'
                           max:
                             maximum: 100
                             minimum: 1
                             type: integer
-                            description: 'Highest threshold, in percent. Effective default: 80.'
+                            description: 'Maximum threshold, in percent. Effective default: 80.'
                           initial:
                             maximum: 100
                             minimum: 1
                             type: integer
-                            description: 'Where to start, in percent. Effective default: with mode Auto 50, or the nearest
+                            description: 'Initial threshold, in percent. Effective default: in mode Auto, 50 or the nearest
                               bound.'
                       waitDurationInOpenStateSeconds:
-                        description: How long an open breaker refuses before it tries again.
+                        description: How long an open breaker rejects calls before it allows trial calls.
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .min
@@ -973,18 +982,17 @@ spec:
                             maximum: 3600
                             minimum: 1
                             type: integer
-                            description: 'Shortest wait, in seconds. Effective default: 5.'
+                            description: 'Minimum wait, in seconds. Effective default: 5.'
                           max:
                             maximum: 3600
                             minimum: 1
                             type: integer
-                            description: 'Longest wait, in seconds. Effective default: 300.'
+                            description: 'Maximum wait, in seconds. Effective default: 300.'
                           initial:
                             maximum: 3600
                             minimum: 1
                             type: integer
-                            description: 'Where to start, in seconds. Effective default: with mode Auto 30, or the nearest
-                              bound.'
+                            description: 'Initial wait, in seconds. Effective default: in mode Auto, 30 or the nearest bound.'
               delivery:
                 description: How changed settings reach the pods.
                 type: object
@@ -994,22 +1002,22 @@ spec:
                     - Hot
                     - Restart
                     type: string
-                    description: 'Hot changes files of running pods; Restart rolls the Deployment, which needs template. Effective
-                      default: Hot.'
+                    description: 'Hot updates the settings files in running pods. Restart rolls the Deployment, and requires
+                      spec.template. Effective default: Hot.'
                   minRestartIntervalSeconds:
                     maximum: 604800
                     minimum: 60
                     type: integer
-                    description: 'Shortest time between two restarts, in seconds. Effective default: 3600.'
+                    description: 'Minimum time between restarts in mode Restart, in seconds. Effective default: 3600.'
                   baseConfigMap:
-                    description: 'Settings file to start from: the framework''s file is this one, with what was decided in
-                      it. Effective default: an empty file.'
+                    description: 'Your own settings file for the framework. The operator delivers a copy with the tuned values
+                      applied, and never modifies the original. Effective default: an empty file.'
                     required:
                     - name
                     type: object
                     properties:
                       name:
-                        description: Name of a ConfigMap in the namespace of this object.
+                        description: Name of a ConfigMap in the same namespace.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1017,17 +1025,18 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
-                        description: 'Key of the file in it. Effective default: the name of the framework''s settings file.'
+                        description: 'Key of the file in the ConfigMap. Effective default: the name of the framework''s settings
+                          file.'
               paused:
                 type: boolean
-                description: 'True: no knob is moved. Effective default: false.'
+                description: 'If true, the operator stops tuning all settings. Effective default: false.'
               pausedScaleIn:
                 type: boolean
-                description: 'True: capacity is not lowered: not replicas, not workers, not the cache. Danger to memory is
-                  excepted. Effective default: false.'
+                description: 'If true, the operator does not reduce replicas or workers, except to relieve memory pressure.
+                  The cache can still shrink to free memory. Effective default: false.'
               pausedScaleOut:
                 type: boolean
-                description: 'True: capacity is not raised: not replicas, not workers. Effective default: false.'
+                description: 'If true, the operator does not increase replicas, workers or the cache. Effective default: false.'
           status:
             description: Observed state of the service and the operator's recent decisions.
             type: object
@@ -1125,27 +1134,27 @@ spec:
                         description: Maximum cache size, as a quantity such as 256Mi.
                       ttlSeconds:
                         type: integer
-                        description: Age in seconds at which an entry is no longer used.
+                        description: Time to live of a cache entry, in seconds.
                   circuitBreaker:
                     description: Circuit breaker settings of each pod.
                     type: object
                     properties:
                       failureRateThresholdPercent:
                         type: integer
-                        description: The breaker opens when at least this share of the calls in the window failed.
+                        description: The breaker opens when at least this percentage of the calls in the window failed.
                       waitDurationInOpenStateSeconds:
                         type: integer
-                        description: How long an open breaker refuses before it tries again.
+                        description: Seconds that the breaker stays open before it allows trial calls.
                       slidingWindowSeconds:
                         type: integer
-                        description: Age up to which finished calls count, the latest 30 at most.
+                        description: Seconds of completed calls to evaluate, limited to the latest 30 calls.
                       minimumNumberOfCalls:
                         type: integer
-                        description: Fewer calls than this in the window never open the breaker; of more than 30, 30 count.
+                        description: Calls needed in the window before the breaker can open, capped at 30.
                       permittedCallsInHalfOpenState:
                         type: integer
-                        description: Trial calls after the wait. Their failure rate, against the same threshold, closes the
-                          breaker or opens it again.
+                        description: Number of trial calls after the wait. The breaker opens again if their failure rate reaches
+                          the threshold, and closes otherwise.
                   maxConcurrentCalls:
                     type: integer
                     description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
@@ -1172,27 +1181,27 @@ spec:
                         description: Maximum cache size, as a quantity such as 256Mi.
                       ttlSeconds:
                         type: integer
-                        description: Age in seconds at which an entry is no longer used.
+                        description: Time to live of a cache entry, in seconds.
                   circuitBreaker:
                     description: Circuit breaker settings of each pod.
                     type: object
                     properties:
                       failureRateThresholdPercent:
                         type: integer
-                        description: The breaker opens when at least this share of the calls in the window failed.
+                        description: The breaker opens when at least this percentage of the calls in the window failed.
                       waitDurationInOpenStateSeconds:
                         type: integer
-                        description: How long an open breaker refuses before it tries again.
+                        description: Seconds that the breaker stays open before it allows trial calls.
                       slidingWindowSeconds:
                         type: integer
-                        description: Age up to which finished calls count, the latest 30 at most.
+                        description: Seconds of completed calls to evaluate, limited to the latest 30 calls.
                       minimumNumberOfCalls:
                         type: integer
-                        description: Fewer calls than this in the window never open the breaker; of more than 30, 30 count.
+                        description: Calls needed in the window before the breaker can open, capped at 30.
                       permittedCallsInHalfOpenState:
                         type: integer
-                        description: Trial calls after the wait. Their failure rate, against the same threshold, closes the
-                          breaker or opens it again.
+                        description: Number of trial calls after the wait. The breaker opens again if their failure rate reaches
+                          the threshold, and closes otherwise.
                   maxConcurrentCalls:
                     type: integer
                     description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
@@ -1323,28 +1332,27 @@ spec:
                               description: Maximum cache size, as a quantity such as 256Mi.
                             ttlSeconds:
                               type: integer
-                              description: Age in seconds at which an entry is no longer used.
+                              description: Time to live of a cache entry, in seconds.
                         circuitBreaker:
                           description: Circuit breaker settings of each pod.
                           type: object
                           properties:
                             failureRateThresholdPercent:
                               type: integer
-                              description: The breaker opens when at least this share of the calls in the window failed.
+                              description: The breaker opens when at least this percentage of the calls in the window failed.
                             waitDurationInOpenStateSeconds:
                               type: integer
-                              description: How long an open breaker refuses before it tries again.
+                              description: Seconds that the breaker stays open before it allows trial calls.
                             slidingWindowSeconds:
                               type: integer
-                              description: Age up to which finished calls count, the latest 30 at most.
+                              description: Seconds of completed calls to evaluate, limited to the latest 30 calls.
                             minimumNumberOfCalls:
                               type: integer
-                              description: Fewer calls than this in the window never open the breaker; of more than 30, 30
-                                count.
+                              description: Calls needed in the window before the breaker can open, capped at 30.
                             permittedCallsInHalfOpenState:
                               type: integer
-                              description: Trial calls after the wait. Their failure rate, against the same threshold, closes
-                                the breaker or opens it again.
+                              description: Number of trial calls after the wait. The breaker opens again if their failure
+                                rate reaches the threshold, and closes otherwise.
                         maxConcurrentCalls:
                           type: integer
                           description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
@@ -1371,28 +1379,27 @@ spec:
                               description: Maximum cache size, as a quantity such as 256Mi.
                             ttlSeconds:
                               type: integer
-                              description: Age in seconds at which an entry is no longer used.
+                              description: Time to live of a cache entry, in seconds.
                         circuitBreaker:
                           description: Circuit breaker settings of each pod.
                           type: object
                           properties:
                             failureRateThresholdPercent:
                               type: integer
-                              description: The breaker opens when at least this share of the calls in the window failed.
+                              description: The breaker opens when at least this percentage of the calls in the window failed.
                             waitDurationInOpenStateSeconds:
                               type: integer
-                              description: How long an open breaker refuses before it tries again.
+                              description: Seconds that the breaker stays open before it allows trial calls.
                             slidingWindowSeconds:
                               type: integer
-                              description: Age up to which finished calls count, the latest 30 at most.
+                              description: Seconds of completed calls to evaluate, limited to the latest 30 calls.
                             minimumNumberOfCalls:
                               type: integer
-                              description: Fewer calls than this in the window never open the breaker; of more than 30, 30
-                                count.
+                              description: Calls needed in the window before the breaker can open, capped at 30.
                             permittedCallsInHalfOpenState:
                               type: integer
-                              description: Trial calls after the wait. Their failure rate, against the same threshold, closes
-                                the breaker or opens it again.
+                              description: Number of trial calls after the wait. The breaker opens again if their failure
+                                rate reaches the threshold, and closes otherwise.
                         maxConcurrentCalls:
                           type: integer
                           description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
@@ -1408,8 +1415,8 @@ spec:
                 description: Time of the last rolling restart that delivered settings (delivery mode Restart).
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 46
-          message: 'metadata.name must have at most 46 characters, since names of pods are longer: shorten it'
+          message: metadata.name must have at most 46 characters, to leave room for pod name suffixes
           fieldPath: .metadata.name
         - rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-          message: 'metadata.name must be a DNS label: use lower case letters, digits and ''-'', and no dots'
+          message: 'metadata.name must be a DNS label: use lowercase letters, digits and ''-'', and no dots'
           fieldPath: .metadata.name

@@ -1,1 +1,1 @@
-"""The resource as users write it: models of v1alpha1, conditions and reasons, and the CRD made from them."""
+"""The AgentDeployment API: the v1alpha1 models, conditions and reasons, and the CRD generated from them."""

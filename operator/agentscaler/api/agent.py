@@ -1,4 +1,4 @@
-"""Which container of a pod is the agent, where `spec.container` does not say it. Pure."""
+"""Selects the agent container of a pod when `spec.container` is not set."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
-"""The annotation of a pod that names the container which people mean."""
+"""The pod annotation that names the main container."""
 SIDECARS: Final = frozenset(
     {
         "cloud-sql-proxy",
@@ -21,19 +21,19 @@ SIDECARS: Final = frozenset(
         "vault-agent",
     }
 )
-"""Names that meshes and other injectors give to their containers. Some put theirs first, so that it starts first."""
+"""Container names that service meshes and other injectors use. Some of them insert their container first."""
 
 
 def agent(names: Sequence[str], annotations: Mapping[str, str] | None, reading: Collection[str] = ()) -> str:
-    """The agent's container: the one that reads the settings, or is named by the annotation, or is no known sidecar.
+    """Pick the container that mounts the settings, else the annotated one, else the first non-sidecar.
 
     Args:
-        names: The containers of the pod, in order. Native sidecars are none: they stand among the init containers.
-        annotations: Of the pod.
-        reading: Those that mount the settings, where that is a person's choice and not our own.
+        names: The pod's containers, in order. Native sidecars are init containers and are not included.
+        annotations: The pod's annotations.
+        reading: The containers that mount the settings, if the user added that mount and not the operator.
 
     Returns:
-        Its name; empty where there is no container.
+        The container's name, or an empty string if there are no containers.
     """
     named = (annotations or {}).get(DEFAULT_CONTAINER)
     ranks = {name: (name not in reading, name != named, name in SIDECARS) for name in names}

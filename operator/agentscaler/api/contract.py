@@ -1,4 +1,4 @@
-"""The schema of `tuning.json` and its table in `docs/reference/agent-contract.md`."""
+"""Generates the JSON schema of `tuning.json` and its table in `docs/reference/agent-contract.md`."""
 
 from __future__ import annotations
 
@@ -10,15 +10,13 @@ from typing import Any, Final
 from agentscaler.api.crd import repository, write
 from agentscaler.api.knob_values import KNOB_VALUES, SECTIONS
 
-_GENERATION: Final = (
-    "Required. Grows with each change that the operator writes. The agent reports the one that it applied."
-)
+_GENERATION: Final = "Required. Increases with every change. The agent reports the generation that it has applied."
 _GENERATIONS: Final = (1, 2**53 - 1)
 _HEAD: Final = "| key | unit | bounds | meaning |\n|---|---|---|---|\n"
 
 
 def schema() -> dict[str, Any]:
-    """What the operator's files keep, and what the client libraries of all languages are tested against."""
+    """Build the schema that the operator's files follow and that all client libraries are tested against."""
     closed = {"type": "object", "additionalProperties": False}
     sections = {
         section: {**closed, "properties": {value.key: _number(value.meaning, value.bounds) for value in values}}
@@ -29,7 +27,7 @@ def schema() -> dict[str, Any]:
         "$id": "https://agentscaler.dev/schemas/tuning.schema.json",
         "title": "tuning.json",
         "description": "Settings that Agentscaler delivers to an agent. An absent key means the agent's own default. "
-        "The schema binds the writer; a reader ignores unknown keys (see contract.md).",
+        "The schema applies to the writer; a reader must ignore unknown keys.",
         **closed,
         "required": ["generation"],
         "properties": {"generation": _number(_GENERATION, _GENERATIONS), **sections},
@@ -41,7 +39,7 @@ def _number(meaning: str, bounds: tuple[int, int]) -> dict[str, Any]:
 
 
 def with_table(page: str) -> str:
-    """The page with the keys of now in the place of those that it has."""
+    """Return the page with its table of keys regenerated."""
     rows = [("generation", "count", _GENERATIONS, _GENERATION)]
     rows += [(f"{value.section}.{value.key}", value.unit, value.bounds, value.meaning) for value in KNOB_VALUES]
     lines = (f"| `{key}` | {unit} | {low:,} … {high:,} | {meaning} |\n" for key, unit, (low, high), meaning in rows)
@@ -50,7 +48,7 @@ def with_table(page: str) -> str:
 
 
 def main() -> int:
-    """Write or check both."""
+    """Write or check the schema and the page."""
     docs, check = repository() / "docs", "--check" in sys.argv[1:]
     page = with_table((docs / "reference/agent-contract.md").read_text(encoding="utf-8"))
     texts = {"tuning.schema.json": json.dumps(schema(), indent=2) + "\n", "reference/agent-contract.md": page}

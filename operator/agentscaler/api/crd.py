@@ -1,10 +1,11 @@
-"""The CustomResourceDefinition: a shell written by hand around the schema of the models.
+"""The CustomResourceDefinition: fixed metadata around the schema generated from the models.
 
-`python -m agentscaler.api.crd` writes `crds/` and the chart's copy; with `--check` it fails when a file differs.
+`python -m agentscaler.api.crd` writes `crds/` and the chart's copy. With `--check`, it fails if a file is out of date.
 """
 
 from __future__ import annotations
 
+import re
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +16,7 @@ from agentscaler.api.rules import VALIDATIONS, Rule
 from agentscaler.api.spec import MAX_NAME_LENGTH, AgentDeploymentSpec
 from agentscaler.api.status import AgentDeploymentStatus
 from agentscaler.api.structural import structural
+from agentscaler.api.values import DNS_LABEL
 
 GROUP: Final = "agentscaler.dev"
 VERSION: Final = "v1alpha1"
@@ -23,18 +25,21 @@ PLURAL: Final = "agentdeployments"
 NAME: Final = f"{PLURAL}.{GROUP}"
 API_VERSION: Final = f"{GROUP}/{VERSION}"
 
-_ROOT_RULES: Final = (
+NAME_RULES: Final = (
     Rule(
         f"self.metadata.name.size() <= {MAX_NAME_LENGTH}",
-        f"metadata.name must have at most {MAX_NAME_LENGTH} characters, since names of pods are longer: shorten it",
+        f"metadata.name must have at most {MAX_NAME_LENGTH} characters, to leave room for pod name suffixes",
+        lambda name: len(name) <= MAX_NAME_LENGTH,
         field_path=".metadata.name",
     ),
     Rule(
-        "self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",
-        "metadata.name must be a DNS label: use lower case letters, digits and '-', and no dots",
+        f"self.metadata.name.matches('{DNS_LABEL}')",
+        "metadata.name must be a DNS label: use lowercase letters, digits and '-', and no dots",
+        lambda name: re.fullmatch(DNS_LABEL, name) is not None,
         field_path=".metadata.name",
     ),
 )
+"""Rules for `metadata.name`. The CEL expression gets the whole object, the Python form only the name."""
 
 
 def _column(name: str, kind: str, path: str, description: str, *, wide: bool = False) -> dict[str, Any]:
@@ -43,33 +48,34 @@ def _column(name: str, kind: str, path: str, description: str, *, wide: bool = F
 
 
 COLUMNS: Final = (
-    _column("Ready", "string", '.status.conditions[?(@.type=="Ready")].status', "Available, delivered, signals known."),
-    _column("Status", "string", '.status.conditions[?(@.type=="Ready")].reason', "Why it is Ready or not."),
-    _column("Replicas", "integer", ".status.replicas", "Pods of the target."),
-    _column("Workers", "integer", ".status.settings.workers", "Concurrent runs in one pod."),
-    _column("Cache", "string", ".status.settings.cache.size", "Size of the cache of one pod."),
-    _column("Diagnosis", "string", ".status.diagnosis", "What limits the service."),
-    _column("Reason", "string", ".status.lastDecision.reason", "Why the last decision moved something."),
+    _column("Ready", "string", '.status.conditions[?(@.type=="Ready")].status', "Whether the service is Ready."),
+    _column("Status", "string", '.status.conditions[?(@.type=="Ready")].reason', "Reason of the Ready condition."),
+    _column("Replicas", "integer", ".status.replicas", "Number of pods."),
+    _column("Workers", "integer", ".status.settings.workers", "Concurrency limit per pod."),
+    _column("Cache", "string", ".status.settings.cache.size", "Cache size per pod."),
+    _column("Diagnosis", "string", ".status.diagnosis", "Capacity state or bottleneck."),
+    _column("Reason", "string", ".status.lastDecision.reason", "Reason for the last change."),
     _column("Age", "date", ".metadata.creationTimestamp", "Age of the object."),
-    _column("Summary", "string", ".status.lastDecision.summary", "What the last decision moved, and why.", wide=True),
+    _column("Summary", "string", ".status.lastDecision.summary", "The last change and its cause.", wide=True),
 )
 
 
 def render() -> dict[str, Any]:
-    """The CustomResourceDefinition."""
+    """Build the CustomResourceDefinition."""
     root = {
-        "description": "An LLM-agent service that is kept inside its objectives at the least cost.",
+        "description": "An LLM agent service whose replicas, concurrency limit, cache and circuit breaker are "
+        "tuned to meet its SLOs at the lowest cost.",
         "type": "object",
         "required": ["spec"],
         "properties": {
             "apiVersion": {"type": "string"},
             "kind": {"type": "string"},
-            # Named for the sake of `fieldPath`; the API server has the same bound of its own.
+            # Declared only so that `fieldPath` can refer to it. The API server enforces this length anyway.
             "metadata": {"type": "object", "properties": {"name": {"type": "string", "maxLength": 253}}},
             "spec": structural(AgentDeploymentSpec),
             "status": structural(AgentDeploymentStatus),
         },
-        VALIDATIONS: [rule.as_validation() for rule in _ROOT_RULES],
+        VALIDATIONS: [rule.as_validation() for rule in NAME_RULES],
     }
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -108,35 +114,35 @@ def render() -> dict[str, Any]:
 
 
 class _PlainDumper(yaml.SafeDumper):
-    """YAML without anchors: people and tools read the file."""
+    """Dumps YAML without anchors, which readers and some tools handle poorly."""
 
     def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002  (the signature of the base class)
         return True
 
 
 def to_yaml(manifest: dict[str, Any]) -> str:
-    """The manifest as YAML, the same text for the same content."""
+    """Serialize the manifest as deterministic YAML."""
     return yaml.dump(manifest, Dumper=_PlainDumper, sort_keys=False, width=120, allow_unicode=True)
 
 
 def write(path: Path, text: str, *, check: bool) -> int:
-    """Write a generated file, or only compare it. The result is an exit code."""
+    """Write a generated file, or only compare it if `check` is set. Return an exit code."""
     if not check:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8")
     elif not path.exists() or path.read_text(encoding="utf-8") != text:
-        sys.stderr.write(f"{path.name} is not what the models say: generate it again\n")
+        sys.stderr.write(f"{path.name} is out of date: run `make generate`\n")
         return 1
     return 0
 
 
 def repository() -> Path:
-    """The root of the source tree; generated files are written there only."""
+    """Return the root of the source tree, under which generated files are written."""
     return Path(__file__).resolve().parents[3]
 
 
 def main() -> int:
-    """Write or check `crds/` and the copy in the chart: Helm packages only what lies in a chart, and no links."""
+    """Write or check `crds/` and the chart's copy. Helm packages only regular files inside the chart."""
     header = "# Generated from the models by `python -m agentscaler.api.crd`. Do not edit.\n"
     text = header + to_yaml(render())
     root, check = repository(), "--check" in sys.argv[1:]

@@ -1,4 +1,4 @@
-"""Demand that stands elsewhere than in the agent, read by the administrator's own PromQL."""
+"""`externalDemand`: scaling on a metric outside the agent, read with a PromQL template of the administrator."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ def _are_names(parameters: Mapping[str, str]) -> bool:
 
 
 class ExternalDemand(Model):
-    """Work that waits outside of the agent, in a broker for one. It adds replicas, and never takes one away."""
+    """Load that waits outside the agent, for example in a message broker."""
 
     template: DnsLabel
-    """Name of one of the demand templates that the administrator configured for the Prometheus server."""
+    """Name of a PromQL template in the demandTemplates of the operator's Prometheus server configuration."""
     parameters: (
         Annotated[
             dict[str, Annotated[str, Field(max_length=256)]],
@@ -32,12 +32,12 @@ class ExternalDemand(Model):
                 rules=(
                     Rule(
                         f"self.all(name, name.matches('{_PARAMETER}'))",
-                        "parameters must have names of letters, digits and '_', not starting with a digit",
+                        "parameter names may contain only letters, digits and '_', and must not start with a digit",
                         _are_names,
                     ),
                     Rule(
                         "!('namespace' in self) && !('name' in self)",
-                        "parameters namespace and name are the object's own: leave them out",
+                        "the parameters namespace and name are filled in by the operator: remove them",
                         lambda parameters: not parameters.keys() & set(_FILLED),
                     ),
                 )
@@ -45,6 +45,6 @@ class ExternalDemand(Model):
         ]
         | None
     ) = None
-    """What the template leaves open, such as the name of a queue. Each value is taken literally."""
+    """Values for the template's placeholders, such as a queue name. They are inserted literally."""
     target_per_replica: TargetPerReplica
-    """What one pod is there for, in the unit of the template: 20 messages, or "0.5"."""
+    """Target value of the metric per pod, for example 20 messages. Write a fraction as a string: "0.5"."""

@@ -1,6 +1,6 @@
-"""Every value that pods are told, once. `tuning.json`, its schema and its page, status and the gauges follow from here.
+"""The single list of settings delivered to pods. `tuning.json`, its schema, the status and the gauges derive from it.
 
-To add one: a field of `core.settings`, a row below, then `make generate`.
+To add a setting, add a field to `core.settings` and an entry below, then run `make generate`.
 """
 
 from __future__ import annotations
@@ -11,25 +11,25 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True)
 class Gauge:
-    """How the operator's own metrics show a value of each object."""
+    """The per-object gauge under which the operator exports a setting."""
 
     name: str
-    """After `agentscaler_object_`, with the unit."""
+    """The metric name after the prefix `agentscaler_object_`, including the unit."""
     text: str
     label: str
-    """In `agentscaler_object_knob`, which has the value in its own unit."""
+    """The label value in `agentscaler_object_knob`, which exports the setting without unit conversion."""
     divisor: float = 1
-    """What makes the unit of `name` of it."""
+    """Converts the setting to the unit in `name`."""
 
 
 @dataclass(frozen=True, slots=True)
 class KnobValue:
-    """One whole number of `tuning.json`."""
+    """One integer setting in `tuning.json`."""
 
     section: str
     key: str
     field: str
-    """Its place in `core.settings.Settings`."""
+    """Its attribute path in `core.settings.Settings`."""
     unit: str
     bounds: tuple[int, int]
     meaning: str
@@ -43,8 +43,8 @@ KNOB_VALUES: Final = (
         field="workers",
         unit="runs",
         bounds=(1, 10_000),
-        meaning="Runs that this pod carries out at a time.",
-        gauge=Gauge("workers", "Runs at a time in one pod", "workers"),
+        meaning="Maximum number of runs that this pod executes concurrently.",
+        gauge=Gauge("workers", "Concurrency limit per pod", "workers"),
     ),
     KnobValue(
         section="cache",
@@ -52,8 +52,8 @@ KNOB_VALUES: Final = (
         field="cache.max_bytes",
         unit="bytes",
         bounds=(0, 2**40),
-        meaning="What the cache may hold at most. 0: it stores nothing.",
-        gauge=Gauge("cache_bytes", "Largest size of a pod's cache", "cacheBytes"),
+        meaning="Maximum size of the cache. 0 disables caching.",
+        gauge=Gauge("cache_bytes", "Maximum cache size per pod", "cacheBytes"),
     ),
     KnobValue(
         section="cache",
@@ -61,8 +61,8 @@ KNOB_VALUES: Final = (
         field="cache.ttl_seconds",
         unit="seconds",
         bounds=(1, 604_800),
-        meaning="Age in seconds at which an entry is no longer used.",
-        gauge=Gauge("cache_ttl_seconds", "Lifetime in the cache", "cacheTtlSeconds"),
+        meaning="Time to live of a cache entry, in seconds.",
+        gauge=Gauge("cache_ttl_seconds", "Time to live of cache entries", "cacheTtlSeconds"),
     ),
     KnobValue(
         section="circuitBreaker",
@@ -70,7 +70,7 @@ KNOB_VALUES: Final = (
         field="breaker.failure_rate_threshold_percent",
         unit="percent",
         bounds=(1, 100),
-        meaning="The breaker opens when at least this share of the calls in the window failed.",
+        meaning="The breaker opens when at least this percentage of the calls in the window failed.",
         gauge=Gauge(
             "breaker_failure_threshold_ratio",
             "Share of failed calls, from 0 to 1, that opens the circuit breaker",
@@ -84,10 +84,10 @@ KNOB_VALUES: Final = (
         field="breaker.wait_duration_in_open_state_seconds",
         unit="seconds",
         bounds=(1, 3600),
-        meaning="How long an open breaker refuses before it tries again.",
+        meaning="Seconds that the breaker stays open before it allows trial calls.",
         gauge=Gauge(
             "breaker_wait_seconds",
-            "Time for which an open circuit breaker lets no call through",
+            "Time for which an open circuit breaker rejects calls",
             "waitDurationInOpenStateSeconds",
         ),
     ),
@@ -97,7 +97,7 @@ KNOB_VALUES: Final = (
         field="breaker.sliding_window_seconds",
         unit="seconds",
         bounds=(1, 3600),
-        meaning="Age up to which finished calls count, the latest 30 at most.",
+        meaning="Seconds of completed calls to evaluate, limited to the latest 30 calls.",
     ),
     KnobValue(
         section="circuitBreaker",
@@ -105,7 +105,7 @@ KNOB_VALUES: Final = (
         field="breaker.minimum_number_of_calls",
         unit="calls",
         bounds=(1, 10_000),
-        meaning="Fewer calls than this in the window never open the breaker; of more than 30, 30 count.",
+        meaning="Calls needed in the window before the breaker can open, capped at 30.",
     ),
     KnobValue(
         section="circuitBreaker",
@@ -113,8 +113,8 @@ KNOB_VALUES: Final = (
         field="breaker.permitted_calls_in_half_open_state",
         unit="calls",
         bounds=(1, 1000),
-        meaning="Trial calls after the wait. Their failure rate, against the same threshold, closes the breaker or "
-        "opens it again.",
+        meaning="Number of trial calls after the wait. The breaker opens again if their failure rate reaches the "
+        "threshold, and closes otherwise.",
     ),
     KnobValue(
         section="providers",
@@ -122,12 +122,12 @@ KNOB_VALUES: Final = (
         field="calls",
         unit="calls",
         bounds=(1, 10_000),
-        meaning="Calls to model providers that this pod has under way at a time, over all of them: its share of what "
-        "the account allows. Others wait in order. An agent without such a limit ignores the key.",
+        meaning="Maximum concurrent calls from this pod to all model providers together: its share of the account's "
+        "limit. Further calls wait in order. An agent without such a limit ignores the key.",
     ),
 )
 SECTIONS: Final = {
     section: tuple(value for value in KNOB_VALUES if value.section == section)
     for section in dict.fromkeys(value.section for value in KNOB_VALUES)
 }
-"""In the order of the file."""
+"""The settings by section, in file order."""

@@ -1,4 +1,4 @@
-"""What the user promises: the objectives."""
+"""`spec.objectives`: the service level objectives (SLOs)."""
 
 from __future__ import annotations
 
@@ -11,36 +11,38 @@ from agentscaler.api.values import ErrorPercent, MemoryPercent, Quantile
 
 
 class QuantileObjective(Model):
-    """The quantile of a duration stays at or below the target."""
+    """An upper bound on a quantile of a duration."""
 
     quantile: Quantile
-    """Share of runs for which the target holds, a decimal string between 0 and 1, such as "0.99"."""
+    """Fraction of runs that must meet the target, as a string between 0 and 1, such as "0.99"."""
     target_milliseconds: Annotated[int, Field(ge=1, le=86_400_000)]
-    """Largest duration allowed at the quantile, in milliseconds."""
+    """Maximum duration at that quantile, in milliseconds."""
 
 
 class ErrorObjective(Model):
-    """The share of failed runs stays at or below the target."""
+    """An upper bound on the share of failed runs."""
 
     target_percent: ErrorPercent
-    """Largest share of ended runs that may fail, in percent, above 0 and below 100: 1, or "0.5"."""
+    """Maximum percentage of completed runs that may fail, above 0 and below 100, such as 1 or "0.5"."""
 
 
 class MemoryObjective(Model):
-    """The memory of the worst pod stays at or below the target."""
+    """An upper bound on the memory use of every pod."""
 
     target_percent: MemoryPercent
-    """Largest working set of any pod in percent of its memory limit, 10 to 95."""
+    """Maximum working set of any pod, as a percentage of its memory limit, from 10 to 95."""
 
 
 class Objectives(Model):
-    """What the service promises. The operator keeps it at the least cost."""
+    """Service level objectives (SLOs)."""
 
     queue_wait: QuantileObjective | None = None
-    """Time before a run starts: what capacity can change. Effective default: 0.99 within 5000 ms."""
+    """SLO for the time that a run waits before it starts. Capacity controls this part of the latency.
+    Effective default: 0.99 within 5000 ms."""
     latency: QuantileObjective | None = None
-    """Time of a whole run, its wait included. Effective default: none."""
+    """SLO for the total time of a run, including its queue wait. Effective default: none."""
     error_rate: ErrorObjective | None = None
-    """Failed runs. Effective default: 1 percent."""
+    """SLO for the share of failed runs. Effective default: 1 percent."""
     memory: MemoryObjective | None = None
-    """Memory against its limit; without a limit it is off, and a condition says so. Effective default: 80 percent."""
+    """Target for memory use. Without a memory limit it is ignored, and the MetricsAvailable condition says so.
+    Effective default: 80 percent."""

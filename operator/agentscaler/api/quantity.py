@@ -1,7 +1,8 @@
-"""Sizes and decimal numbers as users write them, and back.
+"""Parsing and formatting of sizes and decimal numbers.
 
-The grammar of sizes is the part of Kubernetes quantities that people use for sizes: a number, then no suffix, a power
-of 1000 (k, M, G, T) or of 1024 (Ki, Mi, Gi, Ti). Exponents and milli-bytes are refused: a size written so is a mistake.
+Sizes use a subset of the Kubernetes quantity grammar: a number with no suffix, a decimal suffix (k, M, G, T) or a
+binary suffix (Ki, Mi, Gi, Ti). Exponents and milli-bytes are rejected because in a size they are almost always a
+mistake.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final
 
 SIZE_PATTERN: Final = r"^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$"
 MAX_SIZE_BYTES: Final = 2**40
-"""1Ti, the largest cache that the contract with agents allows."""
+"""1Ti, the largest cache that the agent contract allows."""
 
 _SUFFIXES: Final = {
     "Ti": 2**40,
@@ -29,10 +30,10 @@ _TOLERANCE: Final = re.compile(r"^([0-9]{1,6}(?:[.][0-9]{1,6})?)(m?)$")
 
 
 def parse_size(value: int | str) -> int:
-    """Bytes of a size; a fraction of a byte counts as a whole one, as in Kubernetes.
+    """Return a size in bytes. A fraction of a byte is rounded up, as in Kubernetes.
 
     Raises:
-        ValueError: the text is not a size.
+        ValueError: The value is not a size.
     """
     match = _SIZE.fullmatch(str(value))
     if match is None:
@@ -43,7 +44,7 @@ def parse_size(value: int | str) -> int:
 
 
 def format_size(size_bytes: int) -> str:
-    """The exact size with the fewest digits, 1024s before 1000s: `parse_size(format_size(n)) == n`."""
+    """Format a size exactly, with the fewest digits and binary suffixes preferred. `parse_size` reverses it."""
     if size_bytes == 0:
         return "0"
     exact = [(size_bytes // factor, suffix) for suffix, factor in _SUFFIXES.items() if size_bytes % factor == 0]
@@ -52,10 +53,10 @@ def format_size(size_bytes: int) -> str:
 
 
 def parse_tolerance(value: int | str) -> float:
-    """The ratio of a tolerance as autoscaling/v2 writes it: `0.05` or `50m`.
+    """Parse a tolerance as autoscaling/v2 writes it, such as `0.05` or `50m`.
 
     Raises:
-        ValueError: the text is neither.
+        ValueError: The value has neither form.
     """
     match = _TOLERANCE.fullmatch(str(value))
     if match is None:
@@ -65,5 +66,5 @@ def parse_tolerance(value: int | str) -> float:
 
 
 def percent_to_ratio(value: int | str) -> float:
-    """The ratio of a percentage, exact in decimal: "0.1" is 0.001."""
+    """Convert a percentage to a ratio in decimal arithmetic, so that "0.1" gives exactly 0.001."""
     return float(Decimal(str(value)) / 100)

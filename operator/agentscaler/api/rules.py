@@ -1,6 +1,6 @@
-"""One definition for both judges: what the API server checks by CEL, the models check in Python.
+"""Validation rules, each defined once for the API server (CEL) and for the models (Python).
 
-The operator judges again because an object can be older than the CRD. A test feeds one corpus to both and compares.
+The operator validates again because a stored object can predate the CRD. A test checks that both agree on one corpus.
 """
 
 from __future__ import annotations
@@ -21,24 +21,24 @@ VALIDATIONS = "x-kubernetes-validations"
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule that a value must keep."""
+    """A validation rule."""
 
     cel: str
-    """Empty: the API server enforces it by other means."""
+    """The CEL expression. Empty if the API server enforces the rule by other means."""
     message: str
-    """Names the field and the mend."""
+    """The error message, which names the field and the fix."""
     holds: Callable[[Any], bool] | None = None
-    """The same rule in Python. None: it compares with the old object, which only the API server has."""
+    """The same rule in Python. None if it compares with the old object, which only the API server has."""
     field_path: str = ""
-    """The field to blame, relative to the value, such as `.max`."""
+    """The field on which the error is reported, relative to the value, such as `.max`."""
 
     def as_validation(self) -> dict[str, str]:
-        """The rule as an entry of `x-kubernetes-validations`."""
+        """Return the rule as an entry of `x-kubernetes-validations`."""
         validation = {"rule": self.cel, "message": self.message}
         return validation | {"fieldPath": self.field_path} if self.field_path else validation
 
-    def judge(self, value: Any) -> None:
-        """Raise a pydantic error when the value breaks the rule."""
+    def validate(self, value: Any) -> None:
+        """Raise a pydantic error if the value violates the rule."""
         if self.holds is not None and not self.holds(value):
             raise PydanticCustomError("rule", self.message, {"field_path": self.field_path})
 
@@ -50,27 +50,27 @@ def _validations(rules: Sequence[Rule]) -> JsonSchemaValue:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """Annotation of a field: the rules that its value must keep, and further keys of its schema."""
+    """A field annotation that adds validation rules and extra schema keys."""
 
     rules: tuple[Rule, ...] = ()
     schema: tuple[tuple[str, Any], ...] = ()
-    """Pairs, and tuples for lists: annotations have to be hashable."""
+    """Key-value pairs, with tuples for lists, because annotations must be hashable."""
 
     def __get_pydantic_core_schema__(self, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
-        return core_schema.no_info_after_validator_function(self._judge, handler(source))
+        return core_schema.no_info_after_validator_function(self._validate, handler(source))
 
     def __get_pydantic_json_schema__(self, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
         added = {key: list(value) if isinstance(value, tuple) else value for key, value in self.schema}
         return handler(schema) | added | _validations(self.rules)
 
-    def _judge(self, value: Any) -> Any:
+    def _validate(self, value: Any) -> Any:
         for rule in self.rules:
-            rule.judge(value)
+            rule.validate(value)
         return value
 
 
 class Model(BaseModel):
-    """Base of all models: frozen, camelCase at the wire, no unknown fields, no silent conversions."""
+    """Base of all API models: frozen, camelCase on the wire, no unknown fields, no implicit conversions."""
 
     model_config = ConfigDict(
         frozen=True, extra="forbid", strict=True, alias_generator=to_camel, use_attribute_docstrings=True
@@ -78,9 +78,9 @@ class Model(BaseModel):
     rules: ClassVar[Sequence[Rule]] = ()
 
     @model_validator(mode="after")
-    def _keep_rules(self) -> Self:
+    def _validate_rules(self) -> Self:
         for rule in self.rules:
-            rule.judge(self)
+            rule.validate(self)
         return self
 
     @classmethod
@@ -91,14 +91,14 @@ class Model(BaseModel):
 
 
 def ordered(*, initial: bool = True, size: bool = False) -> tuple[Rule, ...]:
-    """Rules of a model with `min`, `max` and perhaps `initial`: min <= initial <= max, as far as they are given.
+    """Return the rules for min <= initial <= max. Each applies only if both of its fields are set.
 
     Args:
-        initial: whether the model has that field.
-        size: whether the fields are sizes instead of integers.
+        initial: Whether the model has an `initial` field.
+        size: Whether the fields are sizes instead of integers.
     """
 
-    def rule(low: str, high: str, blamed: str, message: str) -> Rule:
+    def rule(low: str, high: str, reported: str, message: str) -> Rule:
         def holds(value: Any) -> bool:
             one, other = getattr(value, low), getattr(value, high)
             if one is None or other is None:
@@ -110,7 +110,7 @@ def ordered(*, initial: bool = True, size: bool = False) -> tuple[Rule, ...]:
             if size
             else f"self.{low} <= self.{high}"
         )
-        return Rule(f"!has(self.{low}) || !has(self.{high}) || {less}", message, holds, f".{blamed}")
+        return Rule(f"!has(self.{low}) || !has(self.{high}) || {less}", message, holds, f".{reported}")
 
     bounds = rule("min", "max", "min", "min must not be above max: lower min or raise max")
     if not initial:

@@ -1,4 +1,4 @@
-"""Bounds of replicas by the clock on the wall."""
+"""`schedules`: replica bounds that depend on the time of day."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ TimeOfDay = Annotated[
         rules=(
             Rule(
                 f"self.matches('{_TIME}')",
-                'a time of day is written with hours and minutes: "08:30", and "24:00" for the end of the day',
+                'the time must have the form HH:MM, such as "08:30"; use "24:00" for the end of the day',
                 _is_time,
             ),
         )
     ),
 ]
-"""Hours and minutes of a day."""
+"""A time of day as HH:MM."""
 
 TimeZone = Annotated[
     str,
@@ -46,23 +46,23 @@ TimeZone = Annotated[
         rules=(
             Rule(
                 f"self.matches('{_ZONE}')",
-                "timeZone must be a name of the time zone database: write it as Europe/Berlin or UTC",
+                "timeZone must be an IANA time zone name, such as Europe/Berlin or UTC",
                 _is_zone,
             ),
         )
     ),
 ]
-"""Name of a time zone; whether it exists, only the operator can tell."""
+"""An IANA time zone name. The API server checks only its form; the operator checks that it exists."""
 
 
 class Schedule(Model):
-    """Other bounds of replicas, at times that come back."""
+    """A recurring time window with its own replica bounds."""
 
     rules = (
         *ordered(initial=False),
         Rule(
             "has(self.min) || has(self.max)",
-            "a schedule needs min or max: say which bound it sets",
+            "a schedule must set min, max or both",
             lambda schedule: schedule.min is not None or schedule.max is not None,
         ),
         Rule(
@@ -74,7 +74,7 @@ class Schedule(Model):
     )
 
     name: DnsLabel | None = None
-    """What conditions and decisions call it. Effective default: its place in the list, such as schedule-0."""
+    """Name shown in conditions and decisions. Effective default: its index, such as schedule-0."""
     days: (
         Annotated[
             tuple[Literal["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"], ...],
@@ -82,18 +82,18 @@ class Schedule(Model):
         ]
         | None
     ) = None
-    """Days on which it begins. Effective default: all."""
+    """Days on which the window starts. Effective default: every day."""
     start: TimeOfDay
-    """First minute, such as "08:30". One that a change of the clock skips counts as long after midnight as on other
-    days; of one that comes twice the first counts."""
+    """Start time, inclusive, such as "08:30". A time skipped by daylight saving is read with the previous UTC offset.
+    If a time occurs twice, the first occurrence applies."""
     end: TimeOfDay
-    """First minute after it; if not later than start, that of the next day."""
+    """End time, exclusive. If it is earlier than start, the window ends on the next day."""
     time_zone: TimeZone | None = None
-    """Zone of start and end, a name such as Europe/Berlin. Effective default: UTC."""
+    """IANA time zone of start and end, such as Europe/Berlin. Effective default: UTC."""
     min: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Fewest pods while it lasts. 0: none where there was no run for ten minutes; nothing but externalDemand, a person
-    or the end of the schedule brings them back, since no request waits for a pod. Effective default: that of
-    replicas, or max where that is lower."""
+    """Minimum replicas during the window. 0 allows scale to zero after ten minutes without a run. Requests do not start
+    pods: only externalDemand, manual scaling or the end of the window does. Effective default: tuning.replicas.min, or
+    max if that is lower."""
     max: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Most pods while it lasts; 0 stops the service. Effective default: that of replicas, or min where that is
-    higher."""
+    """Maximum replicas during the window. 0 stops the service. Effective default: tuning.replicas.max, or min if that
+    is higher."""

@@ -1,4 +1,4 @@
-"""Where the signals come from: the window, and metrics that are named otherwise than the framework preset says."""
+"""`spec.signals`: the query window, and overrides for metrics whose names differ from the framework preset."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ KINDS: Final = (
     (("Counter", "Histogram"), COUNTERS),
     (("Gauge",), GAUGES),
 )
-"""Kinds of metrics, and the signals that are read from them; a histogram can count, too."""
+"""The metric kinds that each group of signals accepts. A histogram can serve as a counter."""
 OVERRIDABLE: Final = HISTOGRAMS + COUNTERS + GAUGES
 
 _LABEL = re.compile(LABEL_NAME)
@@ -65,22 +65,22 @@ def _kind_rule(kinds: tuple[str, ...], names: tuple[str, ...]) -> Rule:
 
     return Rule(
         f"{_listed(names)}.all(name, !(name in self) || self[name].kind in {_listed(kinds)})",
-        f"kind must be {' or '.join(kinds)} for {', '.join(names)}: name a metric of that kind",
+        f"kind must be {' or '.join(kinds)} for {', '.join(names)}: use a metric of that kind",
         holds,
     )
 
 
-def _failures_have_a_whole(overrides: Mapping[str, Override]) -> bool:
+def _failures_have_a_total(overrides: Mapping[str, Override]) -> bool:
     return "failedRequests" not in overrides or "requests" in overrides
 
 
 class Override(Model):
-    """The metric that carries one signal."""
+    """The metric from which a signal is read."""
 
     metric: MetricName
-    """Name of the metric; of a histogram without `_bucket`, `_sum` or `_count`."""
+    """Metric name. For a histogram, omit `_bucket`, `_sum` and `_count`."""
     kind: Literal["Histogram", "Counter", "Gauge"]
-    """How the metric is read. A histogram may be classic or native; where a Counter is wanted, its count is read."""
+    """Metric type. Classic and native histograms both work. If the signal is a counter, a histogram's count is used."""
     matchers: (
         Annotated[
             dict[str, Annotated[str, Field(max_length=256)]],
@@ -89,7 +89,7 @@ class Override(Model):
                 rules=(
                     Rule(
                         f"self.all(label, label.matches('{LABEL_NAME}') && !label.startsWith('__'))",
-                        "matchers must name Prometheus labels: letters, digits, '_', '.', '/' and '-', "
+                        "matchers must use Prometheus label names: letters, digits, '_', '.', '/' and '-', "
                         "not starting with '__'",
                         _labels_are_plain,
                     ),
@@ -98,16 +98,17 @@ class Override(Model):
         ]
         | None
     ) = None
-    """Label values that select the series; a value that starts with ~ is an anchored regular expression."""
+    """Label values that select the series. A value that starts with ~ is an anchored regular expression."""
     scale: Scale | None = None
-    """Factor to the signal's unit (seconds, bytes, cores): "0.001" where the metric counts milliseconds."""
+    """Factor that converts the metric to seconds, bytes or cores, such as "0.001" for milliseconds."""
 
 
 class Signals(Model):
-    """How the signals are measured."""
+    """How the operator reads the agent's metrics from Prometheus."""
 
     window_seconds: Literal[60, 120, 300, 600] | None = None
-    """Window of quantiles and ratios, in seconds, not shorter than the interval. Effective default: 120."""
+    """Time window for quantiles and ratios, in seconds. It must be at least tuning.intervalSeconds.
+    Effective default: 120."""
     overrides: (
         Annotated[
             dict[str, Override],
@@ -116,14 +117,14 @@ class Signals(Model):
                 rules=(
                     Rule(
                         f"self.all(name, name in {_listed(OVERRIDABLE)})",
-                        f"overrides must name signals: one of {', '.join(OVERRIDABLE)}",
+                        f"the keys of overrides must be signal names: {', '.join(OVERRIDABLE)}",
                         _signals_are_known,
                     ),
                     *(_kind_rule(kinds, names) for kinds, names in KINDS),
                     Rule(
                         "!('failedRequests' in self) || 'requests' in self",
-                        "failedRequests needs requests beside it: a share needs both counters from one source",
-                        _failures_have_a_whole,
+                        "failedRequests requires an override for requests: the error ratio needs both from one source",
+                        _failures_have_a_total,
                     ),
                 )
             ),
@@ -131,7 +132,7 @@ class Signals(Model):
         | None
     ) = Field(
         default=None,
-        description="Metrics that replace those of the framework preset, by signal. "
+        description="Metrics that replace those of the framework preset, keyed by signal name. "
         f"Histograms: {', '.join(HISTOGRAMS)}. Counters: {', '.join(COUNTERS)}. Gauges: {', '.join(GAUGES)}. "
-        "latency is of successful runs, duration of all (default: as latency).",
+        "latency covers successful runs; duration covers all runs and defaults to the latency metric.",
     )

@@ -1,7 +1,7 @@
-"""The spec of an AgentDeployment, v1alpha1, and how it is read.
+"""The spec of an AgentDeployment, v1alpha1, and its parser.
 
-No field has a default here but `replicas`: what a preset or a policy derives, the API server must not fill in first.
-That one needs it, since the API server answers 500 to `/scale` where there is no value.
+Only `replicas` has a schema default, so that the API server does not fill in values that the framework preset should
+derive. `replicas` needs one because the API server answers `/scale` with a 500 if the field is unset.
 """
 
 from __future__ import annotations
@@ -21,39 +21,41 @@ from agentscaler.api.values import DnsLabel
 
 MAX_REPLICAS = 1000
 MAX_NAME_LENGTH = 46
-"""Pod names are cut at 63 characters; a longer Deployment name would no longer be seen in them."""
+"""Pod names are limited to 63 characters, so a longer Deployment name would be truncated in them."""
 
 
 class ScaleTargetRef(Model):
-    """The Deployment to adopt, as in autoscaling/v2."""
+    """Reference to the Deployment to adopt, as in autoscaling/v2."""
 
     api_version: Literal["apps/v1"]
     """API version of the target."""
     kind: Literal["Deployment"]
     """Kind of the target."""
     name: Annotated[DnsLabel, Field(max_length=MAX_NAME_LENGTH)]
-    """Name of the target, in the namespace of this object; at most 46 characters, since its pods' names are longer."""
+    """Name of the Deployment, in the same namespace. At most 46 characters, to leave room for the suffix of pod
+    names."""
 
 
 class BaseConfigMap(Model):
-    """The user's own settings file of the framework. The operator reads it and never writes it."""
+    """Reference to your own settings file for the framework. The operator never modifies it."""
 
     name: Annotated[str, Field(min_length=1, max_length=253)]
-    """Name of a ConfigMap in the namespace of this object."""
+    """Name of a ConfigMap in the same namespace."""
     key: Annotated[str, Field(min_length=1, max_length=253)] | None = None
-    """Key of the file in it. Effective default: the name of the framework's settings file."""
+    """Key of the file in the ConfigMap. Effective default: the name of the framework's settings file."""
 
 
 class Delivery(Model):
     """How changed settings reach the pods."""
 
     mode: Literal["Hot", "Restart"] | None = None
-    """Hot changes files of running pods; Restart rolls the Deployment, which needs template. Effective default: Hot."""
+    """Hot updates the settings files in running pods. Restart rolls the Deployment, and requires spec.template.
+    Effective default: Hot."""
     min_restart_interval_seconds: Annotated[int, Field(ge=60, le=604_800)] | None = None
-    """Shortest time between two restarts, in seconds. Effective default: 3600."""
+    """Minimum time between restarts in mode Restart, in seconds. Effective default: 3600."""
     base_config_map: BaseConfigMap | None = None
-    """Settings file to start from: the framework's file is this one, with what was decided in it. Effective default: an
-    empty file."""
+    """Your own settings file for the framework. The operator delivers a copy with the tuned values applied, and never
+    modifies the original. Effective default: an empty file."""
 
 
 def _one_target(spec: AgentDeploymentSpec) -> bool:
@@ -70,7 +72,7 @@ def _restart_has_template(spec: AgentDeploymentSpec) -> bool:
     return spec.delivery is None or spec.delivery.mode != "Restart" or spec.template is not None
 
 
-def _restart_drops_nothing(spec: AgentDeploymentSpec) -> bool:
+def _restart_is_stateless(spec: AgentDeploymentSpec) -> bool:
     return spec.delivery is None or spec.delivery.mode != "Restart" or spec.statefulness != "inMemory"
 
 
@@ -79,7 +81,7 @@ def _base_has_a_file(spec: AgentDeploymentSpec) -> bool:
     return not based or spec.framework not in {None, "generic", "opentelemetry"}
 
 
-def _restart_divides_nothing(spec: AgentDeploymentSpec) -> bool:
+def _restart_has_no_call_limit(spec: AgentDeploymentSpec) -> bool:
     restarts = spec.delivery is not None and spec.delivery.mode == "Restart"
     return not restarts or spec.gate is None or spec.gate.max_concurrent_calls is None
 
@@ -91,65 +93,65 @@ def _window_covers_interval(spec: AgentDeploymentSpec) -> bool:
 
 
 class AgentDeploymentSpec(Model):
-    """What the user wants of one agent service."""
+    """Desired state of the agent service."""
 
     rules = (
         Rule(
             "has(self.template) != has(self.scaleTargetRef)",
-            "exactly one of template and scaleTargetRef must be set: template to have the operator run the pods, "
-            "scaleTargetRef to adopt an existing Deployment",
+            "exactly one of template and scaleTargetRef must be set: use template to have the operator create a "
+            "Deployment, or scaleTargetRef to adopt an existing one",
             _one_target,
         ),
         Rule(
             "has(self.template) == has(oldSelf.template)",
-            "template and scaleTargetRef cannot be exchanged: delete this object and create a new one",
+            "cannot switch between template and scaleTargetRef: delete this object and create a new one",
         ),
         Rule(
             "!has(self.scaleTargetRef) || !has(oldSelf.scaleTargetRef) "
             "|| self.scaleTargetRef == oldSelf.scaleTargetRef",
-            "scaleTargetRef cannot be changed: delete this object and create one for the other Deployment",
+            "scaleTargetRef is immutable: delete this object and create a new one for the other Deployment",
             field_path=".scaleTargetRef",
         ),
         Rule(
             "!has(self.container) || !has(self.template) "
             "|| self.template.spec.containers.exists(c, c.name == self.container)",
-            "container must be the name of one of template.spec.containers: correct it or leave it out",
+            "container must name one of template.spec.containers: correct it or remove it",
             _container_exists,
             ".container",
         ),
         Rule(
             "!has(self.delivery) || !has(self.delivery.mode) || self.delivery.mode != 'Restart' || has(self.template)",
-            "delivery.mode Restart needs template: an adopted Deployment is never restarted; use Hot",
+            "delivery.mode Restart requires template, because an adopted Deployment is never restarted: use Hot",
             _restart_has_template,
             ".delivery.mode",
         ),
         Rule(
             "!has(self.delivery) || !has(self.delivery.mode) || self.delivery.mode != 'Restart' "
             "|| !has(self.statefulness) || self.statefulness == 'none'",
-            "delivery.mode Restart needs statefulness none: a restart drops what pods keep in memory; use Hot",
-            _restart_drops_nothing,
+            "delivery.mode Restart requires statefulness none, because a restart discards in-memory state: use Hot",
+            _restart_is_stateless,
             ".delivery.mode",
         ),
         Rule(
             "!has(self.delivery) || !has(self.delivery.baseConfigMap) "
             "|| (has(self.framework) && !(self.framework in ['generic', 'opentelemetry']))",
-            "delivery.baseConfigMap needs a framework that has a settings file of its own: name it in framework",
+            "delivery.baseConfigMap requires a framework that has its own settings file: set spec.framework",
             _base_has_a_file,
             ".delivery.baseConfigMap",
         ),
         Rule(
             "!has(self.gate) || !has(self.gate.maxConcurrentCalls) || !has(self.delivery) || !has(self.delivery.mode) "
             "|| self.delivery.mode != 'Restart'",
-            "gate.maxConcurrentCalls needs delivery.mode Hot: it is divided anew whenever pods come or go, and each "
-            "time would restart them all",
-            _restart_divides_nothing,
+            "gate.maxConcurrentCalls requires delivery.mode Hot, because each pod's share changes with the replica "
+            "count and every change would restart all pods: use Hot",
+            _restart_has_no_call_limit,
             ".gate.maxConcurrentCalls",
         ),
         Rule(
             "!has(self.signals) || !has(self.signals.windowSeconds) || !has(self.tuning) "
             "|| !has(self.tuning.intervalSeconds) || self.signals.windowSeconds >= self.tuning.intervalSeconds",
-            "signals.windowSeconds must not be shorter than tuning.intervalSeconds: widen the window (60, 120, 300, "
-            "600) or shorten the interval",
+            "signals.windowSeconds must be at least tuning.intervalSeconds: increase the window (60, 120, 300, "
+            "600) or decrease the interval",
             _window_covers_interval,
             ".signals.windowSeconds",
         ),
@@ -168,75 +170,76 @@ class AgentDeploymentSpec(Model):
         ]
         | None
     ) = None
-    """What the agent is made of: it says the names of metrics, the defaults and the settings file. Effective default:
-    generic."""
+    """Framework that the agent is built with. It selects the metric names, the defaults and the settings file.
+    Effective default: generic."""
     template: PodTemplate | None = None
-    """Pod template of a Deployment that the operator makes under this object's name. Or set scaleTargetRef."""
+    """Pod template. The operator creates a Deployment from it with the same name as this object. Set either template or
+    scaleTargetRef."""
     scale_target_ref: ScaleTargetRef | None = None
-    """Existing Deployment to adopt; its template is never touched. It cannot be changed later."""
+    """Existing Deployment to adopt. The operator never modifies its pod template. Immutable."""
     container: DnsLabel | None = None
-    """Container of the agent: its limits and memory count, and it gets the settings.
-
-    Effective default: the one that mounts the settings (adopted Deployments), else that of the annotation
-    `kubectl.kubernetes.io/default-container`, else the first that is no known sidecar.
-    """
+    """Name of the agent container. The operator reads its resource limits and memory use, and delivers the settings to
+    it. Effective default: the container that mounts the settings (adopted Deployments), then the one in the
+    `kubectl.kubernetes.io/default-container` annotation, then the first that is not a known sidecar."""
     gate: Gate | None = None
-    """A sidecar in front of the agent's port that limits, queues and measures its runs, in any language and with no
-    change of the agent. The template of an adopted Deployment is never touched: `agentscaler gate --patch` prints what
-    it needs. Effective default: none, and the agent does so itself."""
+    """Adds the gate, a sidecar proxy that limits, queues and measures runs (agent requests). It works with HTTP agents
+    in any language, without code changes. `gate: {}` enables it. For an adopted Deployment, apply the patch that
+    `agentscaler gate --patch` prints. Effective default: no gate; the agent limits and measures its own runs."""
     replicas: Annotated[int, Field(ge=0, le=MAX_REPLICAS)] = 1
-    """Number of pods where tuning.replicas.mode is not Auto; with Auto a change restarts from that size once.
+    """Number of pods. If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues from that
+    count. In Recommend and Off, a value that you write is applied as is; the default, or a value left over from mode
+    Auto, does not change the count.
 
-    Where the mode is not Auto, the number that is written for it counts: one that stood here in mode Auto, or that the
-    API server filled in, moves nothing.
-
-    0 stops the service and its tuning until somebody writes another number: no request waits for a pod, and no schedule
-    brings one back.
+    0 scales the service to zero and stops tuning until you set another value. Neither requests nor schedules start
+    pods.
     """
     statefulness: Literal["none", "inMemory"] | None = None
-    """What a pod takes along when it goes. inMemory: replicas never shrink by themselves; a person takes pods away, by
-    a size, a bound or a schedule. Effective default: none."""
+    """Whether pods hold state that is lost when they terminate. With inMemory, the operator scales in only when
+    spec.replicas, a maximum or a schedule requires it. Effective default: none."""
     objectives: Objectives | None = None
-    """What the service promises."""
+    """Service level objectives (SLOs). The operator aims to meet them at the lowest cost."""
     prometheus: DnsLabel | None = None
-    """Name of one of the Prometheus servers that the administrator configured. Effective default: default."""
+    """Name of the Prometheus server to query, from the operator's configuration. Effective default: the operator's
+    default server."""
     signals: Signals | None = None
-    """How the signals are measured."""
+    """How the operator reads the agent's metrics from Prometheus."""
     tuning: Tuning | None = None
-    """What the operator may change, and within which bounds."""
+    """Mode and bounds of each setting that the operator tunes."""
     delivery: Delivery | None = None
     """How changed settings reach the pods."""
     paused: bool | None = None
-    """True: no knob is moved. Effective default: false."""
+    """If true, the operator stops tuning all settings. Effective default: false."""
     paused_scale_in: bool | None = None
-    """True: capacity is not lowered: not replicas, not workers, not the cache. Danger to memory is excepted. Effective
-    default: false."""
+    """If true, the operator does not reduce replicas or workers, except to relieve memory pressure. The cache can still
+    shrink to free memory. Effective default: false."""
     paused_scale_out: bool | None = None
-    """True: capacity is not raised: not replicas, not workers. Effective default: false."""
+    """If true, the operator does not increase replicas, workers or the cache. Effective default: false."""
 
 
 class SpecError(ValueError):
-    """A spec that the models refuse. The text names each field and the mend."""
+    """An invalid spec. The message names each invalid field and the fix."""
 
 
 def parse_spec(raw: Mapping[str, Any]) -> AgentDeploymentSpec:
-    """The spec of an object, from its decoded JSON.
+    """Parse and validate the spec of an object from its decoded JSON.
 
     Raises:
-        SpecError: it breaks the schema or a rule; an object may be older than the CRD that would refuse it today.
+        SpecError: The spec violates the schema or a rule. A stored object can predate the CRD that would reject it.
     """
     try:
         return AgentDeploymentSpec.model_validate(raw)
     except ValidationError as error:
-        raise SpecError("; ".join(_explain(dict(detail)) for detail in error.errors(include_url=False))) from None
+        raise SpecError(
+            "; ".join(_describe_error(dict(detail)) for detail in error.errors(include_url=False))
+        ) from None
 
 
-def _explain(detail: Mapping[str, Any]) -> str:
+def _describe_error(detail: Mapping[str, Any]) -> str:
     path = "spec"
     for part in detail["loc"]:
-        # Branches of a union appear in the location by their type; a person knows only the field.
+        # Pydantic adds the type of a union branch to the location; it is not part of the field path.
         if part not in {"int", "str"}:
             path += f"[{part}]" if isinstance(part, int) else f".{part}"
     context = detail.get("ctx", {})
-    mend = "remove it or correct its name" if detail["type"] == "extra_forbidden" else ""
-    return f"{path}{context.get('field_path', '')}: {detail['msg']}{f': {mend}' if mend else ''}"
+    fix = "remove it or correct its name" if detail["type"] == "extra_forbidden" else ""
+    return f"{path}{context.get('field_path', '')}: {detail['msg']}{f': {fix}' if fix else ''}"

@@ -1,6 +1,6 @@
-"""From the JSON schema that pydantic makes to the structural OpenAPI schema that a CRD takes.
+"""Converts pydantic's JSON schema to the structural OpenAPI schema that a CRD requires.
 
-One pass, and it refuses what it does not know: a silent wrong turn here would be a field that the API server drops.
+Unknown keywords raise an error, because a wrong conversion could make the API server drop a field silently.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ _ENUM_TYPES: Final = {int: "integer", str: "string", bool: "boolean"}
 
 
 def structural(model: type[BaseModel]) -> Schema:
-    """The structural schema of a model.
+    """Return the structural schema of a model.
 
     Raises:
-        ValueError: the model uses what a structural schema cannot say.
+        ValueError: The model uses a construct that a structural schema cannot express.
     """
     source = model.model_json_schema(by_alias=True, mode="validation")
     return _convert(source, source.get("$defs", {}), "")
@@ -71,7 +71,7 @@ def _convert(node: Mapping[str, Any], definitions: Mapping[str, Any], path: str)
         }
     if "items" in node:
         schema["items"] = _convert(node["items"], definitions, f"{path}[]")
-    # False says that no other keys are allowed: the API server prunes or refuses them without being told.
+    # False needs no keyword: the API server prunes or rejects unknown keys by default.
     extra = node.get("additionalProperties", False)
     if extra is True:
         schema["x-kubernetes-preserve-unknown-fields"] = True
@@ -81,7 +81,7 @@ def _convert(node: Mapping[str, Any], definitions: Mapping[str, Any], path: str)
 
 
 def _resolve(node: Mapping[str, Any], definitions: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The node without `$ref` and without the `null` branch of optional fields; its own keys win."""
+    """Inline `$ref` and drop the `null` branch of an optional field. The node's own keys take precedence."""
     if "$ref" in node:
         target = _resolve(definitions[node["$ref"].removeprefix("#/$defs/")], definitions)
         return _merge(target, node)

@@ -1,7 +1,7 @@
-"""The pod template of the resource: a typed skeleton, and whatever a pod template can hold below it.
+"""`spec.template`: a typed skeleton of a pod template that preserves all other fields.
 
-The full schema of a pod template would make a CRD of 668 KB, which `kubectl apply` cannot store. The API server checks
-the rest when the operator writes the Deployment.
+The full pod template schema would make the CRD 668 KB, too large for `kubectl apply`. The API server validates the
+other fields when the operator writes the Deployment.
 """
 
 from __future__ import annotations
@@ -19,36 +19,36 @@ _OPEN = ConfigDict(frozen=True, extra="allow", strict=True, alias_generator=to_c
 
 
 class Container(Model):
-    """A container; all fields of a pod's container are allowed."""
+    """A container. All fields of a Kubernetes container are allowed."""
 
     model_config = _OPEN
 
     name: DnsLabel
-    """Name of the container, a DNS label, once in the pod."""
+    """Name of the container: a DNS label, unique in the pod."""
 
 
 def _names_are_unique(containers: tuple[Container, ...]) -> bool:
     return max(Counter(container.name for container in containers).values(), default=1) == 1
 
 
-# The API server itself refuses a repeated key of a list of type map, so this rule has no CEL of its own.
+# The API server already rejects duplicate keys in a list of type map, so this rule needs no CEL.
 _BY_NAME = Checked(
     schema=(("x-kubernetes-list-type", "map"), ("x-kubernetes-list-map-keys", ("name",))),
-    rules=(Rule("", "each container needs a name of its own: rename one", _names_are_unique),),
+    rules=(Rule("", "container names must be unique: rename one", _names_are_unique),),
 )
 
 
 class PodSpec(Model):
-    """A pod's spec; all its fields are allowed."""
+    """A pod spec. All fields of a Kubernetes pod spec are allowed."""
 
     model_config = _OPEN
 
     containers: Annotated[tuple[Container, ...], Field(strict=False, min_length=1, max_length=32), _BY_NAME]
-    """Containers of the pod, at least one."""
+    """Containers of the pod. At least one is required."""
 
 
 class TemplateMetadata(Model):
-    """Metadata of the pods; all fields are allowed."""
+    """Metadata of the pods. All fields are allowed."""
 
     model_config = _OPEN
 
@@ -59,13 +59,13 @@ class TemplateMetadata(Model):
 
 
 class PodTemplate(Model):
-    """A pod template as in a Deployment."""
+    """A pod template, as in a Deployment."""
 
     metadata: TemplateMetadata | None = None
     """Labels and annotations of the pods."""
     spec: PodSpec
-    """Spec of the pods."""
+    """Pod spec. All fields of a Kubernetes pod spec are allowed."""
 
     def as_dict(self) -> dict[str, Any]:
-        """The template exactly as the user wrote it."""
+        """Return the template exactly as the user wrote it."""
         return self.model_dump(mode="json", by_alias=True, exclude_unset=True)

@@ -1,4 +1,4 @@
-"""What the operator may do with each of the four knobs, and within which bounds."""
+"""`spec.tuning`: the mode and bounds of each of the four tuned settings."""
 
 from __future__ import annotations
 
@@ -24,25 +24,25 @@ def _is_tolerance(value: int | str) -> bool:
 
 
 class ScalingPolicy(Model):
-    """One rate limit, as in autoscaling/v2."""
+    """A limit on the rate of scaling, as in autoscaling/v2."""
 
     type: Literal["Pods", "Percent"]
     """Unit of value."""
     value: Annotated[int, Field(ge=1, le=10_000)]
-    """Largest change within the period, in pods or percent."""
+    """Maximum change per period, in pods or percent."""
     period_seconds: Annotated[int, Field(ge=1, le=1800)]
     """Length of the period, in seconds."""
 
 
 class ScalingRules(Model):
-    """Limits of one direction, as in autoscaling/v2."""
+    """Scaling rules for one direction, as in autoscaling/v2."""
 
     stabilization_window_seconds: Annotated[int, Field(ge=0, le=3600)] | None = None
-    """Seconds of past recommendations of which the safest counts. Effective default: 0 up, 300 down."""
+    """Seconds of past recommendations to consider; the safest applies. Effective default: 0 up, 300 down."""
     select_policy: Literal["Max", "Min", "Disabled"] | None = None
-    """Which policy counts when there are several; Disabled forbids the direction. Effective default: Max."""
+    """Which of several policies applies. Disabled blocks this direction. Effective default: Max."""
     policies: Annotated[tuple[ScalingPolicy, ...], Field(strict=False, min_length=1, max_length=10)] | None = None
-    """Rate limits. Effective default: up 100 percent or 4 pods in 15 s, down 100 percent in 15 s."""
+    """Rate limits. Effective default: per 15 s, 100 percent or 4 pods up and 100 percent down."""
     tolerance: (
         Annotated[
             int | str,
@@ -59,96 +59,100 @@ class ScalingRules(Model):
         ]
         | None
     ) = None
-    """Relative change that is ignored, such as "0.05". Effective default: 0.1."""
+    """Largest relative change to ignore, such as "0.05". Effective default: 0.1."""
 
 
 class Behavior(Model):
-    """Limits of both directions, with the meaning that they have for the HPA."""
+    """Scaling rules for both directions, with the same meaning as in an HPA."""
 
     scale_up: ScalingRules | None = None
-    """Limits of adding pods."""
+    """Rules for scaling out."""
     scale_down: ScalingRules | None = None
-    """Limits of removing pods."""
+    """Rules for scaling in."""
 
 
 class Fallback(Model):
-    """The size while nobody knows the demand."""
+    """Replica count to use while the load is unknown."""
 
     failure_threshold: Annotated[int, Field(ge=1, le=1000)]
-    """So many observations in a row do not tell the demand: there are no metrics, or they are not to be trusted. They
-    come at the pace of intervalSeconds."""
+    """Number of consecutive observations without usable metrics before the fallback applies. There is one observation
+    per intervalSeconds."""
     replicas: Annotated[int, Field(ge=1, le=1000)]
-    """Fewest pods from then on until demand is known, within the bounds; never fewer than there are."""
+    """Minimum replicas until the load is known again, limited by min and max. The fallback never scales in."""
 
 
 class Replicas(Model):
-    """The number of pods."""
+    """Autoscaling of the replica count."""
 
     rules = ordered(initial=False)
 
     mode: WrittenMode | None = None
-    """Auto decides; Recommend only reports; with it and with Off what is written to spec.replicas is law, and the size
-    stays until then. Effective default: Auto."""
+    """Autoscaling mode. Auto: the operator sets the replica count. Recommend (a dry run): it only reports a count in
+    status.recommended. Off: no autoscaling. In Recommend and Off, the count changes only when spec.replicas changes.
+    Effective default: Auto."""
     min: Annotated[int, Field(ge=1, le=1000)] | None = None
-    """Fewest pods that Auto may choose. Effective default: 1."""
+    """Minimum replicas in mode Auto. Effective default: 1."""
     max: Annotated[int, Field(ge=1, le=1000)] | None = None
-    """Most pods that Auto may choose. Effective default: 10, or min where that is higher."""
+    """Maximum replicas in mode Auto. Effective default: 10, or min if that is higher."""
     behavior: Behavior | None = None
-    """Rate limits and stabilization with the HPA's meaning. Absent: the operator's own shaping."""
+    """Rate limits and stabilization windows, as in an HPA. If omitted, the operator uses its own stabilization and no
+    rate limit."""
     schedules: Annotated[tuple[Schedule, ...], Field(strict=False, max_length=MAX_SCHEDULES)] | None = None
-    """Other bounds at certain times, with mode Auto. Of several that hold, the highest min and the lowest max count;
-    where these cross, min wins. Both are reached at once."""
+    """Recurring time windows with different bounds, in mode Auto. If windows overlap, the highest min and the lowest
+    max apply; if those conflict, min wins. Rate limits do not delay these bounds."""
     fallback: Fallback | None = None
-    """Size while demand is not known, as of KEDA. Absent: the size is held."""
+    """Replica count while the load is unknown, as in KEDA. If omitted, the current count is kept."""
     external_demand: ExternalDemand | None = None
-    """Demand beside that of the agent's own signals. The larger need counts; while it is not known no pod goes."""
+    """Scales on an external metric, such as a queue length, in addition to the agent's own metrics. The higher replica
+    count applies. While the metric is unknown, the operator does not scale in."""
 
 
 class Workers(Model):
-    """Concurrent runs in one pod."""
+    """The concurrency limit per pod."""
 
     rules = ordered()
 
     mode: WrittenMode | None = None
-    """Auto decides; Recommend reports; with it and with Off initial is delivered, or what is in force stays.
-    Effective default: Auto."""
+    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, initial applies if set;
+    otherwise the current value is kept. Effective default: Auto."""
     min: Annotated[int, Field(ge=1, le=10_000)] | None = None
-    """Fewest concurrent runs. Effective default: 1."""
+    """Minimum concurrency limit. Effective default: 1."""
     max: Annotated[int, Field(ge=1, le=10_000)] | None = None
-    """Most concurrent runs; memory may allow fewer. Effective default: 64, or what min and initial need."""
+    """Maximum concurrency limit. The operator chooses less if memory requires it. Effective default: 64, or min or
+    initial if higher."""
     initial: Annotated[int, Field(ge=1, le=10_000)] | None = None
-    """Where to start. Effective default: the limit that the agent reports."""
+    """Initial concurrency limit. Effective default: the limit that the agent reports."""
 
 
 class TtlRange(Model):
-    """Bounds of the lifetime of cache entries, in seconds."""
+    """Bounds of the time to live (TTL) of cache entries, in seconds."""
 
     rules = ordered()
 
     min: Annotated[int, Field(ge=1, le=604_800)] | None = None
-    """Shortest lifetime, in seconds. Effective default: 60."""
+    """Minimum TTL, in seconds. Effective default: 60."""
     max: Annotated[int, Field(ge=1, le=604_800)] | None = None
-    """Longest lifetime, in seconds. Effective default: 3600."""
+    """Maximum TTL, in seconds. Effective default: 3600."""
     initial: Annotated[int, Field(ge=1, le=604_800)] | None = None
-    """Where to start, in seconds. Effective default: with mode Auto the geometric middle of the bounds."""
+    """Initial TTL, in seconds. Effective default: in mode Auto, the geometric mean of min and max."""
 
 
 class Cache(Model):
-    """The cache of one pod."""
+    """The cache of each pod."""
 
     rules = ordered(size=True)
 
     mode: WrittenMode | None = None
-    """Auto decides; Recommend reports; with it and with Off initial is delivered, or what is in force stays.
-    Effective default: Auto."""
+    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, initial applies if set;
+    otherwise the current value is kept. Effective default: Auto."""
     min: Size | None = None
-    """Smallest cache, a quantity such as 64Mi. Effective default: 64Mi."""
+    """Minimum cache size, as a quantity. Effective default: 64Mi."""
     max: Size | None = None
-    """Largest cache, a quantity such as 1Gi. Effective default: 1Gi."""
+    """Maximum cache size, as a quantity. Effective default: 1Gi."""
     initial: Size | None = None
-    """Where to start, a quantity. Effective default: with mode Auto the geometric middle of the bounds."""
+    """Initial cache size, as a quantity. Effective default: in mode Auto, the geometric mean of min and max."""
     ttl_seconds: TtlRange | None = None
-    """Lifetime of entries."""
+    """Time to live (TTL) of cache entries."""
 
 
 class ThresholdRange(Model):
@@ -157,48 +161,48 @@ class ThresholdRange(Model):
     rules = ordered()
 
     min: Annotated[int, Field(ge=1, le=100)] | None = None
-    """Lowest threshold, in percent. Effective default: 20."""
+    """Minimum threshold, in percent. Effective default: 20."""
     max: Annotated[int, Field(ge=1, le=100)] | None = None
-    """Highest threshold, in percent. Effective default: 80."""
+    """Maximum threshold, in percent. Effective default: 80."""
     initial: Annotated[int, Field(ge=1, le=100)] | None = None
-    """Where to start, in percent. Effective default: with mode Auto 50, or the nearest bound."""
+    """Initial threshold, in percent. Effective default: in mode Auto, 50 or the nearest bound."""
 
 
 class WaitRange(Model):
-    """Bounds of the time for which an open breaker refuses, in seconds."""
+    """Bounds of the time for which the breaker stays open, in seconds."""
 
     rules = ordered()
 
     min: Annotated[int, Field(ge=1, le=3600)] | None = None
-    """Shortest wait, in seconds. Effective default: 5."""
+    """Minimum wait, in seconds. Effective default: 5."""
     max: Annotated[int, Field(ge=1, le=3600)] | None = None
-    """Longest wait, in seconds. Effective default: 300."""
+    """Maximum wait, in seconds. Effective default: 300."""
     initial: Annotated[int, Field(ge=1, le=3600)] | None = None
-    """Where to start, in seconds. Effective default: with mode Auto 30, or the nearest bound."""
+    """Initial wait, in seconds. Effective default: in mode Auto, 30 or the nearest bound."""
 
 
 class CircuitBreaker(Model):
-    """The circuit breaker of one pod, under resilience4j's names."""
+    """The circuit breaker of each pod. The field names follow resilience4j."""
 
     mode: WrittenMode | None = None
-    """Auto decides; Recommend reports; with it and with Off initial is delivered, or what is in force stays.
-    Effective default: Auto."""
+    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, initial applies if set;
+    otherwise the current value is kept. Effective default: Auto."""
     failure_rate_threshold_percent: ThresholdRange | None = None
     """Failure rate at which the breaker opens."""
     wait_duration_in_open_state_seconds: WaitRange | None = None
-    """How long an open breaker refuses before it tries again."""
+    """How long an open breaker rejects calls before it allows trial calls."""
 
 
 class Tuning(Model):
-    """The knobs. One that is left out is in mode Auto with the bounds of the framework preset."""
+    """The tuned settings. An omitted setting is in mode Auto, with the bounds of the framework preset."""
 
     interval_seconds: Annotated[int, Field(ge=5, le=300)] | None = None
-    """Seconds between two decisions. Effective default: 15."""
+    """Time between scaling decisions, in seconds. Effective default: 15."""
     replicas: Replicas | None = None
-    """Number of pods."""
+    """Autoscaling of the replica count."""
     workers: Workers | None = None
-    """Concurrent runs in one pod."""
+    """Concurrency limit per pod: how many runs one pod executes at a time."""
     cache: Cache | None = None
-    """Size and lifetime of the cache of one pod."""
+    """Size and TTL of each pod's cache."""
     circuit_breaker: CircuitBreaker | None = None
-    """Circuit breaker of one pod."""
+    """Circuit breaker for provider calls, with resilience4j's field names."""

@@ -1,4 +1,4 @@
-"""Types of single fields: forms that a plain schema cannot say, with messages that tell how to write them."""
+"""Field types that a plain schema cannot express, with error messages that show the correct form."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from agentscaler.api.rules import Checked, Rule
 
 INT_OR_STRING: Final = (("x-kubernetes-int-or-string", True), ("maxLength", 24))
 
-_LABEL: Final = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
+DNS_LABEL: Final = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
 _QUANTILE: Final = r"^0?[.][0-9]{0,5}[1-9][0-9]{0,5}$"
 _DECIMAL: Final = r"^[0-9]{1,12}([.][0-9]{1,12})?$"
 _MOST: Final = 10**12 - 1
@@ -22,13 +22,13 @@ _POSITIVE: Final = r"^(0*[1-9][0-9]{0,11}([.][0-9]{1,12})?|0+[.][0-9]*[1-9][0-9]
 """A decimal above 0 and below 10^12."""
 METRIC_NAME: Final = r"^[a-zA-Z_:][a-zA-Z0-9_:./-]*$"
 LABEL_NAME: Final = r"^[a-zA-Z_][a-zA-Z0-9_./-]*$"
-"""Names of Prometheus, and those of OpenTelemetry, which Prometheus takes untranslated from version 3 on."""
+"""Prometheus names, and OpenTelemetry names, which Prometheus 3 accepts without translation."""
 
 Mode = Literal["Auto", "Recommend", "Off"]
 WrittenMode = Annotated[
     Mode,
     BeforeValidator(lambda value: "Off" if value is False else value),
-    # No type: `mode: Off` without quotes is a boolean by the time that the API server sees it.
+    # The schema has no type because YAML parses an unquoted `mode: Off` as a boolean.
     Checked(schema=(("x-kubernetes-preserve-unknown-fields", True), ("enum", ("Auto", "Recommend", "Off", False)))),
 ]
 
@@ -43,7 +43,7 @@ def _cel(pattern: str) -> str:
 
 
 def _decimal_within(low: str, high: str, message: str) -> Checked:
-    """An integer or a decimal string, low < value < high."""
+    """Accept an integer or a decimal string with low < value < high."""
     form = _matches(_DECIMAL)
     cel = f"{_cel(_DECIMAL)} && double(string(self)) > {low} && double(string(self)) < {high}"
     return Checked(
@@ -65,14 +65,14 @@ DnsLabel = Annotated[
     Checked(
         rules=(
             Rule(
-                f"self.matches('{_LABEL}')",
-                "a name must be a DNS label: use lower case letters, digits and '-', no '-' at an end",
-                _matches(_LABEL),
+                f"self.matches('{DNS_LABEL}')",
+                "the name must be a DNS label: use lowercase letters, digits and '-' (not at either end)",
+                _matches(DNS_LABEL),
             ),
         )
     ),
 ]
-"""A name as Kubernetes has them, at most 63 characters."""
+"""A Kubernetes name (DNS label) of at most 63 characters."""
 
 Quantile = Annotated[
     str,
@@ -81,7 +81,7 @@ Quantile = Annotated[
         rules=(
             Rule(
                 f"self.matches('{_QUANTILE}')",
-                'quantile must lie between 0 and 1: write it as a string such as "0.99"',
+                'quantile must be between 0 and 1: write it as a string such as "0.99"',
                 _matches(_QUANTILE),
             ),
         )
@@ -104,8 +104,8 @@ MemoryPercent = Annotated[
 Scale = Annotated[
     int | str,
     Checked(
-        # No CEL: up to 1.29 or so the API server takes an integer or string for 3 MB long, and there is one for each
-        # override. Then the CRD would be refused for what its rules might cost.
+        # No CEL rule: API servers up to about 1.29 assume that an int-or-string is 3 MB long. With one for each
+        # override, the estimated cost of the rule would get the whole CRD rejected.
         schema=(*INT_OR_STRING, ("pattern", _POSITIVE), ("minimum", 1), ("maximum", _MOST)),
         rules=(
             Rule(
@@ -129,7 +129,7 @@ Size = Annotated[
         rules=(
             Rule(
                 f"{_cel(SIZE_PATTERN)} && quantity(string(self)).compareTo(quantity('1Ti')) <= 0",
-                "a size is at most 1Ti: write it as 256Mi, 1G or plain bytes",
+                "the size must be a quantity up to 1Ti, such as 256Mi or 1G",
                 _is_size,
             ),
         ),
@@ -144,8 +144,8 @@ MetricName = Annotated[
         rules=(
             Rule(
                 f"self.matches('{METRIC_NAME}')",
-                "metric must be the bare name of a Prometheus metric: letters, digits, '_', ':', '.', '/' and '-'; "
-                "labels belong into matchers",
+                "metric must be a Prometheus metric name without a selector: use letters, digits, '_', ':', '.', '/' "
+                "and '-', and put labels in matchers",
                 _matches(METRIC_NAME),
             ),
         )

@@ -1,4 +1,4 @@
-"""AgentDeployments out of files, as `kubectl apply` would take them."""
+"""Reads AgentDeployments from files, with the checks that the API server applies."""
 
 from __future__ import annotations
 
@@ -7,32 +7,33 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from pydantic import ValidationError
 
-from agentscaler.api.crd import KIND
-from agentscaler.api.spec import AgentDeploymentSpec
+from agentscaler.api.crd import API_VERSION, KIND, NAME_RULES
+from agentscaler.api.spec import AgentDeploymentSpec, SpecError, parse_spec
 from agentscaler.cli.cluster import CliError
 from agentscaler.core.policy import Policy
+from agentscaler.core.schedules import zone
 from agentscaler.frameworks.resolve import resolve
 from agentscaler.yaml_files import decoded, documents
 
 SUFFIXES = (".yaml", ".yml", ".json")
+_TOP_LEVEL_KEYS = ("apiVersion", "kind", "metadata", "spec", "status")
 
 
 def is_manifest(name: str) -> bool:
-    """Whether a word names a file and not a policy."""
+    """Return whether an argument names a manifest file instead of a built-in policy."""
     return name.lower().endswith(SUFFIXES)
 
 
 def read_manifest(file: Path, name: str | None = None) -> dict[str, Any]:
-    """The AgentDeployment in a file.
+    """Read and validate the AgentDeployment in a file.
 
     Args:
-        file: YAML or JSON with one document or several, lists as `kubectl get -o yaml` writes them among them.
-        name: Of the object, where the file has more than one; None: there has to be one only.
+        file: YAML or JSON with one or more documents, which may be lists as `kubectl get -o yaml` writes them.
+        name: Selects the object if the file has several. If None, the file must have exactly one.
 
     Raises:
-        CliError: The file holds none, or several to choose from.
+        CliError: The file is unreadable, has no single matching AgentDeployment, or that object is invalid.
     """
     try:
         found = [each for document in documents(decoded(file.read_bytes())) for each in _agent_deployments(document)]
@@ -41,14 +42,52 @@ def read_manifest(file: Path, name: str | None = None) -> dict[str, Any]:
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         place = f", line {mark.line + 1}" if mark is not None else ""
-        what = getattr(error, "problem", None) or "this is no text"
-        raise CliError(f"{file}{place}: this is not YAML: {what}", exit_code=2) from error
-    named = [each for each in found if (each.get("metadata") or {}).get("name") == name]
+        what = getattr(error, "problem", None) or "it contains binary data"
+        raise CliError(f"{file}{place}: the file is not YAML: {what}", exit_code=2) from error
+    named = [each for each in found if name is not None and _name(each) == name]
     chosen = named if len(found) > 1 and named else found
     if len(chosen) != 1:
-        names = ", ".join(str((each.get("metadata") or {}).get("name")) for each in found) or "none"
-        raise CliError(f"{file}: one AgentDeployment is needed; it has {names}", exit_code=2)
+        names = ", ".join(str(_name(each)) for each in found) or "none"
+        raise CliError(f"{file}: expected exactly one AgentDeployment, found {names}", exit_code=2)
+    if problems := [*_envelope_problems(chosen[0]), *_spec_problems(chosen[0])]:
+        raise CliError(f"{file}: the manifest is not valid: {'; '.join(problems)}", exit_code=2)
     return chosen[0]
+
+
+def _name(body: dict[str, Any]) -> object:
+    metadata = body.get("metadata")
+    return metadata.get("name") if isinstance(metadata, dict) else None
+
+
+def _envelope_problems(body: dict[str, Any]) -> Iterator[str]:
+    """Yield what the API server would reject outside `spec`."""
+    for key in body:
+        if key not in _TOP_LEVEL_KEYS:
+            yield f"{key}: unknown top-level field: indent it under spec or metadata, or remove it"
+    if body.get("apiVersion", API_VERSION) != API_VERSION:
+        yield f"apiVersion: must be {API_VERSION}"
+    name = _name(body)
+    if not isinstance(body.get("metadata") or {}, dict):
+        yield "metadata: must be a mapping, such as {name: my-agent}"
+    elif isinstance(name, str):
+        yield from (rule.message for rule in NAME_RULES if rule.holds is not None and not rule.holds(name))
+    elif name is not None:
+        yield "metadata.name: must be a string: put it in quotes"
+
+
+def _spec_problems(body: dict[str, Any]) -> Iterator[str]:
+    """Yield the errors in `spec`, including unknown time zones, whose schedules would be ignored silently."""
+    try:
+        spec = parse_spec(body.get("spec") or {})
+    except SpecError as error:
+        yield str(error)
+        return
+    for index, schedule in enumerate(resolve(spec).policy.replicas.schedules):
+        if zone(schedule.time_zone) is None:
+            yield (
+                f"spec.tuning.replicas.schedules[{index}].timeZone: unknown time zone {schedule.time_zone}: "
+                "use an IANA name such as Europe/Berlin"
+            )
 
 
 def _agent_deployments(document: Any) -> Iterator[dict[str, Any]]:
@@ -56,31 +95,27 @@ def _agent_deployments(document: Any) -> Iterator[dict[str, Any]]:
         return
     if document.get("kind") == KIND:
         yield document
-    elif str(document.get("kind")).endswith("List"):
-        for each in document.get("items") or ():
+    elif str(document.get("kind")).endswith("List") and isinstance(document.get("items"), list):
+        for each in document["items"]:
             yield from _agent_deployments(each)
 
 
 def spec_of(body: dict[str, Any]) -> AgentDeploymentSpec:
-    """The spec of an object.
+    """Parse the spec of an object.
 
     Raises:
-        CliError: It is not valid; the text names each field.
+        CliError: The spec is invalid. The message names each invalid field.
     """
     try:
-        return AgentDeploymentSpec.model_validate(body.get("spec") or {})
-    except ValidationError as error:
-        what = "; ".join(
-            f"spec.{'.'.join(str(part) for part in each['loc'])}: {each['msg'].removeprefix('Value error, ')}"
-            for each in error.errors(include_url=False)
-        )
-        raise CliError(f"the manifest is not valid: {what}", exit_code=2) from error
+        return parse_spec(body.get("spec") or {})
+    except SpecError as error:
+        raise CliError(f"the manifest is not valid: {error}", exit_code=2) from error
 
 
 def policy_of(body: dict[str, Any]) -> Policy:
-    """The policy that the operator would follow for an object, every default filled in.
+    """Return the policy that the operator would follow for an object, with all defaults filled in.
 
     Raises:
-        CliError: It is not valid.
+        CliError: The spec is invalid.
     """
     return resolve(spec_of(body)).policy
