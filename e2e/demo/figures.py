@@ -42,6 +42,7 @@ def figures(report: Report, wanted: Manifest, world: World, records: Sequence[Re
         _load(report, clock, world, records),
         _knobs(report, clock, world),
         _waits(report, clock, wanted, records),
+        _latency(report, clock, records),
         _memory(report, clock, wanted, world),
         _provider(report, clock, world),
         _settings(report, clock, world),
@@ -75,6 +76,9 @@ def _knobs(report: Report, clock: Clock, world: World) -> Plot:
         _line(least, "in force: least", GREEN, 2, steps=True, dash="dot"),
         _line(most, "in force: most", YELLOW, 2, steps=True, dash="dot"),
     ]
+    if world.ceilings:
+        ceiling = timelines.held(clock, world.ceilings, lambda each: each.runs)
+        data.append(_line(ceiling, "concurrency ceiling", RED, 2, steps=True, dash="dash"))
     if said:
         data.append(_line(hpa, "HPA's rule", GREY, 1, steps=True, dash="dot"))
         data += _decisions(clock, world, said)
@@ -130,6 +134,12 @@ def _waits(report: Report, clock: Clock, wanted: Manifest, records: Sequence[Rec
         _line(_level(clock, 100 * (1 - promise.quantile)), "allowed in a phase", RED, 2, dash="dash"),
     ]
     return Plot("Queue wait", _figure(report, clock, data, "seconds", "late %"))
+
+
+def _latency(report: Report, clock: Clock, records: Sequence[Record]) -> Plot:
+    median, high = timelines.latencies(clock, records)
+    data = [_line(median, "latency p50", BLUE, 1, steps=True), _line(high, "latency p95", PINK, 1, steps=True)]
+    return Plot("Latency", _figure(report, clock, data, "seconds"))
 
 
 def _memory(report: Report, clock: Clock, wanted: Manifest, world: World) -> Plot:

@@ -12,13 +12,15 @@ from itertools import pairwise
 from typing import Any
 
 from agentscaler.core.policy import Policy
-from e2e.demo.plan import Phase
-from e2e.demo.world import Json, World
+from e2e.demo.plan import POOL_SIZE, Phase
+from e2e.demo.world import Json, World, describe_ceiling
 from e2e.harness.load_generator import Record
 
 MEMORY_GRACE_SECONDS = 20.0
 """The memory objective holds if a phase breaks it for no longer than this: too much must first be seen."""
-KNOBS = ("replicas", "workers", "cache", "circuitBreaker")
+CEILING_RANGE = range(POOL_SIZE, 2 * POOL_SIZE + 1)
+"""A lower ceiling leaves connections idle. At twice the pool size, a run in a full pod takes twice as long."""
+KNOBS = ("replicas", "workers", "cache", "circuitBreaker", "ceiling")
 
 
 @dataclass(frozen=True)
@@ -91,6 +93,9 @@ def verdict(
         broken.append(f"errorRate: {(bad - blamed) / len(own):.1%} of the runs failed")
     if over > MEMORY_GRACE_SECONDS or kills:
         broken.append(f"memory: above {memory:.0%} for {over:.0f} s, {kills} killed")
+    # There is no AgentDeployment without the operator.
+    if span.phase.saturates and world.objects and (ceiling := world.ceiling_at(span.ended)) not in CEILING_RANGE:
+        broken.append(f"ceiling: {describe_ceiling(ceiling)}, expected {CEILING_RANGE[0]} to {CEILING_RANGE[-1]}")
     return Verdict(
         requests=len(own),
         late_share=late_share,
@@ -124,11 +129,13 @@ def story(span: Span, world: World) -> Story:
     sizes += [size.replicas for size in world.sizes if span.began < size.at <= span.ended]
     settings = [world.settings_at(span.began)]
     settings += [each.settings for each in world.deliveries if span.began < each.at <= span.ended]
+    ceilings = [each.runs or "none" for each in world.ceilings if span.began < each.at <= span.ended]
     paths = {
         "replicas": _path(sizes),
         "workers": _path([_workers(each) for each in settings if each]),
         "cache": _path([_cache(each) for each in settings if each]),
         "circuitBreaker": _path([_breaker(each) for each in settings if each]),
+        "ceiling": _path([world.ceiling_at(span.began) or "none", *ceilings]),
     }
     within = [record for at, record in sorted(world.records.items()) if span.began <= at < span.ended]
     asked = [record["decision"]["hpa_replicas"] for record in within]

@@ -7,13 +7,17 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
-from e2e.demo.judge import Span, Verdict, moved_knobs
-from e2e.demo.plan import RUN_SECONDS, Act
+from e2e.demo.judge import CEILING_RANGE, Span, Verdict, moved_knobs
+from e2e.demo.plan import POOL_SIZE, RUN_SECONDS, Act
 from e2e.demo.world import Delivered, World
+from e2e.harness.load_generator import Record, summarize
 
 REACTION_BAR_SECONDS = 15.0
 DELIVERY_BAR_SECONDS = 5.0
 EARLY_SECONDS = 20.0
+LATENCY_WINDOW_SECONDS = 20.0
+RECOVERED_FACTOR = 2.0
+"""Latency has recovered when its median is at most this multiple of the median in the phase before the saturation."""
 UNDER_WAY_SECONDS = 1.0
 """A decision made on the last samples may still be being written when the series are gone."""
 RIGHT = {
@@ -41,16 +45,19 @@ def numbers(
     spans: Sequence[Span],
     verdicts: Sequence[Verdict],
     wasted_off_per_minute: float | None,
+    records: Sequence[Record] = (),
 ) -> list[Number]:
     """All numbers of a run with the operator. Those of a phase that was not played are left out, as under a trace."""
     spike = next((span for span in spans if span.phase.rate >= 5 and not span.phase.curve), None)
     outage = next((span for span in spans if span.phase.provider_ill), None)
+    saturation = next((pair for pair in pairwise(spans) if pair[1].phase.saturates), None)
     scripted = not any(span.phase.curve for span in spans)
     return [
         *((_reaction(world, spike),) if spike else ()),
         _delivery(world, needed=scripted),
         *(_blind(world, spans) if any(span.phase.blind for span in spans) else ()),
         *(_outage(world, outage, wasted_off_per_minute) if outage else ()),
+        *(_saturation(world, records, *saturation) if saturation else ()),
         *(_knobs(world) if scripted else ()),
         _count("requests lost", sum(verdict.lost for verdict in verdicts)),
         _count("pods killed for memory", sum(verdict.oom_kills for verdict in verdicts)),
@@ -149,6 +156,34 @@ def _outage(world: World, outage: Span, wasted_off_per_minute: float | None) -> 
             f"{early or 0:.0f}, {late or 0:.0f}, {whole or 0:.0f}{without}",
             "falls",
             fell,
+        ),
+    ]
+
+
+def _saturation(world: World, records: Sequence[Record], before: Span, span: Span) -> list[Number]:
+    detected = [each for each in world.ceilings if each.runs is not None]
+    first = next((each.at - span.began for each in detected if span.began <= each.at <= span.ended), None)
+    ceiling = world.ceiling_at(span.ended)
+
+    def median_latency(since: float, until: float) -> float:
+        return summarize(records, since=since, until=until).latency_seconds.p50 or 0.0
+
+    ends = [span.ended - n * LATENCY_WINDOW_SECONDS for n in range(int(span.phase.seconds / LATENCY_WINDOW_SECONDS))]
+    windows = [median_latency(end - LATENCY_WINDOW_SECONDS, end) for end in ends]
+    usual, last = median_latency(before.began, before.ended), windows[0]
+    return [
+        _count("ceilings detected before the agent saturated", sum(each.at < span.began for each in detected)),
+        Number(
+            f"saturation: concurrency ceiling for a pool of {POOL_SIZE}",
+            "none detected" if ceiling is None or first is None else f"{ceiling}, first detected after {first:.0f} s",
+            f"{CEILING_RANGE[0]} to {CEILING_RANGE[-1]}",
+            first is not None and ceiling in CEILING_RANGE,
+        ),
+        Number(
+            f"saturation: median latency (before, worst and last {LATENCY_WINDOW_SECONDS:g} s)",
+            f"{usual:.1f} s, {max(windows):.1f} s, {last:.1f} s",
+            f"last <= {RECOVERED_FACTOR:g} x before",
+            0 < last <= RECOVERED_FACTOR * usual,
         ),
     ]
 

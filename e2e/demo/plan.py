@@ -24,6 +24,8 @@ POD_START_UP_SECONDS = 8.0
 SCRAPE_SECONDS = 5
 CLIENT_PATIENCE_SECONDS = 20.0
 SEED = 7
+POOL_SIZE = 3
+"""Connections per pod in the saturation phase. Two pods then serve slightly less than the load of that phase."""
 
 
 class Act(StrEnum):
@@ -38,6 +40,7 @@ class Act(StrEnum):
     LOAD_FALLS = "the load falls to that of the quiet phase"
     PROMETHEUS_KILLED = "Prometheus is killed, and the series are let through again"
     PROMETHEUS_BACK = "Prometheus is started again"
+    POOL_STARTS = f"each run now needs a connection from a pool of {POOL_SIZE} per pod"
 
 
 @dataclass(frozen=True)
@@ -57,6 +60,11 @@ class Phase:
     """Errors are the provider's: counted apart."""
     curve: tuple[float, ...] = ()
     """Of a trace: runs a second in equal steps of the phase, `rate` being their mean."""
+
+    @property
+    def saturates(self) -> bool:
+        """Whether a connection pool limits the pods, so that the operator has to find their concurrency ceiling."""
+        return any(act is Act.POOL_STARTS for _, act in self.acts)
 
     def runs_per_second(self, elapsed_seconds: float) -> float:
         """The load so long after the phase's begin."""

@@ -94,7 +94,7 @@ def judged(
         spans=tuple(spans),
         verdicts=verdicts,
         stories=tuple(story(span, world) for span in spans),
-        numbers=tuple(numbers(world, spans, verdicts, wasted_without_operator())) if operator_on else (),
+        numbers=tuple(numbers(world, spans, verdicts, wasted_without_operator(), records)) if operator_on else (),
         wasted_per_minute=wasted_per_minute(world, ill[0].began, ill_until(ill[0])) if ill else None,
         seconds=seconds,
         trace=script.trace,

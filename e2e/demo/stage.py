@@ -20,6 +20,7 @@ from e2e.demo.plan import (
     CLIENT_PATIENCE_SECONDS,
     NAMESPACE,
     POD_START_UP_SECONDS,
+    POOL_SIZE,
     QUIET_RATE,
     SCRAPE_SECONDS,
     SEED,
@@ -63,7 +64,7 @@ class Stage:
         for process in self.processes:
             process.check()
 
-    def perform(self, act: Act) -> None:
+    def perform(self, act: Act) -> None:  # noqa: C901 - one flat case for each act
         """Do something to the world."""
         match act:
             case Act.PROVIDER_FAILS:
@@ -86,6 +87,8 @@ class Stage:
                 self.fleet.show()
             case Act.PROMETHEUS_BACK:
                 self.prometheus.process.start()
+            case Act.POOL_STARTS:
+                self.load.set_pool_size(POOL_SIZE)
 
 
 @contextmanager

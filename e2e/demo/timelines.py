@@ -10,14 +10,14 @@ from math import ceil
 from typing import TypeVar
 
 from e2e.demo.judge import is_late
-from e2e.demo.world import AgentSample, Delivered, Size, UpstreamSample
-from e2e.harness.load_generator import Record
+from e2e.demo.world import AgentSample, Ceiling, Delivered, Size, UpstreamSample
+from e2e.harness.load_generator import Record, summarize
 
 STEP_SECONDS = 2.0
 WAIT_STEP_SECONDS = 5.0
 """A quantile of the runs of a second or two says little."""
 
-E = TypeVar("E", Size, Delivered)
+E = TypeVar("E", Size, Delivered, Ceiling)
 
 
 @dataclass(frozen=True)
@@ -86,6 +86,14 @@ def waits(
     late = [sum(is_late(record, target_seconds, ill) for record in group) for group in within]
     shares = (100 * n / len(group) if group else None for n, group in zip(late, within, strict=True))
     return Line(steps, high), Line(steps, tuple(shares))
+
+
+def latencies(clock: Clock, records: Sequence[Record]) -> tuple[Line, Line]:
+    """Return the median and the 95th percentile of the latency in seconds, by the time at which runs were sent."""
+    steps = clock.steps(WAIT_STEP_SECONDS)
+    starts = (clock.began + step for step in steps)
+    found = [summarize(records, since=at, until=at + WAIT_STEP_SECONDS).latency_seconds for at in starts]
+    return Line(steps, tuple(each.p50 for each in found)), Line(steps, tuple(each.p95 for each in found))
 
 
 def held(clock: Clock, entries: Sequence[E], value: Callable[[E], float | None]) -> Line:

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from agentscaler.cli.formatting import age, coloured, quantity
 from agentscaler.cli.status import signal_table, table
-from e2e.demo.world import Json, World
+from e2e.demo.world import Json, World, describe_ceiling
 
 SHOWN_EVENTS = 9
 SHOWN_SIGNALS = (
@@ -68,6 +68,7 @@ class View:
     def _render(self) -> RenderableType:
         parts: list[RenderableType] = [self._head(), self._load()]
         if self._world.body:
+            parts.append(Text(f"Concurrency ceiling: {describe_ceiling(self._world.ceiling_at(time.time()))}"))
             parts.append(Panel(table([self._world.body], with_namespace=False), title="object", title_align="left"))
             parts.append(Panel(self._signals(), title="signals", title_align="left"))
         elif not self._operator_on:

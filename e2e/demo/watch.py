@@ -14,7 +14,17 @@ from typing import Any
 import requests
 
 from e2e.demo.plan import NAMESPACE
-from e2e.demo.world import AgentSample, Delivered, Json, PodsSample, Size, UpstreamSample, World
+from e2e.demo.world import (
+    AgentSample,
+    Ceiling,
+    Delivered,
+    Json,
+    PodsSample,
+    Size,
+    UpstreamSample,
+    World,
+    describe_ceiling,
+)
 from e2e.harness.cluster import ControlPlane
 from e2e.harness.fleet import Fleet
 
@@ -147,6 +157,10 @@ def _on_object(world: World) -> Callable[[float, Json], None]:
         last = (body.get("status") or {}).get("lastDecision") or {}
         if last and last.get("at") != before:
             world.tell(f"decision: {last['summary']}")
+        ceiling = (world.status.get("capacity") or {}).get("concurrencyCeiling")
+        if ceiling != world.ceiling_at(at):
+            world.ceilings.append(Ceiling(at, ceiling))
+            world.tell(f"concurrency ceiling: {describe_ceiling(ceiling)}")
 
     return changed
 

@@ -53,7 +53,14 @@ class PodsSample(NamedTuple):
     lost_runs: int
 
 
-E = TypeVar("E", Size, Delivered)
+class Ceiling(NamedTuple):
+    """A change of `status.capacity.concurrencyCeiling`."""
+
+    at: float
+    runs: int | None
+
+
+E = TypeVar("E", Size, Delivered, Ceiling)
 
 
 @dataclass
@@ -62,6 +69,7 @@ class World:
 
     sizes: list[Size] = field(default_factory=list)
     deliveries: list[Delivered] = field(default_factory=list)
+    ceilings: list[Ceiling] = field(default_factory=list)
     agents: list[AgentSample] = field(default_factory=list)
     upstream: list[UpstreamSample] = field(default_factory=list)
     pods: list[PodsSample] = field(default_factory=list)
@@ -94,10 +102,20 @@ class World:
         """The Deployment as it was then."""
         return _last(self.sizes, moment)
 
+    def ceiling_at(self, moment: float) -> int | None:
+        """Return the concurrency ceiling in status at that time, or None if there was none."""
+        found = _last(self.ceilings, moment)
+        return found.runs if found else None
+
     def settings_at(self, moment: float) -> Json:
         """The settings that stood in the ConfigMap then."""
         found = _last(self.deliveries, moment)
         return found.settings if found else {}
+
+
+def describe_ceiling(runs: int | None) -> str:
+    """Format a concurrency ceiling for display."""
+    return "none detected" if runs is None else f"{runs} concurrent runs per pod"
 
 
 def _last(entries: list[E], moment: float) -> E | None:

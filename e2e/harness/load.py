@@ -41,6 +41,10 @@ class LoadHandle(ABC):
         """
         self._put({"memory_factor": memory_factor, "keys": keys})
 
+    def set_pool_size(self, connections: int) -> None:
+        """Make each run hold a connection from a pool of this size in its pod. 0 removes the pool."""
+        self._put({"pool_size": connections})
+
     def stats(
         self,
         since: float = 0.0,
@@ -128,7 +132,7 @@ def application(generator: Generator) -> web.Application:
 
     async def change(request: web.Request) -> web.Response:
         wanted = await request.json()
-        unknown = wanted.keys() - {"rate", "memory_factor", "keys"}
+        unknown = wanted.keys() - {"rate", "memory_factor", "keys", "pool_size"}
         if unknown:
             raise web.HTTPBadRequest(text=f"unknown: {', '.join(sorted(unknown))}")
         try:

@@ -44,10 +44,13 @@ class Body:
 
     memory_factor: float | None = None
     keys: int = 0  # size of the key space, drawn by Zipf's law (exponent 1); 0 leaves the key to the agent
+    pool_size: int = 0  # each run holds a connection from a pool of this size in its pod; 0: no pool
 
     def __post_init__(self) -> None:
         if not 0 <= self.keys <= MAX_KEYS:
             raise ValueError(f"keys must be 0..{MAX_KEYS}, not {self.keys}")
+        if self.pool_size < 0:
+            raise ValueError(f"pool_size must be at least 0, not {self.pool_size}")
         if self.memory_factor is not None and not self.memory_factor > 0:
             raise ValueError(f"memory_factor must be above 0, not {self.memory_factor}")
 
@@ -194,6 +197,8 @@ class Generator:
         body: dict[str, Any] = {}
         if self.body.memory_factor is not None:
             body["memory_factor"] = self.body.memory_factor
+        if self.body.pool_size:
+            body["pool_size"] = self.body.pool_size
         if self._key_weights:
             body["key"] = f"key-{self._keys.choices(range(self.body.keys), cum_weights=self._key_weights)[0]}"
         return body

@@ -10,7 +10,7 @@ from e2e.demo.judge import Span, story, verdict
 from e2e.demo.numbers import Number, numbers
 from e2e.demo.plan import Act, Phase, manifest
 from e2e.demo.stage import plain_objects
-from e2e.demo.world import AgentSample, Delivered, PodsSample, Size, UpstreamSample, World
+from e2e.demo.world import AgentSample, Ceiling, Delivered, PodsSample, Size, UpstreamSample, World
 from e2e.harness.load_generator import Record
 
 POLICY = manifest().policy
@@ -19,6 +19,7 @@ SPIKE = Span(Phase("spike", 60, 5), 100, 160)
 OUTAGE = Span(Phase("outage", 60, 1, ((50, Act.PROVIDER_WELL),), provider_ill=True), 200, 260)
 ILL = ((200.0, 260.0),)
 BLIND = Span(Phase("gone", 60, 1, blind=True), 300, 360)
+SATURATION = Span(Phase("saturation", 100, 2, ((0, Act.POOL_STARTS),)), 400, 500)
 
 
 def run(at: float, status: Any = "ok", wait: float | None = 0.1) -> Record:
@@ -170,6 +171,37 @@ def test_a_cache_that_is_not_there_has_no_number() -> None:
     world.deliveries = [each._replace(settings={"workers": each.settings["workers"]}) for each in world.deliveries]
     with pytest.raises(StopIteration):
         found(world, "cache moved for")
+
+
+@pytest.mark.parametrize(
+    ("ceilings", "kept"),
+    [
+        ([], False),
+        ([Ceiling(450, 4)], True),
+        ([Ceiling(450, 2)], False),
+        ([Ceiling(450, 7)], False),
+        ([Ceiling(501, 4)], False),
+        ([Ceiling(450, 4), Ceiling(490, None)], False),
+    ],
+)
+def test_the_saturation_phase_must_end_with_a_ceiling_near_the_pool_size(ceilings: list[Ceiling], kept: bool) -> None:
+    world = World(objects=[(0.0, {"status": {}})], ceilings=ceilings)
+    assert (verdict(POLICY, SATURATION, [run(410)], world, LIMIT).broken == ()) is kept
+    assert verdict(POLICY, SPIKE, [run(110)], world, LIMIT).broken == ()
+
+
+def test_saturation_numbers_show_the_ceiling_and_whether_latency_recovered() -> None:
+    def measured(world: World, last_latency: float) -> list[tuple[str, bool | None]]:
+        records = [
+            Record(at, at + took, "ok", took, "pod-1", 0) for at, took in ((310, 1), (430, 6), (490, last_latency))
+        ]
+        found = numbers(world, (BLIND, SATURATION), (), None, records)
+        return [(each.value, each.good) for each in found if each.what.startswith(("ceilings", "saturation"))]
+
+    world = World(ceilings=[Ceiling(470, 4)])
+    assert measured(world, 1.5) == [("0", True), ("4, first detected after 70 s", True), ("1.0 s, 6.0 s, 1.5 s", True)]
+    assert story(SATURATION, world).paths == {"ceiling": "none -> 4"}
+    assert [good for _, good in measured(World(ceilings=[Ceiling(350, 4)]), 2.5)] == [False] * 3
 
 
 def test_without_the_operator_the_start_values_of_the_manifest_are_rendered() -> None:

@@ -18,11 +18,12 @@ from e2e.demo.page import html
 from e2e.demo.plan import PHASES, Script, manifest
 from e2e.demo.report import Report, judged, show
 from e2e.demo.timelines import Clock
-from e2e.demo.world import AgentSample, Delivered, Json, PodsSample, Size, UpstreamSample, World
+from e2e.demo.world import AgentSample, Ceiling, Delivered, Json, PodsSample, Size, UpstreamSample, World
 from e2e.harness.load_generator import Record
 
 BEGAN = 1_000.0
 WANTED = manifest()
+END = sum(phase.seconds for phase in PHASES)
 WORDS = "replicas 2 -> 6: <b>all</b> workers are busy </script> & queueing"
 
 
@@ -55,7 +56,8 @@ def a_world() -> World:
     world.sizes += [Size(BEGAN - 5, 2, 2), Size(BEGAN + 25, 6, 2), Size(BEGAN + 34, 6, 6), Size(BEGAN + 400, 3, 3)]
     world.deliveries += [Delivered(BEGAN - 5, 1, settings(6, 32, 50)), Delivered(BEGAN + 25, 2, settings(15, 20, 50))]
     world.deliveries += [Delivered(BEGAN + 160, 3, settings(15, 20, 30))]
-    for second in range(445):
+    world.ceilings += [Ceiling(BEGAN + 420, 4)]
+    for second in range(int(END)):
         at = BEGAN + second
         ill = 130 <= second < 180
         pods = 6 if 34 <= second < 400 else 2
@@ -74,7 +76,7 @@ def a_world() -> World:
 def some_records() -> list[Record]:
     """Five runs a second of 0.9 s, 25 in the spike with its first ones late; those of the outage fail."""
     made = []
-    for second in range(445):
+    for second in range(int(END)):
         spike, ill = 20 <= second < 65, 130 <= second < 180
         for n in range(25 if spike else 5):
             at = BEGAN + second + n / 25
@@ -108,7 +110,7 @@ def test_the_file_loads_nothing_and_every_figure_is_one_that_plotly_knows(text: 
     assert "src=" not in head
     assert "http" not in head
     found = figures_of(text)
-    assert len(found) == 6
+    assert len(found) == 7
     for each in found:
         plotly.graph_objects.Figure(each)  # it refuses what plotly does not know
 
@@ -148,7 +150,7 @@ def test_words_of_a_decision_are_shown_as_they_are_and_cannot_end_the_script(tex
     assert unescape(words.replace("<br>", " ")) == f"WorkerBound, DemandRising: {WORDS}"
     assert "<b>" not in words
     assert (moved["x"], moved["y"]) == ([25], [6])
-    assert len(held["x"]) == 88
+    assert len(held["x"]) == END / 5 - 1
 
 
 def test_lines_show_what_was_measured(text: str) -> None:
@@ -156,8 +158,10 @@ def test_lines_show_what_was_measured(text: str) -> None:
     asked, inside = lines["asked for"], lines["runs in the system"]
     assert (asked["y"][0], asked["y"][15]) == (5, 25)
     assert max(inside["y"]) > 50
-    assert (lines["replicas"]["x"], lines["replicas"]["y"]) == ([0, 25, 34, 400, 445], [2, 6, 6, 3, 3])
+    assert (lines["replicas"]["x"], lines["replicas"]["y"]) == ([0, 25, 34, 400, END], [2, 6, 6, 3, 3])
     assert lines["workers per pod"]["y"] == [6, 15, 15, 15]
+    assert (lines["concurrency ceiling"]["x"], lines["concurrency ceiling"]["y"]) == ([420, END], [4, 4])
+    assert (lines["latency p50"]["y"][0], lines["latency p95"]["y"][4]) == pytest.approx((0.95, 4.9))
     assert max(lines["workers of all pods"]["y"]) == 90
     assert max(lines["late runs"]["y"]) == pytest.approx(40)
     assert lines["objective"]["y"][0] == pytest.approx(0.7 * 320)
@@ -188,7 +192,7 @@ def test_how_a_trace_was_fitted_is_said_and_escaped() -> None:
 def test_nothing_seen_is_drawn_as_nothing() -> None:
     world = World()
     made = html(a_report(world, [], operator_on=False), WANTED, world, [])
-    assert len(figures_of(made)) == 6
+    assert len(figures_of(made)) == 7
     assert set(lines_of(made)["asked for"]["y"]) == {0}
 
 

@@ -185,9 +185,9 @@ async def test_the_body_carries_the_memory_factor_and_keys_of_which_the_first_is
         return web.Response()
 
     async with pods_that(a=keep) as url:
-        generator = Generator(url, rate_per_second=200, max_duration_seconds=1, body=Body(memory_factor=3, keys=20))
+        generator = Generator(url, rate_per_second=200, max_duration_seconds=1, body=Body(3, keys=20, pool_size=4))
         await generator.run()
-    assert {body["memory_factor"] for body in bodies} == {3}
+    assert {(body["memory_factor"], body["pool_size"]) for body in bodies} == {(3, 4)}
     keys = Counter(body["key"] for body in bodies)
     assert keys.keys() <= {f"key-{number}" for number in range(20)}
     assert keys.most_common(1)[0][0] == "key-0"

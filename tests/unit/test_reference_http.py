@@ -10,7 +10,7 @@ from aiohttp import ClientSession
 from aiohttp.test_utils import TestClient, TestServer
 
 from agentscaler_runtime import Runtime
-from e2e.agents.reference.agent import TunedAgent
+from e2e.agents.reference.agent import Agent, TunedAgent
 from e2e.agents.reference.server import Server
 from e2e.agents.reference.shape import Shape
 from e2e.agents.upstream import Upstream
@@ -50,12 +50,31 @@ async def agent(tmp_path: Path, upstream: TestClient[Any, Any]) -> AsyncIterator
         b'{"key": "\\ud800"}',
         b'{"memory_factor": NaN}',
         b'{"memory_factor": ' + b"9" * 5000 + b"}",
+        b'{"pool_size": 1.5}',
     ],
-    ids=["bytes", "deep", "surrogate", "NaN", "digits"],
+    ids=["bytes", "deep", "surrogate", "NaN", "digits", "pool"],
 )
 async def test_the_agent_refuses_a_body_that_makes_no_sense(agent: TestClient[Any, Any], body: bytes) -> None:
     assert (await agent.post("/run", data=body)).status == 400
     assert (await agent.post("/run")).status == 200
+
+
+@pytest.mark.parametrize(("pool_size", "concurrent"), [(0, 6), (2, 2)])
+async def test_a_connection_pool_limits_concurrent_calls(pool_size: int, concurrent: int) -> None:
+    class CountingAgent(Agent):
+        calls = peak = 0
+
+        async def _ask(self, seconds: float) -> None:
+            self.calls += 1
+            self.peak = max(self.peak, self.calls)
+            await asyncio.sleep(seconds)
+            self.calls -= 1
+
+    shape = Shape(time_scale=0.001, memory_scale=0.001)
+    async with ClientSession() as session:
+        counting = CountingAgent(session)
+        await asyncio.gather(*(counting.work(shape.draw(pool_size=pool_size)) for _ in range(6)))
+    assert counting.peak == concurrent
 
 
 async def test_a_strange_charset_is_no_reason_to_fail(agent: TestClient[Any, Any]) -> None:

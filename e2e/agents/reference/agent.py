@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING
 
 from e2e.agents.reference.block import Block
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from contextlib import AbstractAsyncContextManager
 
     from aiohttp import ClientSession
 
@@ -28,6 +29,7 @@ class Agent:
 
     def __init__(self, session: ClientSession) -> None:
         self._session = session
+        self._pools: dict[int, asyncio.Semaphore] = {}
 
     async def work(self, job: Job) -> int:
         """Does a job.
@@ -40,6 +42,14 @@ class Agent:
             aiohttp.ClientError: The upstream failed, or cannot be reached.
             TimeoutError: The upstream did not answer in time.
         """
+        async with self._connection(job.pool_size):
+            return await self._answer(job)
+
+    def _connection(self, pool_size: int) -> AbstractAsyncContextManager[None]:
+        """Hold a pooled connection. Runs that wait for one count as in flight, so no queue metric shows them."""
+        return self._pools.setdefault(pool_size, asyncio.Semaphore(pool_size)) if pool_size else nullcontext()
+
+    async def _answer(self, job: Job) -> int:
         with _held(job.held_bytes):
             context = await self._context(job)
             with _held(job.excursion_bytes) as excursion:

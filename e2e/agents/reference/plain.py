@@ -28,8 +28,7 @@ async def application(upstream: str, shape: Shape, call_timeout_seconds: float) 
     agent = Agent(session)
 
     async def run(request: web.Request) -> web.Response:
-        key, factor = parse_request(await request.read())
-        job = shape.draw(key=key, memory_factor=factor)
+        job = shape.draw(**parse_request(await request.read())._asdict())
         try:
             return web.json_response({"key": job.key, "context_bytes": await agent.work(job)})
         except (ClientError, TimeoutError) as error:

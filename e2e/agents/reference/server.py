@@ -69,7 +69,7 @@ class Server:
 
     def _job(self, body: bytes) -> Job:
         try:
-            key, factor = parse_request(body)
+            asked = parse_request(body)
         except ValueError as error:
             raise web.HTTPBadRequest(text=str(error)) from error
-        return self._shape.draw(key=key, memory_factor=factor)
+        return self._shape.draw(**asked._asdict())

@@ -55,6 +55,7 @@ class Job:
         answer_seconds: Upstream time of each call that makes the answer.
         held_bytes: Memory held during the whole run.
         excursion_bytes: Memory held on top of it for a part of the run.
+        pool_size: Size of the connection pool from which the run holds one connection, or 0 for no pool.
     """
 
     key: str
@@ -63,6 +64,7 @@ class Job:
     answer_seconds: tuple[float, ...]
     held_bytes: int
     excursion_bytes: int
+    pool_size: int
 
 
 class Shape:
@@ -94,8 +96,8 @@ class Shape:
         self._random = random.Random(seed)
         self._popularity = list(accumulate(rank**-ZIPF_EXPONENT for rank in range(1, KEYS + 1)))
 
-    def draw(self, *, key: str | None = None, memory_factor: float = 1.0) -> Job:
-        """One job; `key` and `memory_factor` (times the usual memory) are the caller's."""
+    def draw(self, *, key: str | None = None, memory_factor: float = 1.0, pool_size: int = 0) -> Job:
+        """Draw one job. The arguments are the fields of `RunRequest`."""
         key = key if key is not None else self._popular_key()
         seconds = self.seconds() * self._time_scale
         peak_bytes = _peak_bytes(min(self._random.random(), self._tail_quantile))
@@ -109,6 +111,7 @@ class Shape:
             answer_seconds=(seconds * (1 - CACHEABLE_SHARE) / answers,) * answers,
             held_bytes=int(held_bytes * memory),
             excursion_bytes=int((peak_bytes - held_bytes) * memory),
+            pool_size=pool_size,
         )
 
     def seconds(self) -> float:
