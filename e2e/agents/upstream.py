@@ -229,12 +229,12 @@ async def serve(host: str, port: int, upstream: Upstream) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description="A model provider that can fall ill")
+    parser = argparse.ArgumentParser(description="A mock model provider with injectable failures")
     parser.add_argument("--host", default="127.0.0.1")
     parser.add_argument("--port", type=int, required=True)
-    parser.add_argument("--time-scale", type=float, default=0.05, help="scales its own delays, not the callers'")
+    parser.add_argument("--time-scale", type=float, default=0.05, help="factor on the provider's own delays")
     parser.add_argument("--seed", type=int)
-    parser.add_argument("--answer-seconds", type=float, default=1.0, help="of a chat completion, before the time scale")
+    parser.add_argument("--answer-seconds", type=float, default=1.0, help="chat completion time before scaling")
     arguments = parser.parse_args()
     upstream = Upstream(arguments.time_scale, arguments.seed, arguments.answer_seconds)
     asyncio.run(serve(arguments.host, arguments.port, upstream))

@@ -53,7 +53,7 @@ def main() -> int:
         binaries = tools.ensure(*needed)
         versions = ", ".join(f"{name} {tools.version(name, path)}" for name, path in binaries.items())
     except RuntimeError as error:
-        console.print(f"the demo cannot start: {error}", markup=False, highlight=False, soft_wrap=True)
+        console.print(f"The demo cannot start: {error}", markup=False, highlight=False, soft_wrap=True)
         return 2
     console.print(versions, markup=False, highlight=False, soft_wrap=True)
     for note in asked.script.notes:
@@ -61,7 +61,9 @@ def main() -> int:
     began = time.time()
     wanted, world = manifest(gated=asked.gated), World()
     view = View(world, console, operator_on=operator_on)
-    view.say("starting control plane, provider, Prometheus, agents" + (", operator" if operator_on else ""))
+    view.say(
+        "Starting the control plane, the provider, Prometheus, the agents" + (", the operator" if operator_on else "")
+    )
     try:
         with stage(wanted, operator_on=operator_on) as parts:
             follower = follow(world, parts.cluster, parts.fleet, parts.upstream.url, wanted.name)
@@ -91,17 +93,17 @@ def main() -> int:
                 keep(report, asked.json)
                 if asked.report:
                     asked.report.write_text(extra("e2e.demo.page").html(report, wanted, world, records), "utf-8")
-                    console.print(f"The report is in {asked.report}.", markup=False, highlight=False, soft_wrap=True)
+                    console.print(f"Wrote the report to {asked.report}.", markup=False, highlight=False, soft_wrap=True)
                 if asked.kept:
                     _stay(parts, console)
             finally:
                 follower.stop()
     except KeyboardInterrupt:
-        console.print("interrupted: everything was ended")
+        console.print("Interrupted. All processes were stopped.")
         return 130
     except (RuntimeError, OSError, CalledProcessError) as error:  # OSError: also what requests raises, and time-outs
         notes = "\n".join(getattr(error, "__notes__", ()))
-        console.print(f"the demo cannot go on: {error}\n{notes}", markup=False, highlight=False, soft_wrap=True)
+        console.print(f"The demo cannot continue: {error}\n{notes}", markup=False, highlight=False, soft_wrap=True)
         return 2
     return 0 if report.held else 1
 
@@ -144,7 +146,7 @@ def _last_answers(parts: Stage, view: View, ended: float) -> None:
     parts.load.set_rate(0)
     deadline = ended + LAST_ANSWERS_SECONDS
     while parts.load.stats()["in_flight"] and time.time() < deadline:
-        view.progress.phase, view.progress.phase_left_seconds = "last answers", deadline - time.time()
+        view.progress.phase, view.progress.phase_left_seconds = "waiting for the last responses", deadline - time.time()
         time.sleep(STEP_SECONDS)
 
 
@@ -153,9 +155,9 @@ def _stay(parts: Stage, console: Console) -> None:
     parts.load.set_rate(QUIET_RATE)
     kubectl = tools.ensure("kubectl")["kubectl"]
     console.print(
-        f"\nKept until Ctrl-C, under a quiet load of {QUIET_RATE:g} runs a second.\n"
+        f"\nThe demo keeps running at {QUIET_RATE:g} runs/s until you press Ctrl-C.\n"
         f"export KUBECONFIG={parts.cluster.kubeconfig}\n"
-        f"{f'export AGENTSCALER_URL={parts.operator_url}' if parts.operator else '# no operator runs'}\n"
+        f"{f'export AGENTSCALER_URL={parts.operator_url}' if parts.operator else '# The operator is not running.'}\n"
         f"export PATH={shlex.quote(f'{Path(sys.executable).parent}:{kubectl.parent}')}:$PATH\n"
         f"kubectl get agd; kubectl agentscaler explain researcher; kubectl edit agd researcher\n"
         f"Prometheus  {parts.prometheus.url}\n"

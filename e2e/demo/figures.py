@@ -53,10 +53,10 @@ def _load(report: Report, clock: Clock, world: World, records: Sequence[Record])
     failed = [record.finished_at for record in records if record.status != "ok"]
     workers = timelines.among_agents(clock, world.agents, _workers_in_force)
     data = [
-        _line(timelines.per_second(clock, [r.sent_at for r in records]), "asked for", GREY, 1),
-        _line(timelines.per_second(clock, failed), "failed or refused", RED, 1),
-        _line(timelines.in_system(clock, records), "runs in the system", BLUE, 2, fill=True),
-        _line(workers, "workers of all pods", GREEN, 2, steps=True),
+        _line(timelines.per_second(clock, [r.sent_at for r in records]), "sent", GREY, 1),
+        _line(timelines.per_second(clock, failed), "failed or rejected", RED, 1),
+        _line(timelines.in_system(clock, records), "in flight or queued", BLUE, 2, fill=True),
+        _line(workers, "total workers", GREEN, 2, steps=True),
     ]
     return Plot("Load", _figure(report, clock, data, "runs/s", "runs"))
 
@@ -73,14 +73,14 @@ def _knobs(report: Report, clock: Clock, world: World) -> Plot:
         _line(timelines.held(clock, world.sizes, lambda size: size.replicas), "replicas", BLUE, 1, steps=True),
         _line(timelines.held(clock, world.sizes, lambda size: size.ready), "ready", GREEN, 1, steps=True),
         _line(timelines.held(clock, world.deliveries, _workers), "workers per pod", BLUE, 2, steps=True),
-        _line(least, "in force: least", GREEN, 2, steps=True, dash="dot"),
-        _line(most, "in force: most", YELLOW, 2, steps=True, dash="dot"),
+        _line(least, "applied: min", GREEN, 2, steps=True, dash="dot"),
+        _line(most, "applied: max", YELLOW, 2, steps=True, dash="dot"),
     ]
     if world.ceilings:
         ceiling = timelines.held(clock, world.ceilings, lambda each: each.runs)
         data.append(_line(ceiling, "concurrency ceiling", RED, 2, steps=True, dash="dash"))
     if said:
-        data.append(_line(hpa, "HPA's rule", GREY, 1, steps=True, dash="dot"))
+        data.append(_line(hpa, "HPA formula", GREY, 1, steps=True, dash="dot"))
         data += _decisions(clock, world, said)
     return Plot("Replicas and workers", _figure(report, clock, data, "replicas", "workers"))
 
@@ -97,8 +97,8 @@ def _decisions(clock: Clock, world: World, said: Sequence[tuple[float, Any]]) ->
     """A marker for each decision, where the replicas stood: large where it moved something."""
     made = []
     for name, moving, marker in (
-        ("decision: moved", True, {"symbol": "diamond", "size": 10, "color": PINK}),
-        ("decision: nothing moved", False, {"symbol": "circle", "size": 4, "color": GREY}),
+        ("decision: change", True, {"symbol": "diamond", "size": 10, "color": PINK}),
+        ("decision: no change", False, {"symbol": "circle", "size": 4, "color": GREY}),
     ):
         own = [(at, decision) for at, decision in said if bool(moved_knobs(decision)) is moving]
         sizes = [world.size_at(at) for at, _ in own]
@@ -128,12 +128,12 @@ def _waits(report: Report, clock: Clock, wanted: Manifest, records: Sequence[Rec
     assert promise is not None
     high, late = timelines.waits(clock, records, promise.quantile, promise.target_seconds, report.ill)
     data = [
-        _line(high, f"queue wait, {promise.quantile:.0%} below", BLUE, 1, steps=True),
+        _line(high, f"queue wait p{100 * promise.quantile:g}", BLUE, 1, steps=True),
         _line(_level(clock, promise.target_seconds), "objective", RED, 1, dash="dash"),
-        _line(late, "late runs", BLUE, 2, steps=True, fill=True),
-        _line(_level(clock, 100 * (1 - promise.quantile)), "allowed in a phase", RED, 2, dash="dash"),
+        _line(late, "runs over the wait target", BLUE, 2, steps=True, fill=True),
+        _line(_level(clock, 100 * (1 - promise.quantile)), "allowed per phase", RED, 2, dash="dash"),
     ]
-    return Plot("Queue wait", _figure(report, clock, data, "seconds", "late %"))
+    return Plot("Queue wait", _figure(report, clock, data, "seconds", "% of runs"))
 
 
 def _latency(report: Report, clock: Clock, records: Sequence[Record]) -> Plot:
@@ -146,7 +146,7 @@ def _memory(report: Report, clock: Clock, wanted: Manifest, world: World) -> Plo
     inside = [sample for sample in world.pods if clock.began <= sample.at < clock.ended]
     worst = Line(tuple(clock.since(s.at) for s in inside), tuple(s.worst_rss_bytes / MI for s in inside))
     data = [
-        _line(worst, "worst pod", BLUE, 1),
+        _line(worst, "highest pod", BLUE, 1),
         _line(_level(clock, wanted.memory_allowed_bytes / MI), "objective", YELLOW, 1, dash="dash"),
         _line(_level(clock, wanted.memory_limit_bytes / MI), "limit", RED, 1, dash="dash"),
     ]
@@ -158,8 +158,8 @@ def _provider(report: Report, clock: Clock, world: World) -> Plot:
     breakers = timelines.among_agents(clock, world.agents, timelines.open_breakers)
     data = [
         _line(sent, "calls to the provider", BLUE, 1),
-        _line(wasted, "in vain", RED, 1, fill=True),
-        _line(breakers, "pods with a breaker that is not closed", YELLOW, 2, steps=True),
+        _line(wasted, "failed calls", RED, 1, fill=True),
+        _line(breakers, "pods with an open or half-open breaker", YELLOW, 2, steps=True),
     ]
     return Plot("Provider", _figure(report, clock, data, "calls/s", "pods"))
 
@@ -177,10 +177,10 @@ def _settings(report: Report, clock: Clock, world: World) -> Plot:
     wait = of(breaker, "waitDurationInOpenStateSeconds")
     data = [
         _line(of("cache", "maxBytes", MI), "cache per pod", BLUE, 1, steps=True),
-        _line(threshold, "breaker: failures that open it, %", RED, 2, steps=True),
-        _line(wait, "breaker: stays open, s", GREEN, 2, steps=True),
+        _line(threshold, "breaker: failure threshold (%)", RED, 2, steps=True),
+        _line(wait, "breaker: open duration (s)", GREEN, 2, steps=True),
     ]
-    return Plot("Cache and breaker", _figure(report, clock, data, "MiB", "% and s"))
+    return Plot("Cache and circuit breaker", _figure(report, clock, data, "MiB", "% and s"))
 
 
 def _workers(written: Delivered) -> float | None:

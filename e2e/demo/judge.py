@@ -88,11 +88,11 @@ def verdict(
     kills = pods[-1].oom_kills - pods[0].oom_kills if pods else 0
     broken = []
     if late_share > 1 - wait.quantile + 1e-9:
-        broken.append(f"queueWait: {late_share:.1%} of the runs waited longer than {wait.target_seconds:g} s")
+        broken.append(f"queueWait: {late_share:.1%} of runs waited longer than {wait.target_seconds:g} s")
     if own and (bad - blamed) / len(own) > errors:
-        broken.append(f"errorRate: {(bad - blamed) / len(own):.1%} of the runs failed")
+        broken.append(f"errorRate: {(bad - blamed) / len(own):.1%} of runs failed")
     if over > MEMORY_GRACE_SECONDS or kills:
-        broken.append(f"memory: above {memory:.0%} for {over:.0f} s, {kills} killed")
+        broken.append(f"memory: above {memory:.0%} for {over:.0f} s, {kills} OOMKilled")
     # There is no AgentDeployment without the operator.
     if span.phase.saturates and world.objects and (ceiling := world.ceiling_at(span.ended)) not in CEILING_RANGE:
         broken.append(f"ceiling: {describe_ceiling(ceiling)}, expected {CEILING_RANGE[0]} to {CEILING_RANGE[-1]}")

@@ -60,7 +60,7 @@ def numbers(
         *(_saturation(world, records, *saturation) if saturation else ()),
         *(_knobs(world) if scripted else ()),
         _count("requests lost", sum(verdict.lost for verdict in verdicts)),
-        _count("pods killed for memory", sum(verdict.oom_kills for verdict in verdicts)),
+        _count("pods OOMKilled", sum(verdict.oom_kills for verdict in verdicts)),
     ]
 
 
@@ -87,7 +87,7 @@ def _reaction(world: World, spike: Span) -> Number:
 
     moments = (spike.began, *(each.at for each in world.sizes), *(each.at for each in world.deliveries))
     took = min((at - spike.began for at in moments if spike.began <= at < spike.ended and are_enough(at)), default=None)
-    return _seconds("spike: workers for all its runs open or ordered", took, REACTION_BAR_SECONDS)
+    return _seconds("spike: time until enough capacity was requested", took, REACTION_BAR_SECONDS)
 
 
 def _workers(delivered: Delivered) -> int:
@@ -95,12 +95,12 @@ def _workers(delivered: Delivered) -> int:
 
 
 def _delivery(world: World, *, needed: bool) -> Number:
-    what = "a worker setting written is in force in every agent (slowest; median)"
+    what = "time until all agents applied a new worker limit (max; median)"
     if not needed and not _worker_writes(world):
-        return Number(what, "nothing was written", f"<= {DELIVERY_BAR_SECONDS:g} s", good=None)
+        return Number(what, "the limit did not change", f"<= {DELIVERY_BAR_SECONDS:g} s", good=None)
     took = [seconds for write in _worker_writes(world) if (seconds := _in_force_after(world, write)) is not None]
     if not took:
-        return Number(what, "never seen", f"<= {DELIVERY_BAR_SECONDS:g} s", good=False)
+        return Number(what, "never observed", f"<= {DELIVERY_BAR_SECONDS:g} s", good=False)
     value = f"{max(took):.1f} s; {median(took):.1f} s of {len(took)} writes"
     return Number(what, value, f"<= {DELIVERY_BAR_SECONDS:g} s", max(took) <= DELIVERY_BAR_SECONDS)
 
@@ -129,7 +129,7 @@ def _blind(world: World, spans: Sequence[Span]) -> list[Number]:
     until = max(span.ended for span in spans if span.phase.blind)
     replicas = sum(since <= b.at < until and b.replicas < a.replicas for a, b in pairwise(world.sizes))
     workers = sum(since <= b.at < until and _workers(b) < _workers(a) for a, b in pairwise(world.deliveries))
-    what = "shrinks while the series or Prometheus were away"
+    what = "reductions while metrics were unavailable"
     return [_count(f"{what}: replicas", replicas), _count(f"{what}: workers", workers)]
 
 
@@ -149,12 +149,12 @@ def _outage(world: World, outage: Span, wasted_off_per_minute: float | None) -> 
     without = "" if wasted_off_per_minute is None else f"; without the operator {wasted_off_per_minute:.0f}"
     fell = early is not None and late is not None and late < early
     return [
-        _count("replicas changed during outage and 429s", changed),
-        Number("breaker settings moved in the outage", str(moved), ">= 1", moved >= 1),
+        _count("replica changes during the outage and the 429s", changed),
+        Number("circuit breaker changes during the outage", str(moved), ">= 1", moved >= 1),
         Number(
-            f"wasted upstream calls a minute: first {EARLY_SECONDS:g} s, after that, whole",
+            f"failed provider calls per minute (first {EARLY_SECONDS:g} s, later, overall)",
             f"{early or 0:.0f}, {late or 0:.0f}, {whole or 0:.0f}{without}",
-            "falls",
+            "later < first",
             fell,
         ),
     ]
@@ -197,8 +197,8 @@ def _knobs(world: World) -> list[Number]:
             found[knob] |= {step["reason"] for step in record["decision"].get("steps", ()) if step["knob"] == knob}
     return [
         Number(
-            f"{knob} moved for {' or '.join(right)}",
-            "yes" if found[knob] & set(right) else f"no, for {', '.join(sorted(found[knob])) or 'nothing'}",
+            f"{knob} changed because of {' or '.join(right)}",
+            "yes" if found[knob] & set(right) else f"no ({', '.join(sorted(found[knob])) or 'unchanged'})",
             "yes",
             bool(found[knob] & set(right)),
         )

@@ -38,11 +38,11 @@ def options(environment: Mapping[str, str]) -> Options:
         extra("e2e.demo.page")
     trace, column = environment.get("TRACE"), environment.get("COLUMN")
     if column and not trace:
-        raise CliError("COLUMN names a rate of a TRACE, and there is none: give TRACE=file, too", exit_code=2)
+        raise CliError("COLUMN selects a column of a trace file. Set TRACE=file too.", exit_code=2)
     operator_on = environment.get("OPERATOR", "on") != "off"
     kept, gated = (environment.get(name, "") not in {"", "0"} for name in ("KEEP", "GATE"))
     if gated and not operator_on:
-        raise CliError("GATE=1 needs the operator, which adds the gates: leave OPERATOR=off out", exit_code=2)
+        raise CliError("GATE=1 needs the operator, which adds the gate sidecars. Remove OPERATOR=off.", exit_code=2)
     return Options(
         operator_on=operator_on,
         kept=kept,
@@ -56,8 +56,10 @@ def options(environment: Mapping[str, str]) -> Options:
 def _room_for(report: Path) -> None:
     """Find out before eight minutes of work that its result has nowhere to go."""
     if report.is_dir():
-        raise CliError(f"REPORT={report} is a folder: name a file", exit_code=2)
+        raise CliError(f"REPORT={report} is a directory. Set it to the path of a file.", exit_code=2)
     try:
         report.parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise CliError(f"REPORT={report}: no folder for it: {error.strerror or error}", exit_code=2) from error
+        raise CliError(
+            f"REPORT={report}: Cannot create its directory: {error.strerror or error}", exit_code=2
+        ) from error

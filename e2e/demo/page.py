@@ -13,9 +13,10 @@ from e2e.demo.world import World
 from e2e.harness.load_generator import Record
 
 BANDS = (
-    "Bands are the phases; orange: the provider is ill; dark grey: the operator sees nothing. Load and queue wait are "
-    "the load generator's records, memory is the processes' own, replicas and settings stood in the API server. "
-    "Diamonds are decisions that moved something, small dots those that did not; point at them for their words."
+    "Each band is a phase. Orange marks a provider outage, and dark gray marks phases without metrics. Load, queue "
+    "wait and latency come from the load generator, memory from the agent processes, and replicas and settings from "
+    "the API server. Diamonds are decisions that changed a setting, and dots are decisions that did not. Hover over a "
+    "marker to read its summary."
 )
 
 
@@ -28,11 +29,11 @@ def html(report: Report, wanted: Manifest, world: World, records: Sequence[Recor
         world: What was seen.
         records: Of the load.
     """
-    title = "agentscaler: the demo" + ("" if report.operator_on else ", without the operator")
+    title = "Agentscaler demo" + ("" if report.operator_on else ", without the operator")
     parts = [note(report.outcome), *(note(each) for each in report.notes), heading("Phases"), _phases(report)]
     if report.numbers:
-        parts += [heading("Numbers"), _numbers(report)]
-    parts += [heading("Over time"), note(BANDS)]
+        parts += [heading("Checks"), _numbers(report)]
+    parts += [heading("Timelines"), note(BANDS)]
     for plot in figures(report, wanted, world, records):
         parts += [heading(plot.title, 3), figure(plot.figure)]
     return page(title, parts)

@@ -31,16 +31,16 @@ POOL_SIZE = 3
 class Act(StrEnum):
     """What the demo does to the world, beside the load."""
 
-    PROVIDER_FAILS = "every call to the provider fails or hangs"
-    PROVIDER_THROTTLES = "the provider answers 429 above one call a second"
-    PROVIDER_WELL = "the provider is well"
-    RUNS_GROW = "runs hold more and more memory, until a pod stands above its objective"
-    RUNS_SHRINK = "runs are as they were"
-    SERIES_VANISH = "the agents' series vanish"
-    LOAD_FALLS = "the load falls to that of the quiet phase"
-    PROMETHEUS_KILLED = "Prometheus is killed, and the series are let through again"
-    PROMETHEUS_BACK = "Prometheus is started again"
-    POOL_STARTS = f"each run now needs a connection from a pool of {POOL_SIZE} per pod"
+    PROVIDER_FAILS = "Every call to the provider now fails or hangs."
+    PROVIDER_THROTTLES = "The provider now returns 429 above one call per second."
+    PROVIDER_WELL = "The provider has recovered."
+    RUNS_GROW = "Memory per run now grows until a pod exceeds the memory objective."
+    RUNS_SHRINK = "Memory per run is back to normal."
+    SERIES_VANISH = "The agents' metrics disappear from Prometheus."
+    LOAD_FALLS = "The load falls to the level of the quiet phase."
+    PROMETHEUS_KILLED = "Prometheus is killed. It will find the agents again after a restart."
+    PROMETHEUS_BACK = "Prometheus is restarted."
+    POOL_STARTS = f"Each run now needs a connection from a pool of {POOL_SIZE} per pod."
 
 
 @dataclass(frozen=True)
@@ -77,8 +77,8 @@ class Phase:
     def load(self) -> str:
         """The load in words."""
         if not self.curve:
-            return f"{self.rate * QUIET_RATE:g} runs a second"
-        return f"{min(self.curve):.1f} to {max(self.curve):.1f} runs a second"
+            return f"{self.rate * QUIET_RATE:g} runs/s"
+        return f"{min(self.curve):.1f} to {max(self.curve):.1f} runs/s"
 
 
 PHASES = (
@@ -93,9 +93,9 @@ PHASES = (
         provider_ill=True,
     ),
     Phase("memory pressure", 55, 2, ((0, Act.RUNS_GROW), (55, Act.RUNS_SHRINK))),
-    Phase("peak again", 25, 3),
-    Phase("series gone", 60, 3, ((0, Act.SERIES_VANISH), (20, Act.LOAD_FALLS)), blind=True),
-    Phase("Prometheus away", 20, 1, ((0, Act.PROMETHEUS_KILLED), (20, Act.PROMETHEUS_BACK)), blind=True),
+    Phase("second peak", 25, 3),
+    Phase("metrics missing", 60, 3, ((0, Act.SERIES_VANISH), (20, Act.LOAD_FALLS)), blind=True),
+    Phase("Prometheus down", 20, 1, ((0, Act.PROMETHEUS_KILLED), (20, Act.PROMETHEUS_BACK)), blind=True),
     Phase("quiet again", 85, 1),
 )
 

@@ -67,7 +67,7 @@ class Pressure:
         above = sum(sample.worst_rss_bytes > self._allowed_bytes for sample in pods[-SAMPLES:])
         if above >= SAMPLES_ABOVE:
             self._stepped_at = float("inf")  # there it is
-            return f"the worst pod stands above its memory objective, runs hold {self._factor:g} times the memory"
+            return f"A pod is above the memory objective. Runs use {self._factor:g} times the usual memory."
         self._set(min(self._factor + STEP_PER_POD * self._pods, largest), now)
         return ""
 

@@ -65,7 +65,7 @@ def curve(recording: Recording, column: str | None = None) -> Curve:
         counts = rates.values if rates.counted else rates.values * rates.step_seconds
         return Curve(recording.names[recording.rates.index(rates)], rates.step_seconds, counts)
     if column is not None:
-        raise TraceError(recording.file, 1, f"{column} is no rate", "leave COLUMN away: the file lists requests")
+        raise TraceError(recording.file, 1, f"{column} is not a rate column", "unset COLUMN for a file of requests")
     trace = recording.trace(seed=SEED)
     seconds = ceil(trace.duration_seconds)
     at = np.minimum(trace.arrivals_seconds.astype(np.int64), seconds - 1)
@@ -93,13 +93,13 @@ def script(found: Curve) -> Script:
         for number, part in enumerate(parts, start=1)
     ]
     stretch = (
-        f"trace {found.name}: the busiest {age(window)} of {age(found.seconds)}, from {_clock(start)} on, played in "
-        f"{seconds:g} s: {window / seconds:.3g} times as fast as recorded"
+        f"Trace {found.name}: replaying the busiest {age(window)} of {age(found.seconds)}, starting at "
+        f"{_clock(start)}. The replay takes {seconds:g} s, {window / seconds:.3g} times as fast as recorded."
     )
     rates = (
-        f"recorded there: {recorded.mean():.3g} requests a second, at most {recorded.max():.3g} over "
-        f"{window / len(recorded):.3g} s; all rates times {scale:.3g}: {parts.mean():.3g} runs a second, at most "
-        f"{parts.max():.3g}"
+        f"The recorded rate averages {recorded.mean():.3g} requests/s and peaks at {recorded.max():.3g} (over "
+        f"{window / len(recorded):.3g} s). All rates are multiplied by {scale:.3g}, which gives an average of "
+        f"{parts.mean():.3g} runs/s and a peak of {parts.max():.3g}."
     )
     return Script((LEAD_IN, *phases), found.name, (stretch, rates))
 
@@ -127,9 +127,9 @@ def _column(recording: Recording, column: str | None) -> Rates:
     for rates in recording.rates:
         if rates.name == column:
             return rates
-    problem = "the file has several rates" if column is None else f"no rate is called {column}"
+    problem = "the file has several rate columns" if column is None else f"there is no rate column named {column}"
     have = ", ".join(rates.name for rates in recording.rates)
-    raise TraceError(recording.file, 1, problem, f"name one with COLUMN=...: {have}")
+    raise TraceError(recording.file, 1, problem, f"set COLUMN to one of: {have}")
 
 
 def _clock(seconds: float) -> str:

@@ -51,8 +51,8 @@ class Report:
     @property
     def outcome(self) -> str:
         """The result in one sentence."""
-        word = "held in every phase" if self.held else "did NOT hold"
-        return f"The objectives of the manifest {word}. The demo took {self.seconds:.0f} s."
+        word = "met in every phase" if self.held else "NOT met"
+        return f"The objectives were {word}. The demo took {self.seconds:.0f} s."
 
 
 @dataclass(frozen=True)
@@ -70,9 +70,18 @@ class PhaseRow:
     kept: bool
 
 
-PHASE_TITLES = ("phase", "what moved", "why", "late", "errors", "memory", "objectives", "pods: here / HPA's rule")
-NUMBER_TITLES = ("number", "measured", "bar", "")
-MARKS = {True: "good", False: "missed", None: ""}
+PHASE_TITLES = (
+    "phase",
+    "changes",
+    "diagnosis: reason",
+    "over wait target",
+    "errors",
+    "peak memory",
+    "objectives",
+    "replicas: actual / HPA formula",
+)
+NUMBER_TITLES = ("check", "measured", "target", "")
+MARKS = {True: "met", False: "missed", None: ""}
 
 
 def judged(
@@ -123,16 +132,16 @@ def _row(span: Span, judged: Verdict, told: Story) -> PhaseRow:
     moves = [f"{WORDS.get(knob, knob)} {told.paths[knob]}" for knob in KNOBS if knob in told.paths]
     errors = f"{judged.own_errors} of {judged.requests}"
     if judged.provider_errors:
-        errors += f"\n+ {judged.provider_errors} the provider's"
+        errors += f"\n+ {judged.provider_errors} caused by the provider"
     low, high = told.replicas
     return PhaseRow(
         name=span.phase.name,
-        moves="\n".join(moves) or "nothing",
+        moves="\n".join(moves) or "none",
         whys="\n".join(told.whys),
         late=f"{judged.late_share:.1%}",
         errors=errors,
         memory=f"{judged.worst_memory_ratio:.0%}",
-        objectives="\n".join(judged.broken) or "kept",
+        objectives="\n".join(judged.broken) or "met",
         pods=f"{low}..{high} / {f'{told.hpa[0]}..{told.hpa[1]}' if told.hpa else '?'}",
         kept=not judged.broken,
     )

@@ -79,7 +79,11 @@ class Stage:
                 self.pressure.end()
             case Act.SERIES_VANISH:
                 self.fleet.hide(NAMESPACE)
-                wait_until(lambda: not self.prometheus.query("agent_inflight_requests"), GONE_SECONDS, "gone series")
+                wait_until(
+                    lambda: not self.prometheus.query("agent_inflight_requests"),
+                    GONE_SECONDS,
+                    "the agents' metrics to disappear",
+                )
             case Act.LOAD_FALLS:
                 self.load.set_rate(QUIET_RATE)
             case Act.PROMETHEUS_KILLED:

@@ -69,12 +69,14 @@ class View:
         parts: list[RenderableType] = [self._head(), self._load()]
         if self._world.body:
             parts.append(Text(f"Concurrency ceiling: {describe_ceiling(self._world.ceiling_at(time.time()))}"))
-            parts.append(Panel(table([self._world.body], with_namespace=False), title="object", title_align="left"))
-            parts.append(Panel(self._signals(), title="signals", title_align="left"))
+            parts.append(
+                Panel(table([self._world.body], with_namespace=False), title="AgentDeployment", title_align="left")
+            )
+            parts.append(Panel(self._signals(), title="Signals", title_align="left"))
         elif not self._operator_on:
             size = self._world.sizes[-1] if self._world.sizes else None
-            parts.append(Text(f"no operator; pods ready: {size.ready if size else 0}"))
-        parts.append(Panel(self._last_events(), title="what happened", title_align="left"))
+            parts.append(Text(f"The operator is off. Ready pods: {size.ready if size else 0}"))
+        parts.append(Panel(self._last_events(), title="Events", title_align="left"))
         return Group(*parts)
 
     def _head(self) -> RenderableType:
@@ -84,21 +86,21 @@ class View:
             Text(p.phase, style="bold reverse"),
             f"{p.phase_left_seconds:.0f} s left",
             ProgressBar(total=1.0, completed=p.done_share, width=40),
-            f"{age(p.left_seconds)} to the end",
+            f"{age(p.left_seconds)} left in total",
         )
         return grid
 
     def _load(self) -> RenderableType:
         load = self.progress.load
         if not load:
-            return Text("no load yet", style="dim")
+            return Text("No load yet.", style="dim")
         counts, latency = load["counts"], load["latency_seconds"]
         late = load["late_share"]
         failed = sum(counts[status] for status in ("error", "rejected", "lost", "timeout"))
         return Text(
-            f"load {load['rate']:g}/s, {load['in_flight']} in flight; of the last 15 s: {load['finished']} ended, "
+            f"Load: {load['rate']:g} runs/s, {load['in_flight']} in flight. Last 15 s: {load['finished']} finished, "
             f"{failed} failed, latency p50 {_seconds(latency['p50'])} p95 {_seconds(latency['p95'])}, "
-            f"late {'-' if late is None else f'{late:.1%}'}"
+            f"over wait target {'-' if late is None else f'{late:.1%}'}"
         )
 
     def _signals(self) -> RenderableType:

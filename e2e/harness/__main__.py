@@ -20,10 +20,14 @@ app = typer.Typer(add_completion=False, help=__doc__, pretty_exceptions_enable=F
 
 @app.command("tools")
 def build(
-    names: Annotated[list[str] | None, typer.Argument(help="Of them only these.")] = None,
-    every: Annotated[bool, typer.Option("--all", help="Those of kind and of single agents, too.")] = False,
+    names: Annotated[
+        list[str] | None, typer.Argument(help="Tools to build. Default: those that the tests without kind need.")
+    ] = None,
+    every: Annotated[
+        bool, typer.Option("--all", help="Also build the tools for kind and for the example agents.")
+    ] = False,
 ) -> None:
-    """Build the tools that are missing and print what there is."""
+    """Build missing tools and list them."""
     try:
         binaries = tools.ensure(*(names or (tools.FAMILY_OF if every else ())))
     except RuntimeError as error:
@@ -35,12 +39,12 @@ def build(
 
 
 @app.command()
-def up(nodes: Annotated[int, typer.Option(help="Simulated nodes.")] = 1) -> None:
-    """Run a control plane with the CRDs and a Prometheus; Ctrl-C ends them."""
+def up(nodes: Annotated[int, typer.Option(help="Number of simulated nodes.")] = 1) -> None:
+    """Run a control plane with the CRDs and a Prometheus until Ctrl-C."""
     with ControlPlane(nodes=nodes) as cluster, Prometheus() as prometheus:
         cluster.install_crds()
         print(f"export KUBECONFIG={cluster.kubeconfig}\nAPI server  {cluster.url}\nPrometheus  {prometheus.url}")
-        print("Ctrl-C ends both.", flush=True)
+        print("Press Ctrl-C to stop both.", flush=True)
         threading.Event().wait()
 
 

@@ -115,7 +115,7 @@ class Administrator:
         for document in documents:
             if document["kind"] == "CustomResourceDefinition":
                 name = document["metadata"]["name"]
-                wait_until(partial(self._serves_all, document["spec"]), CRD_SECONDS, f"the kind of CRD {name}")
+                wait_until(partial(self._serves_all, document["spec"]), CRD_SECONDS, f"CRD {name} to be served")
 
     def user_kubeconfig(self, namespace: str, service_account: str) -> Path:
         """A kubeconfig under a token of a ServiceAccount that exists, valid for an hour."""

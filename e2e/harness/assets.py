@@ -17,7 +17,7 @@ from e2e.harness.families import FAMILY_OF
 
 DIRECTORY = "KUBEBUILDER_ASSETS"
 NEEDED = ("kube-apiserver", "etcd", "kubectl")
-MEND = "`setup-envtest use -p path` prints a directory that has all; without the variable they are built"
+REMEDY = "Use the directory that `setup-envtest use -p path` prints, or unset the variable to build the programs."
 
 
 def provided() -> dict[str, Path]:
@@ -31,13 +31,13 @@ def provided() -> dict[str, Path]:
         here = {name: Path(directory).absolute() / name for name in FAMILY_OF}
         found = {name: path for name, path in here.items() if _runs(path)}
         if lacking := [name for name in NEEDED if name not in found]:
-            raise RuntimeError(f"{DIRECTORY}={directory} has no program {' and no '.join(lacking)}: {MEND}")
+            raise RuntimeError(f"{DIRECTORY}={directory} does not contain {', '.join(lacking)}. {REMEDY}")
     for name in FAMILY_OF:
         variable = f"TEST_ASSET_{re.sub('[^A-Z0-9]+', '_', name.upper())}"
         if value := os.environ.get(variable):
             found[name] = Path(value).absolute()
             if not _runs(found[name]):
-                raise RuntimeError(f"{variable}={value} is no program")
+                raise RuntimeError(f"{variable}={value} is not an executable file.")
     return found
 
 
@@ -50,12 +50,12 @@ def version(program: Path) -> str:
     """What a program says of its version.
 
     Raises:
-        RuntimeError: It does not run here: it may be another system's.
+        RuntimeError: It cannot run on this machine: it may be another system's.
     """
     arguments = ("version", "--client") if program.name == "kubectl" else ("--version",)
     try:
         done = subprocess.run([program, *arguments], capture_output=True, text=True, check=True)
     except (OSError, subprocess.CalledProcessError) as error:
-        raise RuntimeError(f"{program} does not run here: {error}") from None
+        raise RuntimeError(f"{program} cannot run on this machine: {error}") from None
     found = re.search(r"v?\d+\.\d+\.\d+\S*", done.stdout + done.stderr)
-    return found.group() if found else "of unknown version"
+    return found.group() if found else "(unknown version)"

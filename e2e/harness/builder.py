@@ -43,7 +43,7 @@ def build(names: Sequence[str]) -> None:
         threading.Thread(target=_download, args=(go(), modules, packages), daemon=True).start()
     for position, wanted in enumerate(work.values(), 1):
         _build(wanted, f"[{position}/{len(work)}] {', '.join(wanted)}", packages)
-    say(f"built in {time.monotonic() - began:.0f} s, which took {_cpu_seconds() - cpu_began:.0f} s of CPU time")
+    say(f"built in {time.monotonic() - began:.0f} s ({_cpu_seconds() - cpu_began:.0f} s of CPU time)")
 
 
 def say(text: str) -> None:
@@ -146,7 +146,7 @@ def go() -> str:
 def _go_directive(module: Path) -> str:
     directive = re.search(r"^go (\S+)$", (module / "go.mod").read_text(), re.MULTILINE)
     if directive is None:
-        raise RuntimeError(f"{module}/go.mod has no go line")
+        raise RuntimeError(f"{module}/go.mod has no go directive.")
     return directive.group(1)
 
 

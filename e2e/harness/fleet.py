@@ -125,13 +125,18 @@ async def _end_when(stop: asyncio.Event, server: web.AppRunner) -> None:
 
 def main() -> None:
     """Command line of the fleet process."""
-    parser = argparse.ArgumentParser(prog="python -m e2e.harness.fleet", description="Runs pods as local processes.")
+    parser = argparse.ArgumentParser(prog="python -m e2e.harness.fleet", description="Run pods as local processes.")
     parser.add_argument("--kubeconfig", type=Path, required=True)
     parser.add_argument("--port", type=int, required=True)
     parser.add_argument("--upstream", required=True, help="URL that the agents get as $(UPSTREAM_URL)")
-    parser.add_argument("--namespace", help="run only the pods of this one")
-    parser.add_argument("--refresh-seconds", type=float, default=REFRESH_SECONDS, help="of mounts without a touch")
-    parser.add_argument("--directory", type=Path, help="mounts and logs; a temporary one if not given")
+    parser.add_argument("--namespace", help="run only the pods in this namespace")
+    parser.add_argument(
+        "--refresh-seconds",
+        type=float,
+        default=REFRESH_SECONDS,
+        help="interval at which mounts are refreshed if the pod is not annotated",
+    )
+    parser.add_argument("--directory", type=Path, help="directory for mounts and logs (default: a temporary one)")
     args = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
 

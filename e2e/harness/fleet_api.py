@@ -64,7 +64,7 @@ class KubeApi:
                         if change["type"] != "BOOKMARK":
                             yield Event(change["type"], [change["object"]])
             except _UNREACHABLE as error:
-                _log.warning("The watch of pods broke, listing again: %s", error)
+                _log.warning("The pod watch failed, listing pods again: %s", error)
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def config_map(self, namespace: str, name: str) -> dict[str, Any] | None:

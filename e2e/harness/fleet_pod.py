@@ -31,7 +31,7 @@ def bytes_of(quantity: str) -> int:
     """The bytes that a Kubernetes quantity stands for."""
     match = _QUANTITY.fullmatch(quantity)
     if match is None:
-        raise UnsupportedPodError(f"quantity {quantity!r} is not understood")
+        raise UnsupportedPodError(f"quantity {quantity!r} is not valid")
     number, suffix = match.groups()
     return int(float(number) * _FACTORS.get(suffix, 1))
 
@@ -224,7 +224,7 @@ def _get(raw: Mapping[str, Any]) -> Get:
 
 def _hook(raw: Mapping[str, Any]) -> Hook:
     if unknown := raw.keys() - {"sleep", "httpGet", "exec"}:
-        raise UnsupportedPodError(f"preStop {', '.join(unknown)} is not played")
+        raise UnsupportedPodError(f"preStop {', '.join(unknown)} is not supported")
     return Hook(
         sleep_seconds=float(raw.get("sleep", {}).get("seconds", 0)),
         get=_get(raw["httpGet"]) if "httpGet" in raw else None,
@@ -237,7 +237,7 @@ def _env_value(entry: Mapping[str, Any], metadata: Mapping[str, Any]) -> str:
         return str(entry.get("value", ""))
     path = entry["valueFrom"].get("fieldRef", {}).get("fieldPath")
     if path not in {"metadata.name", "metadata.namespace", "metadata.uid"}:
-        raise UnsupportedPodError(f"env {entry['name']}: valueFrom is played for metadata.name, namespace and uid only")
+        raise UnsupportedPodError(f"env {entry['name']}: valueFrom supports only metadata.name, namespace and uid")
     return str(metadata[path.removeprefix("metadata.")])
 
 

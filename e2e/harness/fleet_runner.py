@@ -136,7 +136,7 @@ class Runner:
                 try:
                     self.host.totals["mount_refreshes"] += volume.show(files_of(mount, config_map))
                 except MissingConfigMapError as error:
-                    _log.info("%s keeps its files: %s", self.pod.key, error)
+                    _log.info("Cannot refresh the mounts of %s: %s", self.pod.key, error)
 
     async def _keep_running(self) -> None:
         """Starts one container after the other; returns when the pod is deleted."""

@@ -81,7 +81,7 @@ class Supervisor:
             pod = parse_pod(raw)
         except UnsupportedPodError as error:
             self.refused[uid] = f"{raw['metadata']['namespace']}/{raw['metadata']['name']}: {error}"
-            _log.warning("Pod %s does not run: %s", raw["metadata"]["name"], error)
+            _log.warning("Cannot run pod %s: %s", raw["metadata"]["name"], error)
             return
         if known is not None:
             known.update(pod)
@@ -113,7 +113,7 @@ def application(supervisor: Supervisor) -> web.Application:
         namespace, name = request.query.get("namespace"), request.query.get("name")
         selector = [part.split("=", 1) for part in request.query.get("selector", "").split(",") if part]
         if any(len(part) != 2 for part in selector):
-            raise web.HTTPBadRequest(text="selector is key=value, joined by commas")
+            raise web.HTTPBadRequest(text="selector must be comma-separated key=value pairs")
         return web.json_response(
             [
                 {"pod": runner.pod.name, "url": runner.url, "metrics_url": runner.metrics_url}
@@ -142,7 +142,7 @@ def application(supervisor: Supervisor) -> web.Application:
             hide = body["hide"]
             supervisor.hidden = None if hide is None else Hidden(hide["namespace"], hide.get("pod_prefix", ""))
         except (KeyError, TypeError, AttributeError) as error:
-            raise web.HTTPBadRequest(text='want {"hide": null | {"namespace": ..., "pod_prefix": ...}}') from error
+            raise web.HTTPBadRequest(text='expected {"hide": null | {"namespace": ..., "pod_prefix": ...}}') from error
         return web.Response(status=204)
 
     async def memory(_request: web.Request) -> web.Response:

@@ -134,7 +134,7 @@ def application(generator: Generator) -> web.Application:
         wanted = await request.json()
         unknown = wanted.keys() - {"rate", "memory_factor", "keys", "pool_size"}
         if unknown:
-            raise web.HTTPBadRequest(text=f"unknown: {', '.join(sorted(unknown))}")
+            raise web.HTTPBadRequest(text=f"unknown keys: {', '.join(sorted(unknown))}")
         try:
             body = replace(generator.body, **{k: v for k, v in wanted.items() if k != "rate"})
             generator.set_rate(wanted.get("rate", generator.rate_per_second))
@@ -188,23 +188,23 @@ async def serve(generator: Generator, host: str, port: int, *, stay: bool) -> No
 def main() -> None:
     """Command line of the load process; prints the numbers of the whole run at its end."""
     parser = argparse.ArgumentParser(
-        prog="python -m e2e.harness.load", description="Sends requests to a fleet or a Service."
+        prog="python -m e2e.harness.load", description="Send requests to a fleet or a Service."
     )
     where = parser.add_mutually_exclusive_group(required=True)
-    where.add_argument("--fleet", help="URL of the fleet that knows the pods")
-    where.add_argument("--service", help="URL of what spreads the requests itself, a Kubernetes Service for one")
-    parser.add_argument("--namespace", default="", help="with --fleet: of the Deployment")
-    parser.add_argument("--name", default="", help="with --fleet: of the Deployment")
-    parser.add_argument("--host", default="127.0.0.1", help="address of the numbers")
+    where.add_argument("--fleet", help="URL of the fleet that lists the pods")
+    where.add_argument("--service", help="URL of a load balancer, such as a Kubernetes Service")
+    parser.add_argument("--namespace", default="", help="namespace of the Deployment (with --fleet)")
+    parser.add_argument("--name", default="", help="name of the Deployment (with --fleet)")
+    parser.add_argument("--host", default="127.0.0.1", help="address on which statistics are served")
     parser.add_argument("--rate", type=float, required=True, help="requests per second, 0..200")
     parser.add_argument("--duration-seconds", type=float, required=True)
     parser.add_argument("--timeout-seconds", type=float, default=120.0)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--memory-factor", type=float)
-    parser.add_argument("--keys", type=int, default=0, help="size of the key space; 0: the agent's own")
-    parser.add_argument("--keep-connections", action="store_true", help="send several requests on one connection")
-    parser.add_argument("--port", type=int, help="for PUT /load, GET /stats, GET /records; default: a free one")
-    parser.add_argument("--stay", action="store_true", help="serve the numbers after the end, until SIGTERM")
+    parser.add_argument("--keys", type=int, default=0, help="size of the key space; 0 lets the agent choose keys")
+    parser.add_argument("--keep-connections", action="store_true", help="reuse connections (with --service)")
+    parser.add_argument("--port", type=int, help="port of /load, /stats and /records (default: a free one)")
+    parser.add_argument("--stay", action="store_true", help="keep serving statistics until SIGTERM")
     args = parser.parse_args()
     query = urlencode({"namespace": args.namespace, "name": args.name})
 

@@ -120,7 +120,7 @@ class Generator:
             ValueError: Not within 0..200.
         """
         if not 0 <= rate_per_second <= MAX_RATE_PER_SECOND:
-            raise ValueError(f"the rate must be 0..{MAX_RATE_PER_SECOND:g} a second, not {rate_per_second}")
+            raise ValueError(f"the rate must be 0..{MAX_RATE_PER_SECOND:g} per second, not {rate_per_second}")
         self.rate_per_second = rate_per_second
         self._changed.set()
 

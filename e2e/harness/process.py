@@ -138,7 +138,7 @@ class Process:
     def check(self) -> None:
         """Raise RuntimeError with the end of the log when the process does not run."""
         if not self.alive:
-            raise RuntimeError(f"{self.argv[0]} ended with code {self.returncode}:\n{self.tail()}")
+            raise RuntimeError(f"{self.argv[0]} exited with code {self.returncode}:\n{self.tail()}")
 
     def wait_for(self, condition: Callable[[], object], timeout_seconds: float, what: str) -> None:
         """Wait until a condition is true; an answer that does not come counts as false.
@@ -232,6 +232,6 @@ def wait_until(
         if value:
             return value
         if time.monotonic() >= deadline:
-            raise TimeoutError(f"after {timeout_seconds:g} s still waiting for {what}")
+            raise TimeoutError(f"Timed out after {timeout_seconds:g} s waiting for {what}")
         time.sleep(pause)
         pause = max(every_seconds, min(SLOWER * pause, SLOWEST_POLL_SECONDS))

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 OLDEST = (1, 85)
 """What the crates need; their Cargo.toml say so, too."""
-MEND = (
-    "apt-get install cargo-web rustfmt-web rust-web-clippy libc6-dev (Debian 12), "
-    "or gcc, the static C library and https://rustup.rs, which needs no root"
+REMEDY = (
+    "On Debian 12, run `apt-get install cargo-web rustfmt-web rust-web-clippy libc6-dev`. "
+    "Elsewhere, install gcc, the static C library and Rust from https://rustup.rs (which does not need root)."
 )
 
 
@@ -30,11 +30,11 @@ def cargo() -> str:
     """
     found = shutil.which("cargo", path=f"{os.environ.get('PATH', os.defpath)}:{Path.home() / '.cargo/bin'}")
     if found is None:
-        raise RuntimeError(f"the agent in Rust needs cargo: {MEND}")
+        raise RuntimeError(f"The Rust agent requires cargo. {REMEDY}")
     answer = subprocess.run([found, "--version"], capture_output=True, text=True, check=True).stdout
     version = re.search(r"(\d+)\.(\d+)", answer)
     if version is None or tuple(map(int, version.groups())) < OLDEST:
-        raise RuntimeError(f"{answer.strip()} is older than {'.'.join(map(str, OLDEST))}: {MEND}")
+        raise RuntimeError(f"{answer.strip()} is older than {'.'.join(map(str, OLDEST))}. {REMEDY}")
     return found
 
 
@@ -47,7 +47,7 @@ def lacking() -> str:
     missing = [name for name in ("cargo-fmt", "cargo-clippy", "cc") if shutil.which(name, path=path) is None]
     if "cc" not in missing and not _has_static_library():
         missing.append("libc.a")
-    return f"the agent in Rust needs {', '.join(missing)}: {MEND}" if missing else ""
+    return f"The Rust agent requires {', '.join(missing)}. {REMEDY}" if missing else ""
 
 
 def _has_static_library() -> bool:

@@ -74,12 +74,12 @@ def _lock() -> Iterator[None]:
         file = path.open("w")
     except OSError as error:
         raise RuntimeError(
-            f"the tools cannot be kept there, name a directory with AGENTSCALER_CACHE: {error}"
+            f"Cannot write to the tool cache: {error}. Set AGENTSCALER_CACHE to a writable directory."
         ) from None
     with file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            builder.say("another process builds the tools, waiting for it")
+            builder.say("waiting for another process that is building the tools")
             fcntl.flock(file, fcntl.LOCK_EX)
         yield

@@ -47,5 +47,5 @@ class Upstream(Part):
 
     def reset(self) -> None:
         """Make it what it was at its start, once the calls of its callers have ended; quicker than another process."""
-        wait_until(lambda: self.stats()["in_flight"] == 0, PATIENCE_SECONDS, "the end of all calls")
+        wait_until(lambda: self.stats()["in_flight"] == 0, PATIENCE_SECONDS, "all calls to finish")
         self._http.post(f"{self.url}/reset", timeout=REQUEST_SECONDS).raise_for_status()

@@ -1,6 +1,6 @@
-"""``python -m e2e.kind up`` leaves a cluster with Prometheus and the operator up until Ctrl-C; see also its ``--help``.
+"""``python -m e2e.kind up`` runs a cluster with Prometheus and the operator until Ctrl-C.
 
-Scenarios started meanwhile under the same ``AGENTSCALER_CLUSTER`` use that cluster and leave it up.
+Scenarios that start in the meantime with the same ``AGENTSCALER_CLUSTER`` use that cluster and leave it running.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ app = typer.Typer(add_completion=False, help=__doc__, pretty_exceptions_enable=F
 
 @app.command()
 def up(
-    name: Annotated[str, typer.Option(help="Of the cluster.", envvar="AGENTSCALER_CLUSTER")] = "agentscaler",
+    name: Annotated[str, typer.Option(help="Name of the cluster.", envvar="AGENTSCALER_CLUSTER")] = "agentscaler",
     *,
-    install: Annotated[bool, typer.Option(help="Whether the operator is installed.")] = True,
+    install: Annotated[bool, typer.Option(help="Install the operator.")] = True,
 ) -> None:
-    """Run a cluster; Ctrl-C removes it."""
+    """Run a cluster until Ctrl-C, then delete it."""
     with kind_cluster(name) as cluster:
         if install:
             operator.install(cluster)
@@ -36,21 +36,21 @@ def up(
         for variable, value in cluster.engine.environment.items():
             print(f"export {variable}={value}")
         print(f"export KUBECONFIG={cluster.kubeconfig}")
-        _wait("Ctrl-C removes the cluster.")
+        _wait("Press Ctrl-C to delete the cluster.")
 
 
 @app.command()
 def engine() -> None:
-    """Run the Docker engine alone, for clusters and builds of other processes; Ctrl-C ends it and them."""
+    """Run only the Docker engine, for other processes to use. Ctrl-C stops it and their clusters."""
     with docker_engine() as running:
         for variable, value in running.environment.items():
             print(f"export {variable}={value}")
-        _wait("Ctrl-C ends the engine.")
+        _wait("Press Ctrl-C to stop the engine.")
 
 
 @app.command()
 def agents() -> None:
-    """Build the images of the agents that know nothing of Agentscaler, and print their sizes."""
+    """Build the images of the example agents that have no Agentscaler code, and print their sizes."""
     with docker_engine() as running:
         source = registry(running)
         for name in (unchanged.build(running, source, each) for each in unchanged.PORTS):

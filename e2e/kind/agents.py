@@ -36,7 +36,7 @@ def build(engine: Engine, registry: Registry, name: str) -> str:
     home = ROOT / "e2e/agents" / name
     dockerfile = home / "Dockerfile"
     registry.supply(dockerfile)
-    with stage(f"image of the agent {name}"):
+    with stage(f"build the {name} agent image"):
         image = f"agentscaler.dev/{name}-agent:{VERSION}"
         arguments = ("--network=host", "--file", dockerfile, "--tag", image)
         engine.docker("build", "--quiet", *arguments, _context(name, home))

@@ -43,7 +43,7 @@ def collect(cluster: KindCluster, name: str, namespaces: list[str]) -> Path:
         try:
             text = source()
         except (requests.RequestException, RuntimeError, KeyError, ValueError, OSError) as error:
-            text = f"not to be had: {error!r}\n"
+            text = f"Could not be collected: {error!r}\n"
         (directory / file).write_text(text)
 
     def kubectl(*args: str) -> str:
@@ -66,7 +66,7 @@ def collect(cluster: KindCluster, name: str, namespaces: list[str]) -> Path:
     keep("pods.txt", partial(kubectl, "get", "pods", "--all-namespaces", "--output=wide"))
     keep("kubelet.log", partial(cluster.node_exec, "journalctl", "--unit=kubelet", "--lines=2000", "--no-pager"))
     kept.append(directory)
-    say(f"kept logs, events, objects and decisions in {directory}")
+    say(f"saved logs, events, objects and decisions in {directory}")
     return directory
 
 

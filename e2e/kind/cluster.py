@@ -124,7 +124,7 @@ class KindCluster(Administrator):
 
     def load_images(self, *names: str) -> None:
         """Put images of the engine into the node; those it has are skipped."""
-        with stage("images into the node"):
+        with stage("load images into the node"):
             kind(self.engine, "load", "docker-image", "--name", self.name, *names)
 
     @contextmanager

@@ -37,11 +37,11 @@ def docker_engine() -> Iterator[Engine]:
         raise RuntimeError(f"AGENTSCALER_ENGINE must be auto, host or own, not {choice!r}")
     engine = Engine()
     if choice != "own" and engine.answers():
-        say(f"engine: the host's own ({os.environ.get('DOCKER_HOST') or 'default socket'})")
+        say(f"engine: using the host's Docker engine ({os.environ.get('DOCKER_HOST') or 'default socket'})")
         yield engine
         return
     if choice == "host":
-        raise RuntimeError("AGENTSCALER_ENGINE=host, and no Docker engine answers")
+        raise RuntimeError("AGENTSCALER_ENGINE is host, but no Docker engine is reachable.")
     with OwnEngine() as own:
         yield own
 
@@ -53,7 +53,7 @@ def registry(engine: Engine) -> Registry:
     """
     choice = os.environ.get("AGENTSCALER_REGISTRY", "auto")
     answers = choice == "yes" if choice in ("yes", "no") else _hub_answers()
-    say("images: from the registry" if answers else "images: made here, no registry answers")
+    say("images: pulling from the registry" if answers else "images: building locally, without a registry")
     return Registry() if answers else MadeImages(engine)
 
 

@@ -63,16 +63,16 @@ def build(engine: Engine, registry: Registry) -> Images:
     """
     agents = ROOT / "e2e/agents"
     registry.supply(ROOT / "Dockerfile", agents / "reference/Dockerfile", agents / "fastapi/Dockerfile")
-    with stage("image of the operator"):
+    with stage("build the operator image"):
         operator = build_operator(engine, ROOT)
         engine.docker("tag", operator, f"{OPERATOR}:{VERSION}")  # what the chart takes unless told otherwise
-    with stage("image of the reference agent"):
+    with stage("build the reference agent image"):
         arguments = ("--file", agents / "reference/Dockerfile", "--tag", AGENT)
         engine.docker("build", "--quiet", "--network=host", *arguments, ROOT)
-    with stage("image of the FastAPI agent"):
+    with stage("build the FastAPI agent image"):
         arguments = ("--file", agents / "fastapi/Dockerfile", "--tag", FASTAPI)
         engine.docker("build", "--quiet", "--network=host", *arguments, ROOT)
-    with stage("image of Prometheus"):
+    with stage("build the Prometheus image"):
         prometheus = _prometheus(engine)
     return Images(operator=operator, agent=AGENT, fastapi=FASTAPI, prometheus=prometheus)
 

@@ -49,7 +49,7 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
         try:
             fcntl.flock(mark, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            say(f"cluster {name}: held by another process, used and left up")
+            say(f"cluster {name}: reusing the cluster of another process, which stays running")
             wait_until(partial(_is_ready, mark), ATTACH_SECONDS, f"cluster {name} of another process")
             holds = False
         else:
@@ -64,7 +64,7 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
         cluster.load_images(
             built.operator, f"{images.OPERATOR}:{images.VERSION}", built.agent, built.fastapi, built.prometheus
         )
-        with stage("Prometheus, cluster DNS and kube-proxy"):
+        with stage("wait for Prometheus, cluster DNS and kube-proxy"):
             cluster.apply(PROMETHEUS.read_text().replace("@IMAGE@", built.prometheus))
             cluster.wait_rolled_out("monitoring", "prometheus")
             cluster.wait_rolled_out("kube-system", "coredns")
@@ -89,7 +89,7 @@ def _mark_directory() -> Path:
 @contextmanager
 def _created(engine: Engine, name: str, image: str, options: tuple[str, ...]) -> Iterator[None]:
     removal = f'{tools.ensure("kind")["kind"]} delete cluster --name "$1"; docker network rm {NETWORK}'
-    with stage("leftovers of an earlier cluster"):
+    with stage("delete leftovers of an earlier cluster"):
         _remove(engine, name)
     watcher = None
     try:

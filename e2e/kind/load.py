@@ -87,7 +87,7 @@ class PodLoad(LoadHandle):
 
     def __exit__(self, *_: object) -> None:
         self._cluster.request("DELETE", self._path)
-        wait_until(self._gone, START_SECONDS, "the end of the load pod")
+        wait_until(self._gone, START_SECONDS, "the load pod to be deleted")
 
     @property
     def _path(self) -> str:
@@ -101,7 +101,7 @@ class PodLoad(LoadHandle):
         pod = self._cluster.get(self._path)
         if pod["status"].get("phase") in ("Failed", "Succeeded"):
             log = self._cluster.kubectl("logs", f"--namespace={self._namespace}", self._name, check=False).stdout
-            raise RuntimeError(f"the load pod ended:\n{log[-2000:]}")
+            raise RuntimeError(f"The load pod exited:\n{log[-2000:]}")
         return is_true(pod, "Ready")
 
     def _gone(self) -> bool:

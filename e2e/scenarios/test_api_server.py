@@ -77,7 +77,7 @@ def test_when_the_api_server_restarts_nothing_shrinks_and_the_operator_goes_on(
         wait_decided(cluster, namespace, NAME)
         change(cluster, namespace, NAME, {"tuning": {"replicas": {"min": 3}}})
         wait_ready(cluster, namespace, NAME, 3)
-        print(f"a change carried out after {time.time() - since:.1f} s")
+        print(f"a change was applied after {time.time() - since:.1f} s")
         # Its watch broke as well, and may notice late.
         wait(lambda: seen.replicas == 3, "the size seen")
         assert seen.replicas_between(0, time.time()) == [2, 3]

@@ -67,7 +67,7 @@ def test_a_changed_limit_is_in_force_at_once_and_a_spike_moves_workers_and_repli
         # meanwhile may be late once; one that nobody wakes is late each time.
         for least in range(FIRST_WORKERS + 1, FIRST_WORKERS + 1 + DELIVERIES):
             took = delivered(cluster, namespace, name, seen, least)
-            print(f"in force after {took}")
+            print(f"applied after {took}")
             if max(took.values()) <= DELIVERY_SECONDS:
                 break
         assert max(took.values()) <= DELIVERY_SECONDS

@@ -125,7 +125,7 @@ def test_a_paused_object_and_one_that_only_advises_move_nothing_under_load(
             found = cluster.agent_deployment(namespace, "advising")["status"].get("recommended") or {}
             return found if found.get("workers", 0) > before["advising"] and found.get("replicas") == 2 else {}
 
-        print(f"advice: {wait(advice, 'advice as the free one has it')}")
+        print(f"recommendation: {wait(advice, 'a recommendation that matches the autoscaled object')}")
         for name in ("paused", "advising"):
             assert workers(name) == before[name]
             assert size(name) == 1

@@ -90,14 +90,14 @@ def test_an_outage_and_throttling_move_the_breaker_and_no_replica_and_pass(
         wait_until(lambda: breaker(seen.written[-1].settings) != first, READY_SECONDS, "another setting of the breaker")
         late = provider.in_vain("failing", LATE_SECONDS)
         moved = breaker(seen.written[-1].settings)
-        print(f"outage: {early} calls in vain, then {late}; breaker {first} -> {moved}")
+        print(f"outage: {early} failed calls, then {late}; breaker {first} -> {moved}")
         assert moved[0] < first[0] or moved[1] > first[1]
         assert late < early
 
         provider.feels("rate_limited", requests_per_second=THROTTLED_RATE)
         throttled = provider.in_vain("rate_limited", EARLY_SECONDS)
         throttled_late = provider.in_vain("rate_limited", LATE_SECONDS)
-        print(f"throttled: {throttled} calls in vain, then {throttled_late}")
+        print(f"throttled: {throttled} failed calls, then {throttled_late}")
         assert late + throttled_late < early + throttled
         well = time.time()
         # Calls that hang look like work until the first ones time out: only a pod that was ordered then may go again.

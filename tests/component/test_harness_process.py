@@ -104,7 +104,7 @@ def test_a_process_that_ended_says_how(tmp_path: Path) -> None:
     process = Process(["sh", "-c", "echo out of luck; exit 3"], tmp_path / "log")
     process.start()
     wait_until(lambda: not process.alive, PATIENCE_SECONDS, "the end")
-    with pytest.raises(RuntimeError, match=r"(?s)ended with code 3.*out of luck"):
+    with pytest.raises(RuntimeError, match=r"(?s)exited with code 3.*out of luck"):
         process.check()
 
 
@@ -138,7 +138,7 @@ input()
 
 def test_a_process_that_ends_before_it_serves_says_why(tmp_path: Path) -> None:
     process = Process(["sh", "-c", "echo out of luck; exit 3"], tmp_path / "log")
-    with pytest.raises(RuntimeError, match=r"(?s)ended with code 3.*out of luck"):
+    with pytest.raises(RuntimeError, match=r"(?s)exited with code 3.*out of luck"):
         process.start_serving(f"http://127.0.0.1:{free_port()}", "luck")
 
 

@@ -103,7 +103,7 @@ def test_memory_above_the_objective_is_forgiven_for_a_while_but_no_kill() -> Non
     high, low = int(0.9 * LIMIT), int(0.5 * LIMIT)
     assert not judged(PodsSample(105, 2, high, 0, 0), PodsSample(120, 2, low, 0, 0), PodsSample(155, 2, low, 0, 0))
     assert "memory" in judged(PodsSample(105, 2, high, 0, 0), PodsSample(155, 2, low, 0, 0))[0]
-    assert "1 killed" in judged(PodsSample(105, 2, low, 0, 0), PodsSample(155, 2, low, 1, 0))[0]
+    assert "1 OOMKilled" in judged(PodsSample(105, 2, low, 0, 0), PodsSample(155, 2, low, 1, 0))[0]
 
 
 def test_the_story_tells_what_moved_from_where_to_where() -> None:
@@ -116,32 +116,32 @@ def test_the_story_tells_what_moved_from_where_to_where() -> None:
 
 def test_reaction_and_delivery_are_measured_from_what_agents_report() -> None:
     world = a_world()
-    assert found(world, "spike: workers for all its runs open or ordered").value == "5.0 s"
-    assert found(world, "a worker setting written").value == "1.5 s; 1.5 s of 1 writes"
+    assert found(world, "spike: time until enough capacity was requested").value == "5.0 s"
+    assert found(world, "time until all agents applied").value == "1.5 s; 1.5 s of 1 writes"
 
 
 def test_an_agent_that_never_takes_a_setting_misses_the_bar() -> None:
     world = a_world()
     world.agents[-1:] = [AgentSample(at, "pod-1", 4, 1, 0) for at in (106.5, 112.5)]
-    assert found(world, "a worker setting written").good is False
+    assert found(world, "time until all agents applied").good is False
 
 
 def test_a_shrink_in_the_dark_is_counted() -> None:
     world = a_world()
-    assert found(world, "shrinks while the series or Prometheus were away: replicas").good
+    assert found(world, "reductions while metrics were unavailable: replicas").good
     world.sizes.append(Size(302.5, 5, 5))
-    assert found(world, "shrinks while the series or Prometheus were away: replicas").good  # decided before
+    assert found(world, "reductions while metrics were unavailable: replicas").good  # decided before
     world.sizes.append(Size(310, 4, 4))
-    assert found(world, "shrinks while the series or Prometheus were away: replicas").value == "1"
+    assert found(world, "reductions while metrics were unavailable: replicas").value == "1"
 
 
 def test_wasted_calls_must_fall_and_the_breaker_must_move() -> None:
     world = a_world()
-    assert found(world, "wasted upstream calls").value == "180, 20, 84"
-    assert found(world, "wasted upstream calls").good
-    assert found(world, "breaker settings moved").good
+    assert found(world, "failed provider calls").value == "180, 20, 84"
+    assert found(world, "failed provider calls").good
+    assert found(world, "circuit breaker changes").good
     world.upstream[-1] = UpstreamSample(250, 900, 900)
-    assert found(world, "wasted upstream calls").good is False
+    assert found(world, "failed provider calls").good is False
 
 
 def test_a_knob_that_moved_for_the_wrong_reason_does_not_count() -> None:
@@ -149,9 +149,9 @@ def test_a_knob_that_moved_for_the_wrong_reason_does_not_count() -> None:
     before = {"replicas": 2, "workers": 4, "cache": {}, "breaker": {}}
     decision = {"diagnosis": "MemoryBound", "current": before, "settings": before | {"replicas": 3}, "hpa_replicas": 2}
     world.records[110.0] = {"decision": decision}
-    assert found(world, "replicas moved for").value == "no, for MemoryBound"
+    assert found(world, "replicas changed because of").value == "no (MemoryBound)"
     decision["diagnosis"] = "WorkerBound"
-    assert found(world, "replicas moved for").good
+    assert found(world, "replicas changed because of").good
 
 
 def test_the_reason_of_the_rule_that_moved_a_knob_counts_beside_the_diagnosis() -> None:
@@ -160,17 +160,17 @@ def test_the_reason_of_the_rule_that_moved_a_knob_counts_beside_the_diagnosis() 
     step = {"rule": "memory-invariant", "knob": "cache", "reason": "MemoryLimited"}
     decision = {"diagnosis": "DependencyBound", "current": before, "settings": before | {"cache": {"max_bytes": 1}}}
     world.records[110.0] = {"decision": decision | {"hpa_replicas": 2}}
-    assert found(world, "cache moved for").value == "no, for DependencyBound"
+    assert found(world, "cache changed because of").value == "no (DependencyBound)"
     world.records[110.0] = {"decision": decision | {"hpa_replicas": 2, "steps": [step]}}
-    assert found(world, "cache moved for").good
+    assert found(world, "cache changed because of").good
 
 
 def test_a_cache_that_is_not_there_has_no_number() -> None:
     world = a_world()
-    assert found(world, "cache moved for")
+    assert found(world, "cache changed because of")
     world.deliveries = [each._replace(settings={"workers": each.settings["workers"]}) for each in world.deliveries]
     with pytest.raises(StopIteration):
-        found(world, "cache moved for")
+        found(world, "cache changed because of")
 
 
 @pytest.mark.parametrize(

@@ -136,15 +136,15 @@ def test_the_terminal_shows_the_same_tables() -> None:
     for shown in (
         "spike x5",
         "replicas 2 -> 6",
-        "spike: workers for all its runs open or ordered",
-        "held in every phase",
+        "spike: time until enough capacity was requested",
+        "met in every phase",
     ):
         assert shown in printed
 
 
 def test_words_of_a_decision_are_shown_as_they_are_and_cannot_end_the_script(text: str) -> None:
     assert "</script> &" not in text
-    moved, held = (lines_of(text)[f"decision: {what}"] for what in ("moved", "nothing moved"))
+    moved, held = (lines_of(text)[f"decision: {what}"] for what in ("change", "no change"))
     (words,) = moved["text"]
     # Plotly takes tags for styles; only its line ends are meant.
     assert unescape(words.replace("<br>", " ")) == f"WorkerBound, DemandRising: {WORDS}"
@@ -155,22 +155,22 @@ def test_words_of_a_decision_are_shown_as_they_are_and_cannot_end_the_script(tex
 
 def test_lines_show_what_was_measured(text: str) -> None:
     lines = lines_of(text)
-    asked, inside = lines["asked for"], lines["runs in the system"]
+    asked, inside = lines["sent"], lines["in flight or queued"]
     assert (asked["y"][0], asked["y"][15]) == (5, 25)
     assert max(inside["y"]) > 50
     assert (lines["replicas"]["x"], lines["replicas"]["y"]) == ([0, 25, 34, 400, END], [2, 6, 6, 3, 3])
     assert lines["workers per pod"]["y"] == [6, 15, 15, 15]
     assert (lines["concurrency ceiling"]["x"], lines["concurrency ceiling"]["y"]) == ([420, END], [4, 4])
     assert (lines["latency p50"]["y"][0], lines["latency p95"]["y"][4]) == pytest.approx((0.95, 4.9))
-    assert max(lines["workers of all pods"]["y"]) == 90
-    assert max(lines["late runs"]["y"]) == pytest.approx(40)
+    assert max(lines["total workers"]["y"]) == 90
+    assert max(lines["runs over the wait target"]["y"]) == pytest.approx(40)
     assert lines["objective"]["y"][0] == pytest.approx(0.7 * 320)
     assert lines["limit"]["y"][0] == 320
-    assert max(lines["worst pod"]["y"]) == 280
-    assert (max(lines["in vain"]["y"]), lines["in vain"]["y"][0]) == (3, 0)
-    assert max(lines["pods with a breaker that is not closed"]["y"]) == 6
+    assert max(lines["highest pod"]["y"]) == 280
+    assert (max(lines["failed calls"]["y"]), lines["failed calls"]["y"][0]) == (3, 0)
+    assert max(lines["pods with an open or half-open breaker"]["y"]) == 6
     assert lines["cache per pod"]["y"] == [32, 20, 20, 20]
-    assert lines["breaker: failures that open it, %"]["y"] == [50, 50, 30, 30]
+    assert lines["breaker: failure threshold (%)"]["y"] == [50, 50, 30, 30]
 
 
 def test_a_run_without_the_operator_has_no_decisions_and_no_numbers() -> None:
@@ -178,9 +178,9 @@ def test_a_run_without_the_operator_has_no_decisions_and_no_numbers() -> None:
     world.records.clear()
     made = html(a_report(world, records, operator_on=False), WANTED, world, records)
     assert "without the operator" in made
-    assert "HPA's rule" not in lines_of(made)
+    assert "HPA formula" not in lines_of(made)
     assert not any(name.startswith("decision") for name in lines_of(made))
-    assert "<h2>Numbers</h2>" not in made
+    assert "<h2>Checks</h2>" not in made
 
 
 def test_how_a_trace_was_fitted_is_said_and_escaped() -> None:
@@ -193,7 +193,7 @@ def test_nothing_seen_is_drawn_as_nothing() -> None:
     world = World()
     made = html(a_report(world, [], operator_on=False), WANTED, world, [])
     assert len(figures_of(made)) == 7
-    assert set(lines_of(made)["asked for"]["y"]) == {0}
+    assert set(lines_of(made)["sent"]["y"]) == {0}
 
 
 def test_runs_in_the_system_are_those_asked_for_and_not_answered() -> None:

@@ -43,7 +43,7 @@ def test_they_stop_growing_when_a_pod_stands_above_its_objective() -> None:
     pressure = Pressure(cast("Load", load), 100.0)
     pressure.begin(0.0)
     assert pressure.step(STEP_SECONDS, pods(50, 120, 50, 50)) == ""  # one large run
-    assert "above its memory objective" in pressure.step(2 * STEP_SECONDS, pods(120, 130, 50, 120, 130))
+    assert "above the memory objective" in pressure.step(2 * STEP_SECONDS, pods(120, 130, 50, 120, 130))
     for second in range(11, 60):
         assert pressure.step(float(second), pods(50, 60)) == ""
     assert load.factors == [FIRST_FACTOR, FIRST_FACTOR + STEP]

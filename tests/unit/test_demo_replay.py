@@ -38,7 +38,7 @@ def test_the_busiest_hour_is_played_in_six_parts_ten_times_as_fast() -> None:
     assert parts[0].name == "part 1 from 2:00:00"
     assert [part.rate * QUIET_RATE for part in parts] == pytest.approx([12.5, *[25.0] * 5])
     assert "10 times as fast" in found.notes[0]
-    assert "all rates times 0.625" in found.notes[1]
+    assert "All rates are multiplied by 0.625" in found.notes[1]
 
 
 @pytest.mark.parametrize("rate", [0.001, 1.0, 5000.0])
@@ -76,7 +76,7 @@ def test_all_requests_of_the_window_are_in_the_curve() -> None:
 def test_the_load_of_a_phase_follows_its_curve() -> None:
     phase = Phase("part", 20, 3, curve=(10.0, 20.0))
     assert [phase.runs_per_second(at) for at in (0, 9.9, 10, 19.9, 25)] == [10, 10, 20, 20, 20]
-    assert phase.load == "10.0 to 20.0 runs a second"
+    assert phase.load == "10.0 to 20.0 runs/s"
     assert {PHASES[1].runs_per_second(at) for at in (0.0, 44.0)} == {25.0}
 
 
@@ -92,10 +92,10 @@ def test_counts_rates_and_lists_of_requests_are_read(tmp_path: Path) -> None:
 
 def test_a_file_with_several_rates_asks_for_one(tmp_path: Path) -> None:
     file = written(tmp_path / "two.csv", "t_seconds,a_rps,b_rps", *(f"{t},1,{t}" for t in range(600)))
-    with pytest.raises(CliError, match=r"name one with COLUMN=.*: a_rps, b_rps"):
+    with pytest.raises(CliError, match=r"set COLUMN to one of: a_rps, b_rps"):
         load(file, None)
     assert load(file, "b_rps").trace == "two:b_rps"
-    with pytest.raises(CliError, match="no rate is called c"):
+    with pytest.raises(CliError, match="there is no rate column named c"):
         load(file, "c")
 
 
@@ -119,9 +119,9 @@ def test_a_missing_trace_and_a_report_without_room_are_refused(tmp_path: Path) -
     taken.touch()
     for environment, said in (
         ({"TRACE": str(tmp_path / "none.csv")}, "cannot be read"),
-        ({"COLUMN": "rps"}, "give TRACE"),
-        ({"REPORT": str(tmp_path)}, "is a folder"),
-        ({"REPORT": str(taken / "out.html")}, "no folder for it"),
+        ({"COLUMN": "rps"}, "Set TRACE"),
+        ({"REPORT": str(tmp_path)}, "is a directory"),
+        ({"REPORT": str(taken / "out.html")}, "Cannot create its directory"),
     ):
         with pytest.raises(CliError, match=said) as refused:
             options(environment)
@@ -142,5 +142,5 @@ def test_gates_without_the_operator_that_adds_them_are_refused() -> None:
 def test_numbers_of_the_scripted_phases_are_left_out_under_a_trace() -> None:
     spans = [Span(Phase("part 1", 60, 5, curve=(25.0,)), 100, 160)]
     found = numbers(World(), spans, (), None)
-    assert [number.what.split()[0] for number in found] == ["a", "requests", "pods"]
+    assert [number.what.split()[0] for number in found] == ["time", "requests", "pods"]
     assert [number.good for number in found] == [None, True, True]

@@ -37,17 +37,20 @@ def _bare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_without_a_python_that_will_do_the_package_is_named() -> None:
-    assert machine("python3", "setup")[1].endswith("make PYTHON=python3.13 takes another one: install python3.13\n")
+    assert machine("python3", "setup")[1].endswith("make PYTHON=python3.13. To install it: install python3.13\n")
     code, said = machine("python3", "setup", python3="[ $# = 2 ] && echo 3.10; exit 1", **{"apt-get": ""})
     assert code == 1
-    assert "3.11 to 3.14 is needed, and python3 is 3.10" in said
+    assert "3.11 to 3.14 is required, but python3 is 3.10" in said
     assert "apt-get install python3 python3-venv" in said
 
 
 def test_debians_python_without_venv_is_told_which_package_has_it() -> None:
     python3 = 'case "$2" in *ensurepip*) exit 1;; *print*) echo 3.12;; esac'
     code, said = machine("python3", "setup", python3=python3, **{"apt-get": ""})
-    assert (code, said) == (1, "Python's venv and ensurepip are needed: apt-get install python3.12-venv\n")
+    assert (code, said) == (
+        1,
+        "Python's venv package (with ensurepip) is required. To install it: apt-get install python3.12-venv\n",
+    )
 
 
 def test_the_demo_needs_linux_and_the_tests_need_openssl() -> None:
@@ -56,7 +59,7 @@ def test_the_demo_needs_linux_and_the_tests_need_openssl() -> None:
     assert machine("python3", "test", openssl="") == (0, "")
     code, said = machine("python3", "run", uname="echo Darwin")
     assert code == 1
-    assert "need Linux" in said
+    assert "require Linux" in said
 
 
 def test_programs_of_envtest_are_taken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,11 +78,11 @@ def test_a_wrong_directory_is_named_with_what_it_lacks(tmp_path: Path, monkeypat
     program(tmp_path / "etcd")
     (tmp_path / "kubectl").touch()
     monkeypatch.setenv("KUBEBUILDER_ASSETS", str(tmp_path))
-    with pytest.raises(RuntimeError, match=r"has no program kube-apiserver and no kubectl: .*setup-envtest"):
+    with pytest.raises(RuntimeError, match=r"does not contain kube-apiserver, kubectl\. .*setup-envtest"):
         tools.ensure("etcd")
     monkeypatch.delenv("KUBEBUILDER_ASSETS")
     monkeypatch.setenv("TEST_ASSET_KUBE_APISERVER", str(tmp_path / "nowhere"))
-    with pytest.raises(RuntimeError, match=r"TEST_ASSET_KUBE_APISERVER=.*nowhere is no program"):
+    with pytest.raises(RuntimeError, match=r"TEST_ASSET_KUBE_APISERVER=.*nowhere is not an executable"):
         tools.ensure("etcd")
 
 
@@ -87,7 +90,7 @@ def test_a_program_of_another_system_is_said_not_to_run(tmp_path: Path) -> None:
     other = tmp_path / "etcd"
     other.write_bytes(b"\xcf\xfa\xed\xfe")
     other.chmod(0o755)
-    with pytest.raises(RuntimeError, match="etcd does not run here"):
+    with pytest.raises(RuntimeError, match="etcd cannot run on this machine"):
         assets.version(other)
 
 

@@ -87,7 +87,7 @@ def test_a_host_with_docker_and_a_registry_uses_its_own(monkeypatch: pytest.Monk
 def test_an_engine_that_has_to_be_the_hosts_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AGENTSCALER_ENGINE", "host")
     monkeypatch.setattr(Engine, "answers", lambda _: False)
-    with pytest.raises(RuntimeError, match="no Docker engine answers"), host.docker_engine():
+    with pytest.raises(RuntimeError, match="no Docker engine is reachable"), host.docker_engine():
         pass
 
 

@@ -27,13 +27,13 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--call-timeout-seconds",
         type=float,
-        help="of one upstream call, unscaled (default: 120 times the time scale)",
+        help="timeout of one upstream call, not scaled (default: 120 times the time scale)",
     )
     parser.add_argument("--memory-scale", type=float, default=0.05)
     parser.add_argument("--memory-limit-bytes", type=int, help="default: the container's limit")
-    parser.add_argument("--memory-tail-quantile", type=float, default=0.9, help="rarer peaks of memory are cut to it")
-    parser.add_argument("--run-seconds", type=float, help="of every run, before the time scale (default: as measured)")
-    parser.add_argument("--workers", type=int, default=8, help="used where tuning.json says nothing")
+    parser.add_argument("--memory-tail-quantile", type=float, default=0.9, help="cap memory peaks at this quantile")
+    parser.add_argument("--run-seconds", type=float, help="fixed run duration before scaling (default: random)")
+    parser.add_argument("--workers", type=int, default=8, help="worker limit, unless tuning.json sets one")
     parser.add_argument("--queue-size", type=int, default=500)
     parser.add_argument("--drain-delay-seconds", type=float, default=1.0)
     parser.add_argument("--drain-linger-seconds", type=float, default=1.0)

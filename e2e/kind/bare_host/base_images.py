@@ -62,7 +62,7 @@ def make_debian(engine: Engine) -> None:
     if _is_current(engine, DEBIAN, recipe):
         return
     if shutil.which("debootstrap") is None:
-        raise RuntimeError(f"no registry has {DEBIAN}, and debootstrap is missing: apt-get install debootstrap")
+        raise RuntimeError(f"Building {DEBIAN} without a registry requires: apt-get install debootstrap")
     with stage(f"base image {DEBIAN}"), tempfile.TemporaryDirectory(prefix="agentscaler-debian-") as scratch:
         root = Path(scratch) / "root"
         # In a mount namespace, so that nothing which debootstrap mounts outlives it.

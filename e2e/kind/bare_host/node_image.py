@@ -37,7 +37,7 @@ def make_node(engine: Engine) -> str:
     binaries = tools.ensure(*BINARIES, pinned=True)
     name = f"agentscaler.dev/kind-node:{tools.kubernetes_version()}-{_key(binaries)}"
     if engine.has_image(name):
-        say(f"node image: {name}, made earlier")
+        say(f"node image: {name}, cached")
         return name
     base_images.make_debian(engine)
     with stage("node image"), tempfile.TemporaryDirectory(prefix="agentscaler-node-") as scratch:

@@ -65,13 +65,13 @@ class OwnEngine(Engine, Startable):
             RuntimeError: It cannot be started; the message says what is missing.
         """
         if self.answers():
-            say(f"engine: ours, started by another process ({SOCKET})")
+            say(f"engine: using the private dockerd of another process ({SOCKET})")
             return
         missing = [tool for tool in ("docker", "dockerd", "runc", "unshare", "ip") if shutil.which(tool) is None]
         if missing or os.geteuid() != 0:
             raise RuntimeError(
-                "no Docker engine answers, and to start one it takes root"
-                + (f" and {', '.join(missing)} (Debian: apt-get install docker.io iproute2)" if missing else "")
+                "No Docker engine is reachable. Starting one requires root"
+                + (f" and {', '.join(missing)} (Debian: apt-get install docker.io iproute2)." if missing else ".")
             )
         data = cache_directory() / "engine"
         data.mkdir(parents=True, exist_ok=True)
@@ -79,13 +79,13 @@ class OwnEngine(Engine, Startable):
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            say("engine: another process holds it, waiting for that one to end or to answer")
+            say("engine: waiting for another process to start or release it")
             wait_until(self._free_or_answering, START_SECONDS, "the engine of another process")
             if self.answers():
                 return
         RUN.mkdir(parents=True, exist_ok=True)
         log = RUN / "dockerd.log"
-        with stage("start of the engine"):
+        with stage("start the Docker engine"):
             self._janitor = janitor(_LEFTOVERS)
             configuration = RUN / "daemon.json"
             configuration.write_text(json.dumps(_configuration(data)))
@@ -98,7 +98,7 @@ class OwnEngine(Engine, Startable):
             )
             self._daemon.start()
             wait_until(self._started, START_SECONDS, "dockerd")
-        say(f"engine: ours, dockerd at {SOCKET}, images in {data}")
+        say(f"engine: private dockerd at {SOCKET}, images in {data}")
 
     def stop(self) -> None:
         """End an engine that this process started, with all containers."""
@@ -121,7 +121,7 @@ class OwnEngine(Engine, Startable):
             for child in children:
                 os.kill(int(child), signal.SIGTERM)
         try:
-            wait_until(lambda: not daemon.alive, 20, "the end of dockerd")
+            wait_until(lambda: not daemon.alive, 20, "dockerd to exit")
         except TimeoutError as error:
             say(f"engine: {error}, killing it")
 
