@@ -1,4 +1,4 @@
-"""The gate: a reverse proxy in front of an agent that limits, queues, measures and drains its runs, in any language.
+"""The gate: a sidecar reverse proxy that limits, queues, measures and drains the runs of an agent in any language.
 
-A front end of `agentscaler_runtime`; it knows nothing of the operator.
+It is built on `agentscaler_runtime`. Only `agentscaler gate --patch` imports code of the operator.
 """

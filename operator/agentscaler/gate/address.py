@@ -1,4 +1,4 @@
-"""`HOST:PORT` as people write it."""
+"""Listen addresses in the form `HOST:PORT`."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where to listen."""
+    """An address to listen on."""
 
     host: str
-    """Empty: every address, of IPv4 and IPv6."""
+    """Host name or IP address. Empty means all IPv4 and IPv6 interfaces."""
     port: int
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """Read `HOST:PORT`, `[::1]:PORT`, or `:PORT` for every address of the machine.
+        """Parse `HOST:PORT`, `[::1]:PORT`, or `:PORT` for all interfaces.
 
         Raises:
-            ValueError: It is none of these.
+            ValueError: The text has none of these forms.
         """
         host, colon, port = text.rpartition(":")
         if not colon or not port.isdecimal() or not 0 <= int(port) <= 65_535:

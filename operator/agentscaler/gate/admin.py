@@ -1,4 +1,4 @@
-"""What the pod and Prometheus ask the gate: metrics, health, and the two sides of a drain."""
+"""The admin endpoints of the gate: metrics, health checks and draining."""
 
 from __future__ import annotations
 
@@ -12,18 +12,20 @@ from agentscaler.gate.port import Port
 from agentscaler_runtime import CONTENT_TYPE, Runtime
 
 _DRAIN_BEGINS_WITHIN_SECONDS: Final = 15.0
-"""The hooks of two containers start together when a pod ends, in no order, and the gate's has to start a process:
-seconds, on a busy node. Too short a wait loses the runs in the queue; a long one only delays a liveness restart."""
+"""How long `/drained` waits for a drain to start. The `preStop` hooks of both containers start in no fixed order, and
+the gate's hook has to start a process, which takes seconds on a busy node. A wait that is too short loses the queued
+runs. A long wait only delays a liveness restart."""
 _OF_THE_POD: Final = ("127.0.0.1", "::1")
-"""Not all of 127.0.0.0/8: the proxy of a mesh passes other pods' calls on from 127.0.0.6."""
+"""Not all of 127.0.0.0/8, because a service mesh proxy forwards requests of other pods from 127.0.0.6."""
 
 
 class Admin:
-    """Handles the requests to the admin port, which is open to whoever reaches the pod.
+    """Handles requests to the admin port, which is open to every client that can reach the pod.
 
-    `/drain` begins the end of the pod, `/resume` takes that back, and only a process of the pod may say so.
-    `/drained` answers when the last run has ended: as the agent's `preStop` hook it keeps SIGTERM from it until then.
-    That hook runs also when a liveness probe restarts the agent alone: it answers when no drain has followed.
+    `/drain` starts a drain and `/resume` cancels it. Only processes in the same pod may call them.
+
+    `/drained` responds when the last run has finished. As the agent's `preStop` hook, it delays SIGTERM until then. The
+    hook also runs when a liveness probe restarts only the agent, so `/drained` also responds if no drain starts.
     """
 
     def __init__(self, runtime: Runtime, agent: Agent, door: Port) -> None:
@@ -32,7 +34,7 @@ class Admin:
         self._door = door
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one of the paths."""
+        """Route a request by its path."""
         match request.path:
             case "/metrics":
                 return web.Response(body=self._runtime.render_metrics(), headers={"Content-Type": CONTENT_TYPE})
@@ -76,8 +78,11 @@ class Admin:
         return web.Response(text="drained\n" if not self._runtime.ready else "not draining\n")
 
     async def _let_the_agent_go(self) -> None:
-        """The door shuts first: a run that got in later would find no agent, and who is refused tries another pod."""
+        """Close the listener and wait for the last run, so that no run can arrive after the agent has stopped.
+
+        A client whose connection is refused can try another pod.
+        """
         await self._runtime.wait_drained()
-        while self._door.is_open:  # again where the drain was taken back meanwhile
+        while self._door.is_open:  # repeat if the drain was canceled in the meantime
             await self._door.shut()
             await self._runtime.wait_drained()

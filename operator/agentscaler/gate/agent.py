@@ -1,4 +1,4 @@
-"""The agent behind the gate: how it is reached, and what happens while nobody listens there."""
+"""The connection to the agent, and the handling of runs while the agent is not listening."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from yarl import URL
 from agentscaler.gate.http import body_of, end_to_end, reason, session
 
 KEPT_SECONDS: Final = 1.0
-"""Servers close idle connections after two seconds (gunicorn) or five (uvicorn, Node): one that is used again must be
-younger, or a run is sent into a connection that is being closed."""
+"""Maximum idle time of a reused connection. Servers close idle connections after 2 s (gunicorn) or 5 s (uvicorn, Node),
+and a run must not be sent on a connection that is being closed."""
 PATIENCE_SECONDS: Final = 60.0
-"""For so long runs wait for an agent that does not listen, while its container is restarted for one."""
+"""How long runs wait for an agent that is not listening, for example during a container restart."""
 _LOOK_EVERY_SECONDS: Final = 0.25
 _CONNECT_SECONDS: Final = 5.0
 
@@ -26,18 +26,13 @@ log = logging.getLogger(__name__)
 
 
 class AgentAwayError(Exception):
-    """Nobody has listened at the agent's address for too long; nothing was sent."""
+    """The agent has not accepted connections for too long. The request was not sent."""
 
 
 class Agent:
-    """The server that does the work. Use it as an async context manager."""
+    """The server behind the gate. Use it as an async context manager."""
 
     def __init__(self, url: URL) -> None:
-        """Connect to nothing yet.
-
-        Args:
-            url: `http://host:port`.
-        """
         self._url = url
         self._listens = False
         self._patience_seconds = PATIENCE_SECONDS
@@ -46,16 +41,16 @@ class Agent:
 
     @property
     def listens(self) -> bool:
-        """Whether it did when it was last tried; False until then."""
+        """Whether the last connection attempt succeeded. False before the first attempt."""
         return self._listens
 
     @property
     def worth_waiting(self) -> bool:
-        """Whether runs are to wait for it: not if it listens, was given up, or is away for `PATIENCE_SECONDS`."""
+        """Whether the agent is not listening and runs should wait for it. This ends after `PATIENCE_SECONDS`."""
         return not self.listens and time.monotonic() < self._away_since + self._patience_seconds
 
     def give_up(self) -> None:
-        """From now on no run waits for it to listen."""
+        """Stop making runs wait for the agent to listen."""
         self._patience_seconds = 0.0
 
     async def __aenter__(self) -> Self:
@@ -70,15 +65,15 @@ class Agent:
 
     @asynccontextmanager
     async def answer(self, request: web.BaseRequest, *, upgrade: str = "") -> AsyncIterator[ClientResponse]:
-        """Send a request on and wait for the head of its answer. While nobody listens, the request waits.
+        """Forward a request and wait for the response headers. If the agent is not listening, wait for it first.
 
         Args:
-            request: Of the caller.
-            upgrade: The protocol that the connection is to change to, if any.
+            request: The client's request.
+            upgrade: The protocol to upgrade the connection to, if any.
 
         Raises:
-            AgentAwayError: It is not worth waiting for.
-            aiohttp.ClientError: The agent has cut the connection.
+            AgentAwayError: The agent did not start listening in time.
+            aiohttp.ClientError: The agent closed the connection.
         """
         headers = end_to_end(request.headers)
         headers.popall("Expect", None)
@@ -87,7 +82,7 @@ class Agent:
         came_by = headers.popall("X-Forwarded-For", [])
         headers["X-Forwarded-For"] = ", ".join([*came_by, request.remote or "unknown"])
         headers.setdefault("X-Forwarded-Proto", "http")
-        # By text: what stands in a path is the agent's to read, and `//` at its beginning is no host.
+        # Concatenate, so that the agent gets the path unchanged and a leading `//` is not parsed as a host.
         url = URL(f"{self._url.origin()}{_target(request.raw_path)}", encoded=True)
         while True:
             body = body_of(request) if request.body_exists else None
@@ -97,7 +92,7 @@ class Agent:
                 )
                 break
             except (ClientConnectorError, ConnectionTimeoutError) as error:
-                # Nothing was sent, so that nothing is done twice.
+                # Nothing was sent, so a retry cannot run the request twice.
                 self._gone(error)
                 await self._wait_for_it()
         async with opened:
@@ -147,5 +142,5 @@ class Agent:
 
 
 def _target(asked: str) -> str:
-    """Path and query of what a request line asks for. Proxies may write the whole URL there, and `*` is the server."""
+    """Return the path and query of a request target, which can also be an absolute URL (from a proxy) or `*`."""
     return asked if asked.startswith("/") else "/" if asked == "*" else URL(asked, encoded=True).raw_path_qs

@@ -1,4 +1,4 @@
-"""The bodies of requests, kept so that they can be sent more than once."""
+"""Buffering of request bodies, so that a call can be retried."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from aiohttp import web
 from agentscaler.gate.http import body_of
 
 KEPT_BYTES: Final = 8 * 2**20
-"""Of one request."""
+"""Maximum buffered size of one body."""
 _ALL_KEPT_BYTES: Final = 32 * 2**20
 
 
 class Room:
-    """What there is in memory for the bodies of all requests together."""
+    """The buffer space that all request bodies share."""
 
     def __init__(self) -> None:
         self.free_bytes = _ALL_KEPT_BYTES
 
 
 class Body:
-    """One body; what is kept of it takes its room inside the context.
+    """A request body that uses buffer space for the duration of the context.
 
-    Of one that is too large the beginning is kept. The rest waits at its sender, and can be sent on only once.
+    If the body is too large, only its beginning is buffered. The rest stays with the sender and can be forwarded once.
     """
 
     def __init__(self, request: web.BaseRequest, room: Room) -> None:
@@ -41,7 +41,7 @@ class Body:
         self._room.free_bytes += self._bytes
 
     async def keep(self) -> None:
-        """Take it in, as far as there is room."""
+        """Read the body into the buffer until it ends or the space runs out."""
         async for piece in self._coming:
             self._pieces.append(piece)
             self._bytes += len(piece)
@@ -51,7 +51,7 @@ class Body:
         self.whole = True
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """The body from its beginning."""
+        """Yield the body from its beginning."""
         for piece in self._pieces:
             yield piece
         async for piece in self._coming:

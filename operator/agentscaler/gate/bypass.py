@@ -1,7 +1,7 @@
-"""Callers that reach the agent without its gate: their runs are neither limited nor counted, and nobody would notice.
+"""Detection of clients that bypass the gate. Their runs are neither limited nor counted.
 
-All containers of a pod share their network, so the kernel's table of connections shows the gate who else is connected
-to the agent's port.
+All containers of a pod share one network namespace, so the kernel's connection table shows the gate which other clients
+are connected to the agent's port.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from yarl import URL
 
 TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LOOKS_APART_SECONDS: Final = 1.0
-"""The kubelet's probes are over by then."""
+"""Time between two samples. A connection counts only if it is in both, which excludes the kubelet's probes."""
 _LOOKS: Final = 15
-"""Of which the one with the most callers is told: as many as there are between two scrapes, or short runs go unseen."""
+"""The gauge is the maximum of this many samples. They cover one scrape interval, so that short runs are not missed."""
 _ESTABLISHED: Final = "01"
 
 Connection = tuple[str, str]
-"""Local and remote end, as the kernel writes them."""
+"""The local and the remote address, in the kernel's notation."""
 
 
 @asynccontextmanager
 async def watched(agent: URL, registry: CollectorRegistry) -> AsyncIterator[None]:
-    """Export how many connections to the agent's port come from outside of the pod; nothing of an agent elsewhere.
+    """Export the number of connections to the agent's port from outside the pod. Do nothing for a remote agent.
 
     Args:
-        agent: Where it listens.
-        registry: Of the gate's metrics.
+        agent: URL of the agent.
+        registry: Registry of the gate's metrics.
     """
     if agent.host not in {"127.0.0.1", "localhost", "::1"} or agent.port is None:
         yield
@@ -66,18 +66,18 @@ async def _watch(port: int, gauge: Gauge) -> None:
 def _now(port: int) -> set[Connection]:
     found: set[Connection] = set()
     for table in TABLES:
-        # Line by line: a busy pod has thousands of connections that were closed lately.
-        with suppress(OSError), table.open(encoding="ascii") as lines:  # a machine without IPv6, or without /proc
+        # Read line by line, because a busy pod has thousands of recently closed connections.
+        with suppress(OSError), table.open(encoding="ascii") as lines:  # IPv6 or /proc may be missing
             found.update(foreign(lines, port))
     return found
 
 
 def foreign(lines: Iterable[str], port: int) -> Iterator[Connection]:
-    """Connections to a port from other machines.
+    """Yield the established connections from other hosts to a local port.
 
     Args:
-        lines: Of `/proc/net/tcp` or `/proc/net/tcp6`.
-        port: Of the local end.
+        lines: Lines of `/proc/net/tcp` or `/proc/net/tcp6`.
+        port: The local port.
     """
     ending = f":{port:04X}"
     for line in lines:
@@ -85,14 +85,14 @@ def foreign(lines: Iterable[str], port: int) -> Iterator[Connection]:
             continue
         _, local, remote, state, *_ = line.split(maxsplit=4)
         if state == _ESTABLISHED and local.endswith(ending):
-            # A container may call another one by the address of their pod.
+            # A container may call another container through the pod's IP address.
             theirs, ours = _host(remote), _host(local)
             if theirs != ours and not theirs.is_loopback:
                 yield local, remote
 
 
 def _host(end: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
-    """The address, which the kernel writes as numbers of 32 bits, each in the machine's order of bytes."""
+    """Parse an IP address that the kernel prints as 32-bit words in native byte order."""
     digits = end.partition(":")[0]
     words = (int(digits[at : at + 8], 16) for at in range(0, len(digits), 8))
     address = ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words))

@@ -1,4 +1,4 @@
-"""How long a call may be kept waiting, and whose fault it is when its caller hangs up."""
+"""How long a provider call may be held, and whether a disconnect of the agent means that it timed out."""
 
 from __future__ import annotations
 
@@ -8,33 +8,33 @@ from collections.abc import Mapping
 from typing import Final
 
 HOLD_SECONDS: Final = 60.0
-"""For calls that do not tell their time-out."""
+"""Maximum hold time for calls that do not state their timeout."""
 _TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout")
-"""In which the SDKs of OpenAI and Anthropic tell it: those in Python, and the others."""
+"""Headers in which the OpenAI and Anthropic SDKs state their timeout: the first for Python, the second for the rest."""
 _NEARLY: Final = 0.95
 
 
 class CallTimeout:
-    """Of the SDK behind one call, from its arrival on."""
+    """The SDK's timeout for one call, measured from the call's arrival."""
 
     def __init__(self, headers: Mapping[str, str]) -> None:
         self._heard_at = time.monotonic()
         self._timeout = next((seconds for name in _TIMEOUT_HEADERS if (seconds := _seconds(headers.get(name)))), None)
-        # The other half is for the provider's answer.
+        # Leave the other half of the timeout for the provider's response.
         self._held_until = self._heard_at + (self._timeout / 2 if self._timeout else HOLD_SECONDS)
 
     @property
     def left_seconds(self) -> float:
-        """For so long the call may still wait before it is sent."""
+        """How much longer the call may be held before it is sent."""
         return max(0.0, self._held_until - time.monotonic())
 
     @property
     def exhausted(self) -> bool:
-        """Whether a caller who hangs up at this moment does so because its time-out is over."""
+        """Whether a disconnect at this moment is due to the SDK's timeout."""
         return self._timeout is not None and time.monotonic() - self._heard_at >= _NEARLY * self._timeout
 
     def hears(self) -> None:
-        """Something of the answer has come: the time-out begins anew."""
+        """Restart the timeout because a part of the response has arrived."""
         self._heard_at = time.monotonic()
 
 

@@ -1,6 +1,6 @@
-"""`agentscaler gate`: its options. The server itself is imported only when it runs.
+"""The options of `agentscaler gate`. The server is imported only when it runs.
 
-The standard library reads them: typer, which reads those of the other commands, would take 11 MiB beside every pod.
+This command uses argparse because typer, which the other commands use, would add 11 MiB to every pod.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The door: runs come in here, a limited number at a time, and everything else passes."""
+"""The inbound proxy. It limits concurrent runs and forwards all other requests immediately."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from agentscaler.gate.tunnel import tunnel
 from agentscaler_runtime import RejectedError, Run, Runs, Runtime
 
 WAITED: Final = "X-Queue-Wait-Seconds"
-"""Header of the answer to a run: how long it waited for a worker."""
+"""Response header with the time that a run waited for a worker."""
 
 log = logging.getLogger(__name__)
 
 
 class Door:
-    """Handles the requests of the agent's callers. Their paths are told to nobody: some hold tokens, or names."""
+    """Handles client requests. Paths are never logged, because they can contain tokens or names."""
 
     def __init__(self, runtime: Runtime, agent: Agent, runs: Runs) -> None:
         self._runtime = runtime
@@ -29,8 +29,8 @@ class Door:
         self._runs = runs
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer a request: by the agent, or by a refusal."""
-        # Others offer an upgrade to HTTP/2 with each call, and take an ordinary answer as well.
+        """Forward a request to the agent, or reject it."""
+        # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         if not self._runs.include(request.method, request.path, socket=socket):
             return self._last(await self._pass(request, Answer(), socket=socket))
@@ -42,7 +42,7 @@ class Door:
                     given = await self._pass(request, answer, socket=socket, run=run)
                 except asyncio.CancelledError:
                     if answer.prepared and answer.status < 500:
-                        # Its caller has read enough: many close a stream at its last event, before the agent does.
+                        # Not a failure: many clients close a stream at its last event, before the agent does.
                         return Written(status=answer.status)
                     raise
                 if given.status >= 500:
@@ -54,7 +54,7 @@ class Door:
             return rejection
 
     def _last(self, answer: web.StreamResponse) -> web.StreamResponse:
-        """While the gate drains, each answer is the last one on its connection: the caller's next goes elsewhere."""
+        """Close the connection after the response during a drain, so that the next request goes to another pod."""
         if not self._runtime.ready:
             answer.force_close()
         return answer
@@ -65,7 +65,7 @@ class Door:
         try:
             async with self._agent.answer(request, upgrade="websocket" if socket else "") as theirs:
                 if socket and theirs.status == 101:
-                    with suppress(asyncio.CancelledError):  # its caller has hung up, as callers of WebSockets do
+                    with suppress(asyncio.CancelledError):  # a disconnect is a normal end of a WebSocket
                         await tunnel(request, theirs)
                     return Written(status=101)
                 answer.set_status(theirs.status, theirs.reason)
@@ -77,7 +77,7 @@ class Door:
                     answer.force_close()
                 try:
                     await pass_on(request, theirs, answer)
-                except ConnectionError:  # of the caller, who hangs up; what the agent cuts is no such error
+                except ConnectionError:  # the client disconnected; an agent's disconnect raises ClientError
                     return Written(status=answer.status)
                 except ClientError as error:
                     log.warning(
@@ -86,7 +86,7 @@ class Door:
                         reason(error),
                     )
                     if request.transport is not None:
-                        request.transport.abort()  # else its caller would take the piece for the whole
+                        request.transport.abort()  # otherwise the client would take the response for complete
                     return Written(status=502)
                 return answer
         except AgentAwayError:

@@ -1,7 +1,7 @@
-"""Tells a gate of this machine that its pod ends: the `preStop` hook of its container.
+"""The `preStop` hook of the gate's container, which asks the local gate to drain.
 
-The agent is kept alive from the moment at which the gate knows. On a busy node an import more is a second more, so that
-this is done with next to none.
+The gate can keep the agent alive only after it knows of the drain. On a busy node each import costs about a second, so
+this module imports almost nothing.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ _PATIENCE_SECONDS = 30.0
 
 
 def begin(port: int) -> str:
-    """Have the gate begin its drain.
+    """Ask the gate to start draining.
 
     Args:
-        port: Its admin port.
+        port: The gate's admin port.
 
     Returns:
-        What went wrong; empty when the drain has begun.
+        An error message, or an empty string if the drain has started.
     """
     try:
         with socket.create_connection(("127.0.0.1", port), _PATIENCE_SECONDS) as connection:

@@ -1,4 +1,4 @@
-"""What a proxy passes on, and how: headers, bodies and answers as they came, cut where they were cut."""
+"""Proxy helpers that forward headers and bodies unchanged, and keep a truncated response truncated."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from aiohttp import (
 from multidict import CIMultiDict
 
 LONGEST_HEADER: Final = 65_536
-"""In bytes. Agents differ in what they allow, and none is to be refused here that the agent would take."""
+"""Maximum header size in bytes. It is generous, so that the gate rejects no request that the agent would accept."""
 MOST_HEADERS: Final = 2_000
 PIECE_BYTES: Final = 32_768
-"""What is read at a time. A hundred runs with an upload may wait at once, and each holds some pieces of it."""
+"""Read buffer size. It is small because a hundred uploads may be queued, each holding a few buffers."""
 
 _OF_ONE_CONNECTION: Final = frozenset(
     {
@@ -43,15 +43,15 @@ _OF_ONE_CONNECTION: Final = frozenset(
 
 
 def session(*, kept_seconds: float, connect_seconds: float) -> ClientSession:
-    """Connections that add nothing to a request, and change nothing in an answer.
+    """Return a client session that adds nothing to requests and changes nothing in responses.
 
     Args:
-        kept_seconds: How long an idle connection is used again.
-        connect_seconds: How long a new one may take.
+        kept_seconds: How long an idle connection may be reused.
+        connect_seconds: Timeout for opening a connection.
     """
     made = ClientSession(
         connector=TCPConnector(limit=0, keepalive_timeout=kept_seconds),
-        # An answer may take hours, and say nothing for as long: only who asked knows when to give up.
+        # A response may take hours and be silent for as long. Only the client knows when to give up.
         timeout=ClientTimeout(total=None, sock_connect=connect_seconds),
         cookie_jar=DummyCookieJar(),
         skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
@@ -61,24 +61,24 @@ def session(*, kept_seconds: float, connect_seconds: float) -> ClientSession:
         max_headers=MOST_HEADERS,
         read_bufsize=PIECE_BYTES,
     )
-    # aiohttp sends a GET, PUT or DELETE again whose connection was closed: what an agent had begun would be done twice.
+    # aiohttp retries GET, PUT and DELETE after a closed connection, which could make the agent do the work twice.
     made._retry_connection = False  # noqa: SLF001 (there is no other way)
     return made
 
 
 def head(status_line: str, headers: Mapping[str, str]) -> bytes:
-    """What stands before a body. Bytes that are no UTF-8, as Node and WSGI write for `ä`, stay what they were."""
+    """Serialize a start line and headers. Keep bytes that are not UTF-8, such as the `ä` that Node and WSGI send."""
     lines = [status_line, *(f"{name}: {value}" for name, value in headers.items())]
     return ("\r\n".join(lines) + "\r\n\r\n").encode("utf-8", "surrogateescape")
 
 
 def reason(error: Exception) -> str:
-    """What a log may tell of an error. Most texts of aiohttp's quote the request or the answer, keys included."""
+    """Describe an error for the log. Most aiohttp messages are omitted, because they can quote API keys."""
     return str(error) if isinstance(error, ClientConnectorError) else type(error).__name__
 
 
 def end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
-    """Headers without those that belong to one connection only (RFC 9110, 7.6.1)."""
+    """Return the headers without hop-by-hop headers (RFC 9110, section 7.6.1)."""
     made = CIMultiDict(headers)
     named = {name.strip().lower() for value in made.getall("Connection", ()) for name in value.split(",")}
     dropped = _OF_ONE_CONNECTION | named
@@ -86,7 +86,7 @@ def end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
 
 
 async def body_of(request: web.BaseRequest) -> AsyncIterator[bytes]:
-    """The body as it comes. Who asked with `Expect: 100-continue` is told to send it only now."""
+    """Stream a request body. A client that sent `Expect: 100-continue` is asked for the body only now."""
     if request.headers.get("Expect", "").lower() == "100-continue" and request.transport is not None:
         request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
     async for chunk in request.content.iter_any():
@@ -96,7 +96,7 @@ async def body_of(request: web.BaseRequest) -> AsyncIterator[bytes]:
 def refusal(
     status: int, what: str, retry_after_seconds: float, headers: Mapping[str, str] = MappingProxyType({})
 ) -> web.Response:
-    """An answer of the gate's own: nothing was started, and another attempt makes sense."""
+    """Return a retryable error response that the gate generates itself."""
     return web.Response(
         status=status,
         text=json.dumps({"error": {"message": what, "type": "agentscaler_gate"}}),
@@ -106,13 +106,13 @@ def refusal(
 
 
 class Answer(web.StreamResponse):
-    """An answer on its way to the caller."""
+    """A response that is streamed to the client."""
 
     async def _prepare_headers(self) -> None:
         assert self._req is not None
         if self._req.version < HttpVersion11 and self.content_length is None:
-            self.force_close()  # its caller knows no other sign of the end
-        # aiohttp adds headers of its own to every answer. Only the framing is wanted of it: this one is another's.
+            self.force_close()  # an HTTP/1.0 client has no other way to detect the end of the body
+        # aiohttp adds default headers to every response. A proxied response needs only the framing headers.
         added = {"Server", "Date", "Content-Type"} - self.headers.keys()
         await super()._prepare_headers()
         for name in added:
@@ -120,17 +120,17 @@ class Answer(web.StreamResponse):
 
 
 class Written(web.StreamResponse):
-    """Stands for an answer of which all that there is was written already."""
+    """A placeholder for a response that has already been written."""
 
     async def prepare(self, request: web.BaseRequest) -> None:
-        """Write no head."""
+        """Do nothing, because the headers have been sent."""
 
     async def write_eof(self, data: bytes = b"") -> None:
-        """Write no end."""
+        """Do nothing, because the body has ended."""
 
 
 def _closed(theirs: ClientResponse) -> asyncio.Future[None] | None:
-    """The end of the connection, where it alone ends the answer: a reset is an error there, and of nothing else."""
+    """Return the connection's close future if only the close delimits the body. Only then is a reset an error."""
     told = "Content-Length" in theirs.headers or "Transfer-Encoding" in theirs.headers
     if told or theirs.connection is None or theirs.connection.protocol is None:
         return None
@@ -140,10 +140,10 @@ def _closed(theirs: ClientResponse) -> asyncio.Future[None] | None:
 async def pass_on(
     request: web.BaseRequest, theirs: ClientResponse, answer: Answer, read: Callable[[bytes], None] = lambda _: None
 ) -> None:
-    """Write an answer to the caller, each piece when it comes, and let somebody `read` it.
+    """Stream a response to the client, and pass each chunk to `read`.
 
     Raises:
-        aiohttp.ClientError: Its sender has cut it.
+        aiohttp.ClientError: The server closed the connection before the end of the response.
     """
     closed = _closed(theirs)
     await answer.prepare(request)

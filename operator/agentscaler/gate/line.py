@@ -1,4 +1,4 @@
-"""The line: the agent's calls go to its model providers through it, and wait while one is away."""
+"""The egress proxy. It forwards the agent's calls to model providers and holds them during an outage."""
 
 from __future__ import annotations
 
@@ -23,16 +23,15 @@ PROVIDERS: Final = {
     "google": URL("https://generativelanguage.googleapis.com"),
 }
 _KEPT_SECONDS: Final = 4.0
-"""Providers close idle connections, uvicorn, on which people serve models of their own, after five seconds: one that is
-used again must be younger."""
+"""Maximum idle time of a reused connection. uvicorn, which often serves self-hosted models, closes it after 5 s."""
 _CONNECT_SECONDS: Final = 10.0
 
 
 def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
-    """Read some `NAME=URL`.
+    """Parse `NAME=URL` arguments.
 
     Raises:
-        ValueError: One of them is none, or names a provider again.
+        ValueError: An argument is invalid, or a name is used twice.
     """
     providers: dict[str, URL] = {}
     for text in texts:
@@ -41,7 +40,7 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
             url = URL(address)
         except ValueError:
             url = URL()
-        # The address may come out of a Secret: nothing of it is told.
+        # The URL may come from a Secret, so error messages never quote it.
         if not re.fullmatch(r"[\w.-]+", name):
             raise ValueError("The value must begin with a name. Use NAME=URL, such as openai=https://api.openai.com.")
         if url.scheme not in ("http", "https") or not url.host:
@@ -61,17 +60,17 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
 
 @dataclass(frozen=True, slots=True)
 class _Way:
-    """To one provider."""
+    """The route to one provider."""
 
     provider: Provider
     url: URL
     proxy: str | None
 
     def to(self, path: str) -> URL:
-        """The address of a path below the provider's name.
+        """Return the provider's URL for a path under the provider's name.
 
-        The same ANTHROPIC_BASE_URL has two readings: Anthropic's own SDKs put `/v1` behind it, others expect it there.
-        So it may come once, twice or not at all.
+        Anthropic's SDKs append `/v1` to ANTHROPIC_BASE_URL, while other clients expect the variable to include it. The
+        prefix can therefore arrive once, twice or not at all.
         """
         path = re.sub(r"^(v1/)+", "v1/", path)
         if self.provider.name == "anthropic" and not path.startswith("v1/"):
@@ -81,20 +80,20 @@ class _Way:
 
 
 def _proxy(url: URL) -> str | None:
-    """What HTTPS_PROXY, HTTP_PROXY and NO_PROXY ask for."""
+    """Return the proxy that HTTPS_PROXY, HTTP_PROXY and NO_PROXY select for a URL."""
     told = None if proxy_bypass(url.host or "") else getproxies().get(url.scheme)
     return told if told is None or "://" in told else f"http://{told}"
 
 
 class Line:
-    """Handles the agent's calls. Use it as an async context manager."""
+    """Handles the agent's provider calls. Use it as an async context manager."""
 
     def __init__(self, runtime: Runtime, providers: Mapping[str, URL]) -> None:
-        """Connect to nothing yet.
+        """Set up the routes without connecting.
 
         Args:
-            runtime: Has the providers' breakers, and knows whether runs go on.
-            providers: Where each of them is. It is served below its name.
+            runtime: Holds the providers' circuit breakers and the number of runs in flight.
+            providers: URLs by provider name. Each provider is served under `/NAME`.
         """
         self._runtime = runtime
         self._ways = {name: _Way(runtime.provider(name), url, _proxy(url)) for name, url in providers.items()}
@@ -109,7 +108,7 @@ class Line:
         await self._session.close()
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer a call: by its provider, or by a refusal after a wait."""
+        """Forward a call to its provider, or reject it after the hold time."""
         name, _, path = request.raw_path.removeprefix("/").partition("/")
         way = self._ways.get(name)
         if way is None:

@@ -1,4 +1,4 @@
-"""What the line tells of each provider."""
+"""Per-provider metrics of the egress proxy."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OUTCOMES: Final = ("success", "429", "5xx", "timeout")
 
 
 class LineMetrics:
-    """All series are there from the start."""
+    """The metrics of the egress proxy. All series exist from the start."""
 
     def __init__(self, registry: CollectorRegistry, providers: Sequence[Provider]) -> None:
         self._pausing: Tally[str] = Tally()
@@ -60,13 +60,13 @@ class LineMetrics:
         return provider.held + self._pausing[provider.name]
 
     def count_tokens(self, provider: str, tokens: TokenUsage) -> None:
-        """Add those of one answer."""
+        """Add the tokens of one response."""
         for direction, number in tokens.counted().items():
             self._tokens.labels(provider, direction).inc(number)
 
     @contextmanager
     def pausing(self, provider: str) -> Iterator[None]:
-        """While a call waits for its next attempt."""
+        """Count a call as held while it waits for its next attempt."""
         self._pausing[provider] += 1
         try:
             yield

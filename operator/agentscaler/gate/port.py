@@ -1,4 +1,4 @@
-"""A port at which the gate listens."""
+"""An HTTP listener of the gate."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from agentscaler.gate.address import Address
 from agentscaler.gate.http import LONGEST_HEADER, MOST_HEADERS, PIECE_BYTES
 
 KEEPALIVE_SECONDS: Final = 620.0
-"""Longer than load balancers keep idle connections (ten minutes at most), so that it is never the gate that closes one
-just when a request comes in."""
+"""Longer than the idle timeout of load balancers (ten minutes at most), so that the gate never closes a connection just
+as a request arrives."""
 _REQUEST_FOLLOWS_SECONDS: Final = 1.0
-"""Who has just connected has sent the request within so long."""
+"""Time that a client that has just connected gets to send its request."""
 
 
 class Port:
-    """Serves requests inside its async context."""
+    """Serves requests for the duration of its async context."""
 
     def __init__(self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], address: Address) -> None:
         self._handler = handler
@@ -48,22 +48,22 @@ class Port:
 
     @property
     def is_open(self) -> bool:
-        """Whether it takes new connections."""
+        """Whether the listener accepts new connections."""
         return bool(self._runner.sites)
 
     async def open(self) -> None:
-        """Listen, unless it does.
+        """Start listening, unless it is listening already.
 
         Raises:
-            OSError: The port is taken.
+            OSError: The port is in use.
         """
         if not self.is_open:
             await web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024).start()
 
     async def shut(self) -> None:
-        """Refuse new connections and close idle ones; requests that have come go on.
+        """Refuse new connections and close idle ones. Requests in progress continue.
 
-        aiohttp's own `pre_shutdown` leaves idle connections open, and they swallow the next request.
+        aiohttp's `pre_shutdown` is not enough: it leaves idle connections open, and they drop the next request.
         """
         for site in self._runner.sites:
             await site.stop()

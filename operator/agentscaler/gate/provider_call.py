@@ -1,4 +1,4 @@
-"""One call of the agent to a provider, in as many attempts as it needs."""
+"""One call from the agent to a provider, including its retries."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ from agentscaler.gate.tunnel import tunnel
 from agentscaler_runtime import Call, CircuitOpenError, Provider
 
 _NOT_AGAIN: Final = {"x-should-retry": "false"}
-"""OpenAI's and Anthropic's SDKs obey it. Such a call has waited for longer than they would have tried."""
+"""Stops the OpenAI and Anthropic SDKs from retrying. The call has already waited longer than their retries would."""
 
 log = logging.getLogger(__name__)
 
 
 class _HungUpError(Exception):
-    """The agent no longer waits, which says nothing about the provider."""
+    """The agent disconnected. This does not count as a provider failure."""
 
 
 class _TimedOutError(_HungUpError, TimeoutError):
-    """The agent no longer waits, since its time-out was over."""
+    """The agent disconnected because its timeout expired."""
 
 
 class ProviderCall:
-    """Headers and bodies pass through it, and are told to nobody: they hold keys and what people wrote."""
+    """One proxied call. Headers and bodies are never logged, because they contain API keys and user content."""
 
     def __init__(self, request: web.BaseRequest, body: Body, provider: Provider, metrics: LineMetrics) -> None:
         self._request = request
@@ -51,7 +51,7 @@ class ProviderCall:
         self._failed = 0
 
     async def answer(self, session: ClientSession, url: URL, proxy: str | None) -> web.StreamResponse:
-        """Send the call until the provider answers it, or the agent has waited long enough."""
+        """Retry the call until the provider responds or the hold time is over."""
         while True:
             given = await self._attempt(session, url, proxy)
             if isinstance(given, web.StreamResponse):
@@ -61,10 +61,10 @@ class ProviderCall:
                 await asyncio.sleep(given)
 
     async def _attempt(self, session: ClientSession, url: URL, proxy: str | None) -> web.StreamResponse | float:
-        """Send it once.
+        """Send the call once.
 
         Returns:
-            What the agent was answered, or the seconds until the next attempt.
+            The response for the agent, or the delay in seconds before the next attempt.
         """
         call: Call | None = None
         answer = Answer()
@@ -98,7 +98,7 @@ class ProviderCall:
         headers = end_to_end(request.headers)
         for name in ("Host", "Expect"):
             headers.popall(name, None)
-        headers["Accept-Encoding"] = "identity"  # in a packed answer no tokens can be counted
+        headers["Accept-Encoding"] = "identity"  # tokens cannot be counted in a compressed response
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         if socket:
             headers["Connection"], headers["Upgrade"] = "Upgrade", "websocket"
@@ -134,7 +134,7 @@ class ProviderCall:
         if begun:
             log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
             if self._request.transport is not None:
-                self._request.transport.abort()  # else the agent would take the piece for the whole
+                self._request.transport.abort()  # otherwise the agent would take the response for complete
             return Written(status=502)
         if not self._failed:
             log.warning("Provider %s did not respond: %s", name, reason(error))
@@ -147,7 +147,7 @@ class ProviderCall:
         return refusal(502, f"Provider {name} did not respond.", 1, _NOT_AGAIN if self._failed else {})
 
     def _pause_seconds(self, status: int | None, headers: Mapping[str, str]) -> float | None:
-        """Until the next attempt; None: the agent is to know of this one."""
+        """Return the delay before the next attempt, or None if the agent should get this failure."""
         seconds = self._provider.pause_seconds(self._failed, status, headers)
         return (
             seconds

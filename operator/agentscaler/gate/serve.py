@@ -1,4 +1,4 @@
-"""The gate as a process: its ports, and its end."""
+"""The gate process: startup of its listeners, and shutdown."""
 
 from __future__ import annotations
 
@@ -30,28 +30,28 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """How a gate is set up."""
+    """The configuration of a gate."""
 
     agent: URL
     door: Address
     admin: Address
     settings_dir: Path | None = None
     workers: int = 8
-    """Until `tuning.json` says otherwise."""
+    """Limit on concurrent runs, unless `tuning.json` sets one."""
     queue_size: int = 100
     drain_seconds: float = 3.0
-    """Least length of a drain: for so long new connections still come to a pod that is ending."""
+    """Minimum duration of a drain. A terminating pod still receives new connections for about this long."""
     runs: Runs = field(default_factory=Runs)
     line: Address | None = None
-    """Where the agent's calls to its model providers come in; None: they take no way through the gate."""
+    """Address of the egress proxy, or None to disable it."""
     providers: Mapping[str, URL] = field(default_factory=lambda: PROVIDERS)
 
 
 async def serve(options: Options) -> None:
-    """Serve until SIGTERM or SIGINT, and then until the last run has ended.
+    """Serve until SIGTERM or SIGINT, and then until the last run has finished.
 
     Raises:
-        OSError: A port is taken.
+        OSError: A port is in use.
     """
     logging.getLogger("aiohttp.server").addFilter(_quotes_nothing)
     http_writer._serialize_headers = head  # noqa: SLF001 (aiohttp's own leaves out bytes that are no UTF-8)
@@ -81,13 +81,13 @@ async def serve(options: Options) -> None:
             log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.line)
         log.info("Listening on %s and forwarding to %s.", options.door, options.agent)
         await told.wait()
-        agent.give_up()  # in a pod it has ended before its gate is told to
+        agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM
         runtime.drain()
         await runtime.wait_drained()
 
 
 def _quotes_nothing(record: logging.LogRecord) -> bool:
-    """Keep the place of an exception in the log, not its text: aiohttp's quote requests, with the keys in them."""
+    """Log an exception's traceback and type, but not its message. aiohttp's messages quote requests with API keys."""
     if record.exc_info and record.exc_info[1] is not None:
         error = record.exc_info[1]
         record.exc_text = "".join([*traceback.format_tb(error.__traceback__), type(error).__name__])

@@ -1,4 +1,4 @@
-"""A WebSocket through the gate: bytes both ways, nothing read in them."""
+"""WebSocket forwarding. Bytes are copied in both directions without parsing."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ _BUFFER_BYTES = 65_536
 
 
 class _Bytes:
-    """Stands where aiohttp has its reader of WebSocket frames, and keeps the bytes as they are."""
+    """Replaces aiohttp's WebSocket frame parser and passes the bytes through unchanged."""
 
     def __init__(self, protocol: BaseProtocol) -> None:
-        # Its reader stops the connection when whoever takes the bytes is slower than whoever sends them.
+        # StreamReader pauses the connection when the receiver is slower than the sender.
         self.stream = StreamReader(protocol, _BUFFER_BYTES, loop=asyncio.get_running_loop())
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
@@ -32,11 +32,11 @@ class _Bytes:
 
 
 async def tunnel(request: web.BaseRequest, theirs: ClientResponse) -> None:
-    """Connect the caller with the agent, which has agreed to the upgrade, until one of them hangs up.
+    """Copy bytes between the client and the agent until one of them disconnects.
 
     Args:
-        request: Of the caller; nothing was answered yet.
-        theirs: The agent's answer 101.
+        request: The client's upgrade request, to which nothing has been sent yet.
+        theirs: The agent's 101 response.
     """
     caller: Any = request.protocol
     assert theirs.connection is not None
@@ -59,7 +59,7 @@ async def tunnel(request: web.BaseRequest, theirs: ClientResponse) -> None:
         await asyncio.gather(*pumps, return_exceptions=True)
         for protocol in (agent, caller):
             if protocol.transport is not None:
-                protocol.transport.close()  # what was written before is still sent
+                protocol.transport.close()  # buffered data is still sent
 
 
 async def _pump(stream: StreamReader, to: Any) -> None:

@@ -1,4 +1,4 @@
-"""A gate that leads to no model provider speaks no TLS: without OpenSSL it takes 8 MiB less beside every pod."""
+"""A gate without an egress proxy needs no TLS. Not loading OpenSSL saves 8 MiB in every pod."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from types import ModuleType
 
 
 def leave_out_tls() -> None:
-    """Have Python find no OpenSSL, as where it was built without. To be called before asyncio is imported."""
-    if find_spec("_md5") is None:  # some distributions build it without hashes of its own
+    """Make Python behave as if it were built without OpenSSL. Call this before asyncio is imported."""
+    if find_spec("_md5") is None:  # some distributions have no hash functions outside OpenSSL
         return
     names = ModuleType("ssl")
     names.__getattr__ = lambda _: None  # type: ignore[method-assign]

@@ -1,4 +1,4 @@
-"""Workers, cache, circuit breaker, memory gate and drain for asyncio agents, retuned live by Agentscaler."""
+"""Concurrency limit, cache, circuit breaker and graceful shutdown for asyncio agents, tuned live by Agentscaler."""
 
 from agentscaler_runtime.breaker import CircuitBreaker
 from agentscaler_runtime.cache import Cache

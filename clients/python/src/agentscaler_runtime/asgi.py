@@ -1,4 +1,4 @@
-"""Workers, queue, metrics and readiness for a web application, as a middleware for any ASGI framework."""
+"""ASGI middleware that adds the concurrency limit, the queue, metrics and readiness to a web application."""
 
 import json
 import math
@@ -17,19 +17,19 @@ Send = Callable[[Message], Awaitable[None]]
 Application = Callable[[Message, Receive, Send], Awaitable[None]]
 
 TRY_AGAIN_LATER: Final = 1013
-"""Of WebSockets (RFC 6455, by IANA's registry)."""
+"""WebSocket close code from the IANA registry for RFC 6455."""
 
 
 class Middleware:
-    """Carries out the requests that are runs as such, and answers `GET /metrics` and `GET /readyz`.
+    """Limits and measures the requests that are runs, and serves `GET /metrics` and `GET /readyz`.
 
-    It enters the runtime when the application starts and leaves it when that ends. A WebSocket to a path of `runs` is
-    one run while open.
+    It enters the runtime when the application starts and exits it when the application stops. A WebSocket on a path in
+    `runs` counts as one run for as long as it is open.
 
     Args:
-        app: The application.
-        runtime: Not entered yet; default: one of its own.
-        runs: Which requests are runs.
+        app: The ASGI application.
+        runtime: A runtime that has not been entered. By default, the middleware creates one.
+        runs: Selects the requests that are runs.
     """
 
     def __init__(self, app: Application, runtime: Runtime | None = None, runs: Runs | None = None) -> None:
@@ -42,7 +42,7 @@ class Middleware:
         await self._enter()
         method = scope.get("method", "")  # a WebSocket has none
         if scope["type"] == "lifespan":
-            # An application that knows no lifespan raises here, and is served all the same.
+            # An application without lifespan support raises here. The server still serves it.
             await self._app(scope, receive, send)
             await self._runtime.__aexit__(None, None, None)
         elif self._runs.include(method, scope["path"], socket=scope["type"] == "websocket"):
@@ -55,7 +55,7 @@ class Middleware:
             await self._app(scope, receive, send)
 
     async def _enter(self) -> None:
-        """At the start of the lifespan; servers may leave that out, and then at the first request."""
+        """Enter the runtime at the start of the lifespan, or at the first request if the server has no lifespan."""
         if not self._runtime.serves:
             await self._runtime.__aenter__()
 

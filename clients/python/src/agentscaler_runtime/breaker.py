@@ -1,4 +1,4 @@
-"""The circuit breaker in front of the upstream."""
+"""The circuit breaker for upstream calls."""
 
 import time
 from collections import deque
@@ -12,20 +12,20 @@ from agentscaler_runtime.metrics import Metrics
 from agentscaler_runtime.settings import CircuitBreakerSettings
 from agentscaler_runtime.upstream import UpstreamErrorKind, classify_error
 
-_TRIAL_KEPT_SECONDS = 30.0  # at least: a run may have something else to do before its first call
+_TRIAL_KEPT_SECONDS = 30.0  # a minimum, because a run may do other work before its first call
 
 T = TypeVar("T")
 
 
 @dataclass(eq=False)
 class Reservation:
-    """A trial call kept for a run that was admitted while the breaker was half-open; its first call uses it up.
+    """A trial call reserved for a run that was admitted while the breaker was half-open. Its first call uses it.
 
     Attributes:
-        epoch: The half-open spell that it belongs to.
-        made_at: When, in seconds of the breaker's clock.
-        used: Whether its call was begun, or the trial was given back.
-        answered: Whether the run's latest call that said something about the upstream succeeded: then it may go on.
+        epoch: The half-open period that the reservation belongs to.
+        made_at: Time of the reservation on the breaker's clock, in seconds.
+        used: Whether the call has started or the reservation was released.
+        answered: Whether the run's last conclusive call succeeded. If so, the run may make further calls.
     """
 
     epoch: int
@@ -39,19 +39,19 @@ reservation_of_run: ContextVar[Reservation | None] = ContextVar("reservation_of_
 
 
 class CircuitBreaker(Circuit):
-    """A breaker with its runs: half-open, it keeps a trial call for each run that it lets in.
+    """A circuit breaker that reserves a trial call for each run that it admits while half-open.
 
-    A 429 counts as a failure, too: it is about rate, not health, but the remedy here is the same. What says nothing
-    about the upstream (a cancelled call, a 400) counts neither way.
+    Status 429 counts as a failure, because the remedy for rate limiting is the same as for an outage. Inconclusive
+    results, such as a canceled call or status 400, count as neither success nor failure.
 
-    Not safe for threads: everything happens in one event loop.
+    This class is not thread-safe. Use it from one event loop.
 
     Args:
-        settings: Thresholds and times.
-        metrics: Where calls, errors and the state are reported.
-        classify: Says how a call failed; None for exceptions that say nothing about the upstream.
-        window_calls: The window holds at most so many of the latest calls, whatever their age.
-        clock: Seconds of a clock that never goes back.
+        settings: Thresholds and durations.
+        metrics: Receives the calls, the errors and the state.
+        classify: Returns the kind of an upstream failure, or None if the exception is not the upstream's fault.
+        window_calls: Maximum number of recent calls in the sliding window.
+        clock: A monotonic clock, in seconds.
     """
 
     def __init__(
@@ -66,24 +66,24 @@ class CircuitBreaker(Circuit):
         super().__init__(settings, window_calls=window_calls, clock=clock)
         self._metrics = metrics
         self._classify = classify
-        self._reservations: deque[Reservation] = deque()  # of this half-open spell, oldest first
+        self._reservations: deque[Reservation] = deque()  # for this half-open period, oldest first
         metrics.follow(metrics.breaker_state, lambda: self.state)
 
     def check(self) -> None:
-        """Whether a new run could make calls now.
+        """Check that a new run could make calls now.
 
         Raises:
-            CircuitOpenError: It could not.
+            CircuitOpenError: The breaker would reject the calls.
         """
         if self.state is BreakerState.HALF_OPEN:
             self._lapse_reservations()
         super().check()
 
     def reserve(self) -> Reservation | None:
-        """Like `check`; half-open, it keeps a trial call for the run, so that no more runs start than can call.
+        """Call `check` and, if half-open, reserve a trial call, so that no more runs start than can make a call.
 
         Raises:
-            CircuitOpenError: No call would be let through.
+            CircuitOpenError: The breaker would reject the call.
         """
         self.check()
         if self._state is not BreakerState.HALF_OPEN:
@@ -93,19 +93,19 @@ class CircuitBreaker(Circuit):
         return self._reservations[-1]
 
     def cancel_reservation(self, reservation: Reservation | None) -> None:
-        """Gives a trial call back that a run did not need."""
+        """Release a trial call that the run did not use."""
         if reservation is not None and not reservation.used:
             reservation.used = True
             self.give_back(reservation.epoch)
 
     async def call(self, func: Callable[[], Awaitable[T]]) -> T:
-        """Makes one upstream call, or refuses it.
+        """Make one upstream call, unless the breaker rejects it.
 
         Args:
-            func: The call. A time-out belongs inside of it: one around this method looks like a cancellation.
+            func: The call. Put any timeout inside it, because a timeout around this method looks like a cancellation.
 
         Raises:
-            CircuitOpenError: The call was refused; nothing was sent.
+            CircuitOpenError: The call was rejected and not sent.
         """
         epoch = self._take_call()
         try:
@@ -114,11 +114,11 @@ class CircuitBreaker(Circuit):
             kind = None
             try:
                 kind = self._classify(error)
-            finally:  # also when `classify` fails: a trial without an end would keep the breaker half-open for ever
+            finally:  # even if `classify` raises, or the unfinished trial would keep the breaker half-open
                 self._ended(epoch, kind, succeeded=False)
             raise
         except BaseException:
-            self.give_back(epoch)  # cancelled: the upstream is not to blame
+            self.give_back(epoch)  # a cancellation is not an upstream failure
             raise
         self._ended(epoch, None, succeeded=True)
         return result
@@ -126,11 +126,11 @@ class CircuitBreaker(Circuit):
     def _take_call(self) -> int:
         reservation = reservation_of_run.get()
         if reservation is not None and reservation.epoch != self._epoch:
-            reservation = None  # of an earlier spell
+            reservation = None  # it belongs to an earlier half-open period
         if reservation is not None and not reservation.used:
             reservation.used = True
             return self._epoch
-        # An answered run makes its other calls beyond the permitted ones: half done it would be lost.
+        # A run whose trial succeeded may exceed the permitted calls. Otherwise its partial work would be lost.
         if reservation is None or not reservation.answered:
             self.check()
         return self._begin()
@@ -148,7 +148,7 @@ class CircuitBreaker(Circuit):
         self.learn(epoch, succeeded=succeeded)
 
     def _lapse_reservations(self) -> None:
-        # A run that is busy with something else must not keep all the others out.
+        # A run that is busy with other work must not block all other runs.
         kept_seconds = max(_TRIAL_KEPT_SECONDS, self._settings.wait_duration_in_open_state_seconds)
         lapsed_until = self._clock() - kept_seconds
         while self._reservations and self._reservations[0].made_at <= lapsed_until:

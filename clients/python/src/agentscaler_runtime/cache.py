@@ -1,4 +1,4 @@
-"""A cache bounded by bytes and by age."""
+"""A cache bounded by size and TTL."""
 
 import asyncio
 import sys
@@ -12,7 +12,7 @@ from cachetools import LRUCache
 from agentscaler_runtime.metrics import Metrics
 from agentscaler_runtime.settings import CacheSettings
 
-ENTRY_OVERHEAD_BYTES = 340  # measured 330 for an entry without its key and value: small entries are not free
+ENTRY_OVERHEAD_BYTES = 340  # an entry without its key and value was measured at 330 bytes
 
 V = TypeVar("V")
 
@@ -25,27 +25,27 @@ class _Entry:
 
 @dataclass(eq=False)
 class _Load(Generic[V]):
-    """A load under way and the number of callers that wait for it."""
+    """A load in progress and the number of callers that wait for it."""
 
     task: "asyncio.Task[V]"
     callers: int = 0
 
 
 def _key_bytes(key: Hashable) -> int:
-    """A key may be a whole prompt, longer than its value."""
+    """Return the size of a key. A key can be a whole prompt, larger than its value."""
     inside = sum(map(_key_bytes, key)) if isinstance(key, tuple | frozenset) else 0
     return sys.getsizeof(key) + inside
 
 
 class Cache:
-    """Values by key, least recently used dropped first; loads of one key are shared.
+    """An LRU cache in which concurrent loads of the same key are shared.
 
-    Not safe for threads: everything happens in one event loop.
+    This class is not thread-safe. Use it from one event loop.
 
     Args:
-        settings: Size and time to live.
-        metrics: Where hits, misses, evictions and bytes are counted.
-        clock: Seconds of a clock that never goes back.
+        settings: Size limit and TTL.
+        metrics: Receives hits, misses, evictions and the size.
+        clock: A monotonic clock, in seconds.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class Cache:
         self._settings = settings
         self._metrics = metrics
         self._clock = clock
-        # cachetools cannot change its maxsize, so it keeps the order and the sum of sizes, and the bound is kept here.
+        # cachetools cannot change its maxsize, so it only tracks order and size, and this class enforces the limit.
         self._entries: LRUCache[Hashable, _Entry] = LRUCache(sys.maxsize, getsizeof=lambda entry: entry.size_bytes)
         self._stored_at: dict[Hashable, float] = {}  # oldest first
         self._loads: dict[Hashable, _Load[Any]] = {}
@@ -66,7 +66,7 @@ class Cache:
 
     @property
     def size_bytes(self) -> int:
-        """Bytes held now, the keys and the overhead of each entry included."""
+        """Current size in bytes, including keys and the overhead of each entry."""
         return int(self._entries.currsize)
 
     async def get_or_load(
@@ -76,14 +76,14 @@ class Cache:
         *,
         size_bytes: Callable[[V], int] = sys.getsizeof,
     ) -> V:
-        """The value of a key; what is missing is loaded once, however many callers ask at that time.
+        """Return the value of a key. Load a missing value once, however many callers request it concurrently.
 
-        A load goes on while at least one caller waits for it; when the last one is cancelled, so is the load.
+        A load continues while at least one caller waits for it. It is canceled when its last caller is canceled.
 
         Args:
-            key: What the value depends on, in full.
-            load: Makes the value. What it raises goes to every caller that waits for it, and nothing is stored.
-            size_bytes: Measures a value. The default does not follow references: fit for bytes and strings only.
+            key: Everything that the value depends on.
+            load: Produces the value. If it raises, every waiting caller gets the exception and nothing is stored.
+            size_bytes: Measures a value. The default does not follow references, so it suits only bytes and strings.
         """
         now = self._clock()
         self._drop_if_expired(key, now)
@@ -100,19 +100,19 @@ class Cache:
         return await self._join(key, running)
 
     def retune(self, settings: CacheSettings) -> None:
-        """Puts other bounds in force, also on what is stored already."""
+        """Apply new limits, including to existing entries."""
         self._settings = settings
         self.sweep()
         self.shrink(settings.max_bytes)
 
     def sweep(self) -> None:
-        """Drops what has expired."""
+        """Remove expired entries."""
         now = self._clock()
         while self._stored_at and self._drop_if_expired(next(iter(self._stored_at)), now):
             pass
 
     def shrink(self, max_bytes: int) -> None:
-        """Evicts, least recently used first, until no more than so many bytes are held. The bound in force stays."""
+        """Evict the least recently used entries until the size is at most `max_bytes`. The size limit is unchanged."""
         while self._entries.currsize > max_bytes:
             key, _ = self._entries.popitem()
             del self._stored_at[key]
@@ -125,7 +125,7 @@ class Cache:
         finally:
             running.callers -= 1
             if running.callers == 0 and not running.task.done():
-                # Nobody wants it any more. A new caller must not join a load that is being cancelled.
+                # No caller is left. A new caller must not join a load that is being canceled.
                 running.task.cancel()
                 self._forget(key, running.task)
 
@@ -145,7 +145,7 @@ class Cache:
     def _store(self, key: Hashable, value: object, size_bytes: int) -> None:
         self._remove(key)
         if size_bytes > self._settings.max_bytes:
-            return  # it would push out everything else and still not fit
+            return  # it would evict everything else and still not fit
         self.shrink(self._settings.max_bytes - size_bytes)
         self._entries[key] = _Entry(value, size_bytes)
         self._stored_at[key] = self._clock()

@@ -1,4 +1,4 @@
-"""Calls to model providers: how many go on at a time, and who waits."""
+"""The concurrency limit and the queue for calls to model providers."""
 
 import asyncio
 from dataclasses import dataclass
@@ -16,35 +16,35 @@ class _Waiter:
 
 
 class Calls:
-    """All calls of a process. Each waits until its provider's circuit lets it through and less than `limit` go on.
+    """Admits the provider calls of a process when their circuit allows it and fewer than `limit` are in progress.
 
-    Who came first goes first; a call whose circuit is open keeps none to another provider waiting.
+    Calls start in order of arrival, but a call whose circuit is open does not block calls to other providers.
 
-    Not safe for threads: everything happens in one event loop.
+    This class is not thread-safe. Use it from one event loop.
     """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._running = 0
-        self._waiters: dict[_Waiter, None] = {}  # in order
+        self._waiters: dict[_Waiter, None] = {}  # an ordered set
         self._alarm: asyncio.TimerHandle | None = None
 
     def waiting(self, circuit: Circuit) -> int:
-        """Calls through that circuit that wait now."""
+        """Return the number of waiting calls for this circuit."""
         return sum(each.circuit is circuit for each in self._waiters)
 
     async def begin(self, circuit: Circuit, hold_seconds: float) -> int:
-        """Waits until a call may be made; who made it must `end` it.
+        """Wait until a call may start. The caller must call `end` afterwards.
 
         Args:
-            circuit: Of its provider.
-            hold_seconds: For so long it waits for an open circuit at most. The limit is no reason to give up.
+            circuit: The provider's circuit.
+            hold_seconds: Maximum wait for an open circuit. The wait for the concurrency limit has no timeout.
 
         Returns:
-            What the circuit wants to know when the call has ended.
+            The epoch to pass to the circuit when the call ends.
 
         Raises:
-            CircuitOpenError: The circuit was open for longer.
+            CircuitOpenError: The circuit stayed open for longer than `hold_seconds`.
         """
         waiter = _Waiter(circuit, asyncio.get_running_loop().create_future())
         self._waiters[waiter] = None
@@ -57,7 +57,7 @@ class Calls:
                     hold_seconds = _LOOK_SECONDS
             return waiter.turn.result()
         except BaseException:
-            if waiter.turn.done():  # its turn came in the same moment
+            if waiter.turn.done():  # the call was admitted at the same moment
                 circuit.give_back(waiter.turn.result())
                 self.end()
             raise
@@ -65,17 +65,17 @@ class Calls:
             self._waiters.pop(waiter, None)
 
     def end(self) -> None:
-        """One call less."""
+        """Release the slot of a finished call."""
         self._running -= 1
         self.pump()
 
     def resize(self, limit: int) -> None:
-        """Changes how many go on at a time; those that do are not interrupted."""
+        """Change the concurrency limit. Calls in progress are not interrupted."""
         self._limit = limit
         self.pump()
 
     def pump(self) -> None:
-        """Lets calls begin that wait, as far as their circuits and the limit allow."""
+        """Start as many waiting calls as their circuits and the limit allow."""
         if self._alarm is not None:
             self._alarm.cancel()
         retry_seconds = []

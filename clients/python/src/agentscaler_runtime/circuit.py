@@ -1,4 +1,4 @@
-"""Whether calls may be made: a breaker as such, without runs and metrics."""
+"""The state machine of a circuit breaker, independent of runs and metrics."""
 
 import time
 from collections import deque
@@ -8,7 +8,7 @@ from enum import IntEnum
 from agentscaler_runtime.errors import CircuitOpenError
 from agentscaler_runtime.settings import CircuitBreakerSettings
 
-WINDOW_CALLS = 30  # a minute of a busy pod holds so many good calls that an outage would take another minute to show
+WINDOW_CALLS = 30  # A busy pod makes so many good calls in a minute that an outage would take another minute to show
 _RETRY_HALF_OPEN_SECONDS = 1.0
 
 
@@ -21,7 +21,7 @@ class BreakerState(IntEnum):
 
 
 class _Window:
-    """Outcomes of finished calls, bounded by age and number."""
+    """Outcomes of finished calls, bounded by age and count."""
 
     def __init__(self, max_calls: int) -> None:
         self._max_calls = max_calls
@@ -35,7 +35,7 @@ class _Window:
             self._drop_oldest()
 
     def counts(self, since: float) -> tuple[int, int]:
-        """Calls that ended after that time, and the failures among them."""
+        """Return the number of calls that ended after `since`, and how many of them failed."""
         while self._outcomes and self._outcomes[0][0] <= since:
             self._drop_oldest()
         return len(self._outcomes), self._failures
@@ -46,14 +46,14 @@ class _Window:
 
 
 class Circuit:
-    """Stops calls while too many fail, then tries a few and resumes or stops again. Any call may be a trial.
+    """Rejects calls when too many fail, then allows a few trial calls and closes or opens again.
 
-    Results of calls that began before the last change of state change nothing: they are old news.
+    Any call can be a trial. Results of calls that started before the last state change are ignored.
 
     Args:
-        settings: Thresholds and times.
-        window_calls: The window holds at most so many of the latest calls, whatever their age.
-        clock: Seconds of a clock that never goes back.
+        settings: Thresholds and durations.
+        window_calls: Maximum number of recent calls in the sliding window.
+        clock: A monotonic clock, in seconds.
     """
 
     def __init__(
@@ -72,28 +72,28 @@ class Circuit:
         self._window = _Window(window_calls)
         self._epoch = 0
         self._opened_at = 0.0
-        self._trials_taken = 0  # reserved, under way or ended
+        self._trials_taken = 0  # reserved, in progress or finished
         self._trials_failed = 0
         self._trials_succeeded = 0
 
     @property
     def state(self) -> BreakerState:
-        """The state now; an open breaker whose wait is over is half-open."""
+        """The current state. An open breaker becomes half-open when its open period ends."""
         if self._state is BreakerState.OPEN and self._open_seconds_left() <= 0:
             self._enter(BreakerState.HALF_OPEN)
         return self._state
 
     def retune(self, settings: CircuitBreakerSettings) -> None:
-        """Puts other thresholds and times in force; state and window stay."""
+        """Apply new thresholds and durations. The state and the window are kept."""
         self._settings = settings
         if self._state is BreakerState.HALF_OPEN:
-            self._judge_trials()  # fewer trials may be asked for now than have ended already
+            self._judge_trials()  # the new number of trials may have been reached already
 
     def check(self) -> None:
-        """Whether a new run could make calls now.
+        """Check that a new run could make calls now.
 
         Raises:
-            CircuitOpenError: It could not.
+            CircuitOpenError: The breaker would reject the calls.
         """
         state = self.state
         if state is BreakerState.OPEN:
@@ -102,19 +102,19 @@ class Circuit:
             raise CircuitOpenError(_RETRY_HALF_OPEN_SECONDS)
 
     def take(self) -> int:
-        """Begins a call; half-open, it is a trial.
+        """Start a call. In the half-open state, it is a trial call.
 
         Returns:
-            The spell in which it began, for `learn` or `give_back`.
+            The epoch in which the call started, for `learn` or `give_back`.
 
         Raises:
-            CircuitOpenError: It may not be made.
+            CircuitOpenError: The call is rejected.
         """
         self.check()
         return self._begin()
 
     def learn(self, epoch: int, *, succeeded: bool) -> None:
-        """Takes note of how a call went that began in that spell."""
+        """Record the result of a call that started in this epoch."""
         if epoch != self._epoch:
             return
         if self._state is BreakerState.HALF_OPEN:
@@ -125,7 +125,7 @@ class Circuit:
             self._closed_call_ended(succeeded=succeeded)
 
     def give_back(self, epoch: int) -> None:
-        """Lets another call have the trial of one that has told nothing."""
+        """Release the trial slot of an inconclusive call."""
         if epoch == self._epoch and self._state is BreakerState.HALF_OPEN:
             self._trials_taken -= 1
 
@@ -138,7 +138,7 @@ class Circuit:
         now = self._clock()
         self._window.record(now, not succeeded)
         calls, failures = self._window.counts(now - self._settings.sliding_window_seconds)
-        # A window of fewer calls than the minimum would never open.
+        # If the window is smaller than the minimum number of calls, the breaker must still be able to open.
         enough = calls >= min(self._settings.minimum_number_of_calls, self._window_calls)
         if enough and failures * 100 >= self._settings.failure_rate_threshold_percent * calls:
             self._enter(BreakerState.OPEN)
@@ -146,7 +146,7 @@ class Circuit:
     def _judge_trials(self) -> None:
         trials = self._settings.permitted_calls_in_half_open_state
         bar = self._settings.failure_rate_threshold_percent * trials
-        # The verdict comes as soon as the trials that are left cannot change it: no call is wasted on a lost cause.
+        # Decide as soon as the remaining trials cannot change the result, so that no call is wasted.
         if self._trials_failed * 100 >= bar:
             self._enter(BreakerState.OPEN)
         elif (trials - self._trials_succeeded) * 100 < bar:

@@ -1,11 +1,11 @@
-"""What the runtime raises."""
+"""Exceptions of the runtime."""
 
 from enum import StrEnum
 from typing import Final
 
 
 class RejectReason(StrEnum):
-    """Why a run was refused; the label `reason` of `agent_rejected_total`."""
+    """Why a run was rejected. It is the `reason` label of `agent_rejected_total`."""
 
     QUEUE_FULL = "queue_full"
     MEMORY = "memory"
@@ -22,12 +22,12 @@ _CAUSES: Final = {
 
 
 class RejectedError(Exception):
-    """A run was refused before it got a worker. Nothing was started: the caller may try again elsewhere.
+    """A run was rejected before it started, so the client can safely retry it on another pod.
 
     Attributes:
-        reason: Why it was refused.
+        reason: Why the run was rejected.
         message: The reason as a sentence, for the body of an error response.
-        retry_after_seconds: When another attempt makes sense, in seconds; fit for the header `Retry-After`.
+        retry_after_seconds: Suggested delay before a retry, for the `Retry-After` header.
     """
 
     def __init__(self, reason: RejectReason, retry_after_seconds: float) -> None:
@@ -38,10 +38,10 @@ class RejectedError(Exception):
 
 
 class CircuitOpenError(Exception):
-    """The circuit breaker refused an upstream call; nothing was sent.
+    """The circuit breaker rejected an upstream call. The call was not sent.
 
     Attributes:
-        retry_after_seconds: When the breaker may let a call through, in seconds.
+        retry_after_seconds: Time until the breaker may allow a call.
     """
 
     def __init__(self, retry_after_seconds: float) -> None:
@@ -50,4 +50,4 @@ class CircuitOpenError(Exception):
 
 
 class TuningError(ValueError):
-    """A `tuning.json` is not JSON or breaks the schema; the message names the key and the mend."""
+    """`tuning.json` is not valid JSON or violates the schema. The message names the key and the expected value."""

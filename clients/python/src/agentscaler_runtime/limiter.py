@@ -1,4 +1,4 @@
-"""Workers: how many runs go on at a time."""
+"""The limit on concurrent runs, and its queue."""
 
 import asyncio
 import time
@@ -20,20 +20,20 @@ class _Waiter:
 
 
 class WorkerLimiter:
-    """A bounded first-in first-out queue in front of a number of workers that can change at any time.
+    """A bounded FIFO queue in front of a concurrency limit that can change at any time.
 
-    Not safe for threads: everything happens in one event loop.
+    This class is not thread-safe. Use it from one event loop.
 
     Args:
-        limit: Workers.
-        queue_size: Runs that may wait at a time.
-        metrics: Where the waits are measured.
-        may_start: Asked before each start, with the number of runs that go on (and, in a pod of several processes, when
-            the last one started); a no leaves the run waiting until the next `pump`.
-        clock: Seconds of a clock that never goes back.
+        limit: Maximum number of concurrent runs.
+        queue_size: Maximum number of waiting runs.
+        metrics: Receives the queue waits.
+        may_start: Called before each start with the number of runs in flight and, in a pod with several processes, the
+            time of the last start. If it returns False, the run waits until the next `pump`.
+        clock: A monotonic clock, in seconds.
 
     Attributes:
-        pod: Where the workers come from if other processes take them, too; the limit is then that of the pod.
+        pod: Set if several processes share the workers. The limit then applies to the whole pod.
     """
 
     def __init__(
@@ -61,30 +61,30 @@ class WorkerLimiter:
 
     @property
     def limit(self) -> int:
-        """Workers in force."""
+        """The current limit on concurrent runs."""
         return self._limit
 
     @property
     def running(self) -> int:
-        """Runs that have a worker now; above the limit only while runs from before a shrink go on."""
+        """The number of runs in flight. It exceeds the limit only while runs from before a reduction finish."""
         return self._running
 
     @property
     def waiting(self) -> int:
-        """Runs that wait for a worker now."""
+        """The number of runs waiting for a worker."""
         return len(self._waiters)
 
     async def acquire(self) -> float:
-        """Waits for a worker; who gets one must `release` it.
+        """Wait for a worker. The caller must `release` it afterwards.
 
         Returns:
             The wait in seconds. It is exactly 0 if a worker was free.
 
         Raises:
-            RejectedError: The queue is full, or the run was refused while it waited.
+            RejectedError: The queue is full, or the run was rejected while it waited.
         """
         arrived_at = self._clock()
-        # Who waits already comes first, even if a worker is free while memory is short.
+        # Queued runs go first. They can be waiting for memory while a worker is free.
         if not self._waiters and self._takes_worker(arrived_at, waits=False):
             self._start()
             self._metrics.queue_wait.observe(0.0)
@@ -104,24 +104,24 @@ class WorkerLimiter:
         return wait_seconds
 
     def release(self) -> None:
-        """Gives a worker back."""
+        """Release a worker."""
         self._running -= 1
         if self._running == 0:
             self._idle.set()
-        self._metrics.refresh()  # before another process takes the worker: a scrape must not find both
+        self._metrics.refresh()  # before another process takes the worker, or a scrape could count it twice
         if self.pod is not None:
             self.pod.give_worker()
         self.pump()
 
     def resize(self, limit: int) -> None:
-        """Changes the number of workers; more start waiting runs at once, fewer let the running ones finish."""
+        """Change the limit. A higher limit starts waiting runs at once, and a lower one lets runs in flight finish."""
         self._limit = limit
         self.pump()
 
     def pump(self) -> None:
-        """Starts runs that wait, as far as workers and `may_start` allow."""
+        """Start as many waiting runs as the limit and `may_start` allow."""
         while self._waiters:
-            if self._waiters[0].turn.done():  # cancelled, and its task has not come round to say so
+            if self._waiters[0].turn.done():  # canceled, but its task has not handled that yet
                 self._waiters.popleft()
             elif self._takes_worker(self._waiters[0].arrived_at, waits=True):
                 waiter = self._waiters.popleft()
@@ -131,15 +131,15 @@ class WorkerLimiter:
                 return
 
     def refuse_waiting(self, reason: RejectReason, retry_after_seconds: float, *, arrived_until: float) -> None:
-        """Refuses the runs that wait and arrived no later than that time of the clock."""
+        """Reject the waiting runs that arrived at or before `arrived_until`."""
         while self._waiters and self._waiters[0].arrived_at <= arrived_until:
             turn = self._waiters.popleft().turn
             if not turn.done():
                 turn.set_exception(RejectedError(reason, retry_after_seconds))
 
     async def wait_idle(self) -> None:
-        """Returns once nothing runs."""
-        while self._running:  # who waited may have started in the moment in which the last one ended
+        """Wait until no run is in flight."""
+        while self._running:  # a waiting run may have started just as the last one ended
             await self._idle.wait()
 
     def _takes_worker(self, arrived_at: float, *, waits: bool) -> bool:
@@ -160,7 +160,7 @@ class WorkerLimiter:
     def _give_up(self, waiter: _Waiter) -> None:
         turn = waiter.turn
         if turn.done() and not turn.cancelled():
-            # Its turn came in the same moment: hand the worker on. A refusal (an exception) needs nothing.
+            # The run got a worker as it was canceled, so release the worker. A rejected run has none.
             if turn.exception() is None:
                 self.release()
         elif waiter in self._waiters:

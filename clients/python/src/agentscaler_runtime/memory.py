@@ -1,4 +1,4 @@
-"""Memory: how much is used, and the gate that lets no run start when it is short."""
+"""Memory measurement, and the admission check that delays runs when memory is low."""
 
 import ctypes
 import gc
@@ -23,11 +23,11 @@ _SPREADS = 2.0
 
 @dataclass(frozen=True)
 class MemoryBudget:
-    """A limit and the way to measure what counts against it.
+    """A memory limit and a function that measures the usage that counts against it.
 
     Attributes:
-        limit_bytes: Where the kernel or the user draws the line.
-        used_bytes: Measures now; None when it cannot be measured.
+        limit_bytes: The limit set by the cgroup or the user.
+        used_bytes: Returns the current usage, or None if it cannot be measured.
     """
 
     limit_bytes: int
@@ -35,7 +35,7 @@ class MemoryBudget:
 
 
 def resident_bytes(pid: int | str = "self") -> int | None:
-    """Resident memory of a process in bytes, by default of this one; None where there is no /proc."""
+    """Return the resident memory of a process (by default this one) in bytes, or None if /proc is unavailable."""
     try:
         return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES
     except OSError:
@@ -45,16 +45,16 @@ def resident_bytes(pid: int | str = "self") -> int | None:
 def cgroup_budget(
     root: Path = Path("/sys/fs/cgroup"), membership: Path = Path("/proc/self/cgroup")
 ) -> MemoryBudget | None:
-    """The limit of the container, from cgroup v2 or v1.
+    """Return the container's memory budget from cgroup v2 or v1.
 
-    Held against it is the working set: usage without the page cache that the kernel can take back.
+    Usage is the working set, which excludes the page cache that the kernel can reclaim.
 
     Args:
-        root: Where cgroups are mounted.
-        membership: The kernel's list of this process's cgroups.
+        root: Mount point of the cgroup file system.
+        membership: The file that lists this process's cgroups.
 
     Returns:
-        None: there is no limit, or it cannot be read.
+        The budget, or None if there is no limit or it cannot be read.
     """
     try:
         lines = membership.read_text().splitlines()
@@ -70,7 +70,7 @@ def cgroup_budget(
             mount = root
         else:
             continue
-        # Inside a container the cgroup is mounted as the root itself, whatever the kernel's list says.
+        # In a container, the process's cgroup is mounted as the root, whatever path the list gives.
         for directory in (mount / path.lstrip("/"), mount):
             budget = _budget_of(directory, *names)
             if budget is not None:
@@ -104,17 +104,17 @@ def _read_number(path: Path) -> int | None:
 
 
 def give_back() -> None:
-    """Gives memory that nobody uses any more back to the kernel. It takes a while where there are many objects."""
-    gc.collect()  # where little runs, little is allocated, and the collector of cycles would not start by itself
-    with suppress(AttributeError, OSError, TypeError):  # glibc has it; others need it less
+    """Return unused memory to the kernel. This can be slow if there are many objects."""
+    gc.collect()  # an idle process allocates too little to trigger the cycle collector
+    with suppress(AttributeError, OSError, TypeError):  # only glibc has malloc_trim, and other libraries need it less
         ctypes.CDLL(None).malloc_trim(0)
 
 
 class RunLaw:
-    """What memory grows by with each run: a line through the measurements of the last seconds, older ones fading.
+    """Estimates the memory per run by linear regression over recent measurements, with exponential decay.
 
     Args:
-        clock: Seconds of a clock that never goes back.
+        clock: A monotonic clock, in seconds.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -124,7 +124,7 @@ class RunLaw:
         self._per_run = self._above = 0.0
 
     def observe(self, running: int, used_bytes: int) -> None:
-        """One measurement: so many runs, so many bytes."""
+        """Add one measurement of the runs in flight and the memory in use."""
         now = self._clock()
         elapsed = now - self._at
         fade = math.exp(-elapsed / _FADE_SECONDS)
@@ -141,7 +141,7 @@ class RunLaw:
         variance = self._xx / self._n - mean_running**2
         if variance >= _LEAST_VARIANCE:
             self._per_run = max(0.0, (self._xy / self._n - mean_running * mean_bytes) / variance)
-        else:  # a steady number of runs does not tell, which is no reason to forget at once
+        else:  # constant concurrency gives no slope, so let the last estimate decay slowly
             self._per_run *= 0.5 ** (elapsed / _FORGET_SECONDS)
         self._above = max(0.0, used_bytes - self._line(running))
 
@@ -149,19 +149,19 @@ class RunLaw:
         return self._y / self._n + self._per_run * (running - self._x / self._n)
 
     def expected_bytes(self, running: int, used_bytes: int) -> float:
-        """What will be used once one more run and all `running` ones have taken what a run takes.
+        """Return the expected usage once the `running` runs and one more have allocated their memory.
 
-        It is `used_bytes` while the measurements do not tell: too few, or all with the same number of runs.
+        Without an estimate (too few measurements, or all at the same concurrency), this is `used_bytes`.
         """
         if self._n < _ENOUGH_SAMPLES:
             return used_bytes
-        # What stood above the line at the last measurement is no run's, and the runs since then come on top of it.
+        # The last residual is not caused by runs, so runs that started since then add to it.
         return max(used_bytes, self._line(running) + self._above) + self._per_run
 
     def unlikely_bytes(self, running: int) -> float:
-        """What one more run beside `running` ones will hardly exceed: the line and twice the spread about it.
+        """Return an upper estimate of the usage with one more run: the regression plus two standard deviations.
 
-        0 while they do not tell.
+        The result is 0 if there are too few measurements.
         """
         if self._n < _ENOUGH_SAMPLES:
             return 0.0
@@ -172,17 +172,16 @@ class RunLaw:
 
 
 class MemoryGate:
-    """Lets no run start that would take memory above the high-water mark.
+    """Admits a run only if it will not take memory use above the high-water mark.
 
-    A run takes its memory only after it started. So what the runs that go on will still take is counted as taken, as
-    far as it is known what a run takes; and where they stray far, twice their spread must fit below the limit. After
-    the gate was shut, runs start one at a time for a while: a whole queue let go at once would be past the limit before
-    it could be measured.
+    A run allocates memory only after it starts, so the check includes the expected growth of the runs in flight. If
+    usage varies widely, two standard deviations must also fit below the limit. After a period above the mark, runs
+    start one at a time for a while, because a whole queue would exceed the limit before the next measurement.
 
     Args:
-        budget: What is limited; None: the gate is always open.
-        high_water_percent: The mark, in percent of the limit.
-        clock: Seconds of a clock that never goes back.
+        budget: The memory limit, or None to admit every run.
+        high_water_percent: The high-water mark, in percent of the limit.
+        clock: A monotonic clock, in seconds.
     """
 
     def __init__(
@@ -200,29 +199,29 @@ class MemoryGate:
 
     @property
     def limit_bytes(self) -> int | None:
-        """The limit in force; None: no limit is known."""
+        """The memory limit, or None if none is known."""
         return None if self._budget is None else self._budget.limit_bytes
 
     @property
     def shut_since(self) -> float | None:
-        """Since what time of the clock memory is above the mark; None: it is below. As of the last measurement."""
+        """The time since which usage has been above the mark, or None if the last measurement was below it."""
         return self._shut_since
 
     def measure(self, running: int) -> None:
-        """Measures memory while so many runs go on. To be called a few times a second, at any number of runs."""
+        """Measure memory use at this concurrency. Call this a few times a second, even with no runs in flight."""
         used = self._used_bytes()
         if used is not None:
             self._law.observe(running, used)
             self._note(used)
 
     def may_start(self, running: int, started_at: float = -math.inf) -> bool:
-        """Whether one more run may start beside the `running` ones; the caller then starts it.
+        """Return whether one more run may start. If so, the caller must start it.
 
-        What nobody runs beside may always start below the mark: else one odd measurement could stop all work.
+        Below the mark, a single run may always start. Otherwise one outlier could stop all work.
 
         Args:
-            running: Runs that go on.
-            started_at: When another process started the last one, by the same clock.
+            running: Number of runs in flight.
+            started_at: When another process last started a run, on the same clock.
         """
         used = self._used_bytes()
         if self._budget is None or used is None:
@@ -247,7 +246,7 @@ class MemoryGate:
         return self._budget.limit_bytes * self._high_water_percent / 100
 
     def _note(self, used_bytes: int) -> bool:
-        """Notes whether memory is below the mark."""
+        """Record and return whether usage is below the mark."""
         now = self._clock()
         if used_bytes > self._mark_bytes():
             if self._shut_since is None:

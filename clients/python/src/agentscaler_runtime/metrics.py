@@ -1,4 +1,4 @@
-"""The metrics of the contract (docs/reference/agent-contract.md)."""
+"""The metrics of the agent contract."""
 
 import math
 import os
@@ -21,26 +21,26 @@ BUCKETS_SECONDS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 1
 
 
 Together = Literal["livesum", "livemax", "livemin"]
-"""What a gauge of several processes tells: of those that live, the sum, the most or the least."""
+"""How a gauge is aggregated over the live processes: sum, maximum or minimum."""
 
 
 def shared_directory() -> Path | None:
-    """Where the processes of a pod put their metrics together; None: there is one process."""
-    # prometheus_client has chosen when it was imported; what the environment says since then does not count.
+    """Return the directory in which the processes of a pod share metrics, or None in single-process mode."""
+    # prometheus_client picks its mode at import. Later changes to the environment have no effect.
     if values.ValueClass is values.MutexValue:
         return None
     return Path(os.environ["PROMETHEUS_MULTIPROC_DIR"]).absolute()
 
 
 class Metrics:
-    """One process's metrics, each series there from the start. A scrape tells those of all processes that share them.
+    """The metrics of one process. All series exist from the start. In multiprocess mode, a scrape covers all processes.
 
     Args:
-        registry: Where they are registered; default: a new registry.
-        of_process: Whether memory and CPU of this process are among them.
+        registry: The registry to use. By default, a new one is created.
+        of_process: Whether to export the memory and CPU use of this process.
 
     Attributes:
-        registry: Where they are registered.
+        registry: The registry that holds the metrics.
     """
 
     def __init__(self, registry: CollectorRegistry | None = None, *, of_process: bool = True) -> None:
@@ -52,7 +52,7 @@ class Metrics:
         self._followed: dict[Gauge, Callable[[], float]] = {}
         self.registry = registry or CollectorRegistry(auto_describe=True)
         if of_process:
-            with suppress(ValueError):  # the registry has one already, as prometheus_client's global one does
+            with suppress(ValueError):  # the registry already has one, as the global registry does
                 ProcessCollector(registry=self.registry)
         self.requests = self._counter(
             "agent_requests", "Completed runs, by status. Rejected runs are not included.", "status"
@@ -108,7 +108,7 @@ class Metrics:
             self._share_process_metrics()
 
     def follow(self, gauge: Gauge, value: Callable[[], float]) -> None:
-        """Has a gauge tell what a function returns."""
+        """Make a gauge report the value of a function."""
         if self._shared is None:
             gauge.set_function(value)
             return
@@ -116,9 +116,9 @@ class Metrics:
         self._say_nothing()
 
     def serve(self, serves: bool) -> None:
-        """Whether this process serves. One that does not adds nothing to what its pod tells.
+        """Set whether this process is serving. A process that is not serving adds nothing to the pod's gauges.
 
-        It may never do so: the parent of the processes that serve has often made a runtime as they have.
+        A parent process often creates a runtime before it forks its workers, and never serves itself.
         """
         self._serves = serves
         self.refresh()
@@ -126,13 +126,13 @@ class Metrics:
             self._say_nothing()
 
     def refresh(self) -> None:
-        """Writes down what a scrape of any process will tell of this one. Nothing to do where there is one only."""
+        """Write this process's gauges to the shared directory. Do nothing in single-process mode."""
         if self._shared is None or not self._serves:
             return
         for gauge, value in self._followed.items():
             gauge.set(value())
         used = time.process_time()
-        self._cpu_seconds.inc(max(0.0, used - self._cpu_seconds_told))  # a fork begins with none
+        self._cpu_seconds.inc(max(0.0, used - self._cpu_seconds_told))  # a forked process starts at zero
         self._cpu_seconds_told = used
 
     def _say_nothing(self) -> None:
@@ -140,7 +140,7 @@ class Metrics:
             gauge.set(math.inf if gauge is self.applied_generation else 0)
 
     def render(self) -> bytes:
-        """The body of a scrape, in the format that `CONTENT_TYPE` names."""
+        """Return the response body for a scrape, in the format of `CONTENT_TYPE`."""
         if self._shared is None:
             return generate_latest(_WithoutCreated(self.registry))
         together = CollectorRegistry()
@@ -148,7 +148,7 @@ class Metrics:
         return generate_latest(together)
 
     def _share_process_metrics(self) -> None:
-        """Those that the client library measures are of one process only."""
+        """Export CPU and memory summed over all processes. The client library measures only one."""
         self._cpu_seconds = Counter("process_cpu_seconds", "CPU time of all processes.", registry=None)
         resident = Gauge(
             "process_resident_memory_bytes",
@@ -166,13 +166,13 @@ class Metrics:
 
 
 class _WithoutCreated(Collector):
-    """A registry without the `_created` series, which the text format turns into many gauges of no use."""
+    """A registry without the `_created` series, which the text format would turn into many useless gauges."""
 
     def __init__(self, registry: CollectorRegistry) -> None:
         self._registry = registry
 
     def collect(self) -> Iterable[Metric]:
         for metric in self._registry.collect():
-            if metric.type != "gauge":  # a gauge may well be called so, say `tickets_created`
+            if metric.type != "gauge":  # a gauge can have such a name, for example `tickets_created`
                 metric.samples = [each for each in metric.samples if each.name != f"{metric.name}_created"]
             yield metric

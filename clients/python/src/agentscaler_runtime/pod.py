@@ -1,8 +1,8 @@
-"""The processes of one pod, which carry out together what was ordered for the pod.
+"""Coordination between the processes of one pod.
 
-A server may answer with several processes (uvicorn, gunicorn, Celery), each with a runtime, and the settings are those
-of the pod. All processes have an entry in one small table, a file. The kernel frees the lock on an entry when its
-process dies, however it dies, and the others count without it from then on.
+A server can have several processes (uvicorn, gunicorn, Celery), each with a runtime, while settings apply to the whole
+pod. Each process locks its own entry in a small shared file. The kernel releases the lock when the process exits for
+any reason, and the other processes then stop counting it.
 """
 
 import fcntl
@@ -22,33 +22,33 @@ from prometheus_client.multiprocess import mark_process_dead
 _TABLE = "agentscaler-processes"
 _FORM = struct.Struct("=qqqddd")
 _MOST_PROCESSES = 1024
-_ASKED_SECONDS = 0.1  # who has not asked again for so long is busy with something else, or no longer waits
+_ASKED_SECONDS = 0.1  # a process that has not asked for this long is busy or no longer waiting
 
 
 class _Entry(NamedTuple):
     pid: int = 0
     running: int = 0
     cache_bytes: int = 0
-    """What its cache may hold."""
+    """The size limit of this process's cache."""
     started_at: float = -math.inf
-    """When it last started a run. This and the other times are of the machine's monotonic clock."""
+    """When the process last started a run. All times are on the machine's monotonic clock."""
     arrived_at: float = math.inf
-    """When the first of the runs came that wait in it."""
+    """When the oldest waiting run of the process arrived."""
     asked_at: float = -math.inf
-    """When it last asked for a worker for that run, in vain."""
+    """When the process last failed to get a worker for that run."""
 
 
 class Pod:
-    """This process among those of its pod. Workers are the pod's: whoever has waited longest gets the next free one.
+    """This process's view of its pod. Workers are shared, and the longest-waiting run gets the next free one.
 
     Args:
-        directory: Where the table is; all processes of the pod, and no others, name the same one.
+        directory: Directory of the process table. All processes of the pod, and no others, must use the same one.
     """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._file = os.open(directory / _TABLE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
-        self._threads = Lock()  # the kernel's locks keep processes apart, not threads
+        self._threads = Lock()  # file locks exclude other processes, but not other threads
         self._place = -1
         self._own = _Entry(os.getpid())
         self._seen: tuple[_Entry, ...] = ()
@@ -59,13 +59,13 @@ class Pod:
             self._write(self._own)
 
     def take_worker(self, arrived_at: float, limit: int, may_start: Callable[..., bool], *, waits: bool) -> bool:
-        """Takes one of the pod's workers for a run, if one is free and nobody has waited longer.
+        """Take one of the pod's workers, if one is free and no other run has waited longer.
 
         Args:
-            arrived_at: When the run came.
-            limit: Workers of the pod.
-            may_start: Has the last word; is told how many runs go on in the pod, and when the last one started.
-            waits: Whether the run waits for the next free worker if it gets none now.
+            arrived_at: When the run arrived.
+            limit: The worker limit of the pod.
+            may_start: Can veto the start. It gets the pod's runs in flight and the time of the last start.
+            waits: Whether the run is queued for the next free worker if it gets none now.
         """
         with self._others() as others:
             now = time.monotonic()
@@ -84,12 +84,12 @@ class Pod:
             return False
 
     def give_worker(self) -> None:
-        """Gives one back."""
+        """Release a worker."""
         with self._others():
             self._write(self._own._replace(running=self._own.running - 1))
 
     def share_of_cache(self, max_bytes: int) -> int:
-        """What the cache of this process may hold of the pod's bytes; it grows only by what others have given up."""
+        """Return this process's share of the pod's cache size. It grows only after other processes have shrunk."""
         with self._others() as others:
             each, rest = divmod(max_bytes, len(others) + 1)
             fair = each + (sum(place < self._place for place, _ in others) < rest)
@@ -100,17 +100,17 @@ class Pod:
 
     @property
     def running_elsewhere(self) -> int:
-        """Runs that went on in the other processes when the table was last read."""
+        """The runs in flight in the other processes when the table was last read."""
         return sum(each.running for each in self._seen)
 
     @property
     def pids(self) -> list[int]:
-        """The processes that lived then, this one first."""
+        """The live processes when the table was last read, with this one first."""
         return [each.pid for each in (self._own, *self._seen)]
 
     @contextmanager
     def _others(self) -> Iterator[list[tuple[int, _Entry]]]:
-        """The entries of the other living processes with their places, while nobody else reads or writes the table."""
+        """Lock the table and yield the entries of the other live processes with their positions."""
         with self._threads:
             self._lock(-1, fcntl.LOCK_EX)
             try:
@@ -125,7 +125,7 @@ class Pod:
                 self._lock(-1, fcntl.LOCK_UN)
 
     def _lives(self, place: int, entry: _Entry) -> bool:
-        """Whether the owner of an entry lives; what a dead one has left is cleared away."""
+        """Return whether the process of an entry is alive. If it is not, clear its entry and its metrics."""
         try:
             self._lock(place, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
@@ -137,7 +137,7 @@ class Pod:
         return False
 
     def _measured_anew(self, pid: int) -> bool:
-        """Whether a new process has the number of a dead one, as after a restart of the container, and its files."""
+        """Return whether a new process reuses this PID and its metric files, for example after a container restart."""
         with suppress(OSError):
             return str(self._directory) in Path(f"/proc/{pid}/maps").read_text()
         return False
@@ -147,17 +147,17 @@ class Pod:
         os.pwrite(self._file, _FORM.pack(*entry), (self._place + 1) * _FORM.size)
 
     def _lock(self, place: int, how: int) -> None:
-        """Locks the first byte of an entry; the place -1 stands for the whole table."""
+        """Lock the first byte of an entry. Position -1 locks the whole table."""
         fcntl.lockf(self._file, how, 1, (place + 1) * _FORM.size)
 
 
 @cache
 def joined(directory: Path, pid: int) -> Pod:
-    """This process's place in its pod, taken at the first call and kept as long as the process lives.
+    """Join the pod on the first call, and return the same `Pod` for the life of the process.
 
     Args:
         directory: See `Pod`.
-        pid: Of this process: a fork is another one.
+        pid: The current PID, so that a forked process joins separately.
     """
     assert pid == os.getpid()
     return Pod(directory)

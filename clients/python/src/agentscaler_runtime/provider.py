@@ -1,4 +1,4 @@
-"""One model provider, as the runs of this process see it."""
+"""A model provider with its own circuit breaker."""
 
 import asyncio
 import time
@@ -14,18 +14,18 @@ from agentscaler_runtime.upstream import UpstreamErrorKind, kind_of_status
 HOLD_SECONDS: Final = 60.0
 _LATELY_SECONDS: Final = 60.0
 _SLOW_SECONDS: Final = 5.0
-"""A call that has no answer by then may well be a long one, and is no reason to keep all others waiting."""
+"""A trial call without a response after this time may just be long, so it stops blocking other trial calls."""
 _PAUSE_SECONDS: Final = (0.5, 1.0, 2.0)
 _AWAY: Final = frozenset({502, 503, 504, 529})
-"""With these a provider speaks of itself; 500 may be about the call alone. 529 is Anthropic's "overloaded"."""
+"""Statuses that indicate a provider outage. 500 may concern only one call. 529 is Anthropic's "overloaded"."""
 
 
 class Call:
-    """One call that was let through.
+    """One admitted call.
 
     Attributes:
-        outcome: "success" or the `UpstreamErrorKind` of its failure; None if it says nothing about the provider.
-        gave_way: Whether it is no longer counted among the trials of a half-open breaker.
+        outcome: "success", the `UpstreamErrorKind` of the failure, or None if the call was inconclusive.
+        gave_way: Whether the call has released its trial slot in a half-open breaker.
     """
 
     def __init__(self, learn: Callable[[bool], None]) -> None:
@@ -35,9 +35,10 @@ class Call:
         self._answered = False
 
     def answered(self, status: int) -> None:
-        """Tells the HTTP status of the answer, for clients that raise nothing; best as soon as its head is there.
+        """Report the HTTP status, for clients that do not raise on errors. Call this as soon as the headers arrive.
 
-        The breaker hears it at once: a stream may go on for minutes, and others wait for what it shows.
+        The breaker records the status immediately, because a stream can last minutes while other calls wait for the
+        result.
         """
         self._answered = True
         if status < 400:
@@ -46,12 +47,12 @@ class Call:
             self.failed(kind_of_status(status))
 
     def failed(self, kind: UpstreamErrorKind | None) -> None:
-        """Tells that it failed; None: in a way that says nothing about the provider."""
+        """Report a failure. None means that the failure is not the provider's fault."""
         if kind is not None:
             self._take_note(kind.value)
 
     def went_well(self) -> None:
-        """Tells that it has ended without an exception."""
+        """Report that the call ended without an exception."""
         if not self._answered:
             self._take_note("success")
 
@@ -62,15 +63,15 @@ class Call:
 
 
 class Provider:
-    """A model provider with a circuit breaker of its own; `Runtime.provider` makes it.
+    """A model provider with its own circuit breaker. Create it with `Runtime.provider`.
 
     Args:
-        name: Of the provider.
-        circuit: Its breaker.
-        calls: Those to all providers.
-        metrics: Where calls and errors are counted.
-        classify: Says how a call failed; None for exceptions that say nothing about the provider.
-        runs: How many runs go on.
+        name: Name of the provider.
+        circuit: The provider's circuit breaker.
+        calls: The concurrency limit that all providers share.
+        metrics: Receives the calls and errors.
+        classify: Returns the kind of a failure, or None if the exception is not the provider's fault.
+        runs: Returns the number of runs in flight.
     """
 
     def __init__(
@@ -93,26 +94,26 @@ class Provider:
 
     @property
     def state(self) -> BreakerState:
-        """The state of its breaker."""
+        """The state of the provider's circuit breaker."""
         return self._circuit.state
 
     @property
     def held(self) -> int:
-        """Calls that wait now: for the breaker, or for other calls to end."""
+        """The number of calls that are waiting for the breaker or for the concurrency limit."""
         return self._calls.waiting(self._circuit)
 
     @asynccontextmanager
     async def call(self, *, hold_seconds: float = HOLD_SECONDS) -> AsyncIterator[Call]:
-        """One call, which goes on as long as the block. An exception that leaves it tells how the call failed.
+        """Make one call, which lasts until the block exits. An exception from the block is classified as its failure.
 
-        While the breaker is open the call waits: a run that has worked for an hour must not die of a provider that is
-        away for a minute. It also waits while as many calls go on as `tuning.json` allows.
+        The call waits while the breaker is open, so that a short outage does not fail a long run. It also waits while
+        the limit on concurrent calls in `tuning.json` is reached.
 
         Args:
-            hold_seconds: For so long it waits for the breaker at most.
+            hold_seconds: Maximum wait for an open breaker.
 
         Raises:
-            CircuitOpenError: The breaker was open for longer; nothing was sent.
+            CircuitOpenError: The breaker stayed open for longer. The call was not sent.
         """
         self._note_use()
         epoch = await self._calls.begin(self._circuit, hold_seconds)
@@ -137,16 +138,16 @@ class Provider:
             self._calls.end()
 
     def pause_seconds(self, attempt: int, status: int | None, headers: Mapping[str, str]) -> float | None:
-        """How long to wait before a call that failed is made again for its caller; None: the failure is the caller's.
+        """Return the delay before a failed call is retried, or None if the client should get the failure.
 
-        Clients try three times within seconds, and lose their work if a provider is away for longer. So their attempts
-        are saved while it is. Whoever makes a call again must know that its caller still waits, and was told nothing of
-        the answer. A 429 is always the caller's: it says when to come back.
+        SDKs make three attempts within seconds, so a longer outage would fail the run. Retrying for them preserves
+        their attempts. Retry only if the client is still waiting and has received no part of the response. Status 429
+        always goes to the client, because it says when to retry.
 
         Args:
-            attempt: How many times the call has failed before.
-            status: Of the answer; None if nobody was reached.
-            headers: Of the answer.
+            attempt: Number of earlier failures of this call.
+            status: Status of the response, or None if the connection failed.
+            headers: Headers of the response.
         """
         away = status is None or status in _AWAY or (status >= 500 and self.state is not BreakerState.CLOSED)
         if not away or headers.get("x-should-retry") == "false":
@@ -155,16 +156,16 @@ class Provider:
         return float(told if told.isdecimal() else 0) or _PAUSE_SECONDS[min(attempt, len(_PAUSE_SECONDS) - 1)]
 
     def check(self) -> None:
-        """Whether a new run makes sense: not if runs have used this provider lately, and would have to wait for it.
+        """Check that a new run would not have to wait for this provider, if runs have used it recently.
 
         Raises:
-            CircuitOpenError: They would.
+            CircuitOpenError: The run would have to wait.
         """
         if time.monotonic() - self._used_at < _LATELY_SECONDS:
             self._circuit.check()
 
     def _try_another(self, epoch: int, call: Call) -> None:
-        """Let another call be a trial, too, if this is one without an answer."""
+        """Release the trial slot of a call that has no response yet."""
         if call.outcome is None:
             call.gave_way = True
             self._circuit.give_back(epoch)

@@ -1,4 +1,4 @@
-"""Which requests to an agent are runs."""
+"""Selection of the requests that count as runs."""
 
 import re
 from collections.abc import Sequence
@@ -7,18 +7,18 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Runs:
-    """Which requests are runs. All others pass at once and are not counted.
+    """Selects the requests that are runs. Other requests are passed on immediately and are not counted.
 
     Attributes:
-        methods: HTTP methods in capitals.
-        paths: `*` stands for any characters; the query does not count.
+        methods: HTTP methods in upper case.
+        paths: Path patterns, in which `*` matches any characters. The query string is ignored.
     """
 
     methods: Sequence[str] = ("POST",)
     paths: Sequence[str] = ("/*",)
 
     def include(self, method: str, path: str, *, socket: bool = False) -> bool:
-        """Whether a request is a run. Of a WebSocket the path alone says so: its method is GET, whatever it is for."""
+        """Return whether a request is a run. A WebSocket is matched only by path, because its method is always GET."""
         return (socket or method in self.methods) and any(_pattern(each).fullmatch(path) for each in self.paths)
 
 

@@ -1,4 +1,4 @@
-"""The runtime: what an agent holds for as long as it serves."""
+"""The runtime, which an agent holds for as long as it serves."""
 
 import asyncio
 import logging
@@ -31,7 +31,7 @@ from agentscaler_runtime.watcher import SettingsFile
 SETTINGS_DIRECTORY_VARIABLE = "AGENTSCALER_SETTINGS_DIR"
 SETTINGS_DIRECTORY = "/etc/agentscaler"
 _POLL_SECONDS = 0.25
-_TURN_SECONDS = 0.02  # for so long at most a worker that another process gave back is free while runs wait
+_TURN_SECONDS = 0.02  # maximum delay before a waiting run takes a worker that another process released
 _GIVE_BACK_SECONDS = 5.0
 _RETRY_DRAINING_SECONDS = 1.0
 _RETRY_MEMORY_SECONDS = 5.0
@@ -51,7 +51,7 @@ class Run:
         self._failed = False
 
     def fail(self) -> None:
-        """Counts the run as an error although no exception leaves it, say because the error became an answer."""
+        """Count the run as an error without raising, for example because it returned an error response."""
         self._failed = True
 
     @property
@@ -61,38 +61,38 @@ class Run:
 
 
 class Runtime:
-    """Workers, cache, circuit breaker and memory gate of one agent process, retuned live from `tuning.json`.
+    """The concurrency limit, cache, circuit breaker and memory admission check of one agent process.
 
-    Use it as an async context manager: inside, the settings file is followed. Not safe for threads: everything
-    happens in one event loop.
+    Use it as an async context manager. Inside the context, it reloads its settings from `tuning.json`. It is not
+    thread-safe, so use it from one event loop.
 
-    Where PROMETHEUS_MULTIPROC_DIR names a directory, the processes that share it are one agent: workers, cache bytes
-    and memory are those of all of them together, and each of them renders the metrics of all.
+    Processes that share the directory in PROMETHEUS_MULTIPROC_DIR act as one agent. They share the workers, the cache
+    size and the memory limit, and each of them exports the metrics of all.
 
     Args:
-        settings_directory: Where `tuning.json` is; default: what AGENTSCALER_SETTINGS_DIR says, else /etc/agentscaler.
-        defaults: Settings in force where the file says nothing.
-        queue_size: Runs that may wait for a worker at a time.
-        memory_limit_bytes: Limit of the agent's resident memory; default: the container's, from its cgroup.
-        high_water_percent: Above this share of the limit no run starts.
-        memory_wait_seconds: How long a run may wait for memory before it is refused.
-        classify: Says how an upstream call failed; see `classify_error`.
-        breaker_window_calls: The window of each breaker holds at most so many calls.
-        drain_on_sigterm: Whether SIGTERM starts the drain; needs the main thread. It takes the signal away from a
-            server that stops by it.
-        drain_delay_seconds: For so long after a drain began runs are still admitted: whoever sends them needs a moment
-            to see that the pod is unready.
-        serve_while_draining: Whether runs are admitted until the last one has ended, beyond the delay, too. Right where
-            whoever sends them can be told to go elsewhere with each answer, as a proxy can.
-        runs_elsewhere: The runs are another process's, as behind a proxy: memory is not watched, and no metrics of this
-            process are exported, since they would be taken for those of the agent.
-        may_start: Asked before each start; while it says no, runs wait.
-        registry: Where the metrics are registered; default: a registry of its own.
+        settings_directory: Directory of `tuning.json`. Default: AGENTSCALER_SETTINGS_DIR, or /etc/agentscaler.
+        defaults: Settings for the keys that the file does not set.
+        queue_size: Maximum number of runs that wait for a worker.
+        memory_limit_bytes: Limit on the agent's resident memory. Default: the container's cgroup limit.
+        high_water_percent: No run starts while memory use is above this percentage of the limit.
+        memory_wait_seconds: How long a run may wait for memory before it is rejected.
+        classify: Classifies failed upstream calls. See `classify_error`.
+        breaker_window_calls: Maximum number of calls in the sliding window of each breaker.
+        drain_on_sigterm: Whether SIGTERM starts a drain. This requires the main thread, and replaces the server's own
+            SIGTERM handler.
+        drain_delay_seconds: How long runs are still admitted after a drain starts, because load balancers need time to
+            notice that the pod is unready.
+        serve_while_draining: Whether runs are admitted after that delay too, until the last one has finished. This
+            suits a proxy, which can close each connection after its response.
+        runs_elsewhere: Whether another process executes the runs, as with a proxy. Memory is then not checked, and
+            process metrics are not exported, because they would be mistaken for the agent's.
+        may_start: Called before each start. Runs wait while it returns False.
+        registry: The registry for the metrics. By default, a new one is created.
 
     Attributes:
-        metrics: The metrics of the contract.
+        metrics: The metrics of the agent contract.
         cache: The cache.
-        breaker: The circuit breaker of whatever runs call that is no `provider`.
+        breaker: The circuit breaker for upstream calls that do not use `provider`.
     """
 
     def __init__(
@@ -160,39 +160,39 @@ class Runtime:
 
     @property
     def settings(self) -> Settings:
-        """The settings in force."""
+        """The applied settings."""
         return self._settings
 
     @property
     def applied_generation(self) -> int:
-        """Generation of the settings in force; 0: no file was applied yet."""
+        """The generation of the applied settings, or 0 if no file has been applied."""
         return self._generation
 
     @property
     def memory_limit_bytes(self) -> int | None:
-        """The limit that the memory gate keeps; None: none is known, and the gate is always open."""
+        """The limit of the memory admission check, or None if no limit is known and the check is disabled."""
         return self._gate.limit_bytes
 
     @property
     def running(self) -> int:
-        """Runs that have a worker now."""
+        """The number of runs in flight."""
         return self._limiter.running
 
     @property
     def serves(self) -> bool:
-        """Whether it was entered and not left since, nor has its event loop ended."""
+        """Whether the runtime has been entered and not exited, and its event loop is still running."""
         return self._follower is not None and not self._follower.done()
 
     @property
     def ready(self) -> bool:
-        """Whether new runs are welcome: the answer of a readiness probe."""
+        """Whether the readiness probe should succeed."""
         return self.serves and not self._draining.is_set()
 
     async def __aenter__(self) -> Self:
         if self.serves:
             raise RuntimeError("This Runtime has already been entered. Create a new one.")
         if self._entered:
-            self.resume()  # as in tests, which start an application again and again
+            self.resume()  # tests often start the same application repeatedly
         shared = shared_directory()
         if shared is not None:
             self._pod = self._limiter.pod = joined(shared, os.getpid())
@@ -229,11 +229,11 @@ class Runtime:
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[Run]:
-        """One run: waits for a worker, and measures. An exception that leaves the block counts the run as an error.
+        """Wait for a worker and measure one run. If an exception leaves the block, the run counts as an error.
 
         Raises:
-            RejectedError: The run was refused; nothing was started.
-            RuntimeError: The runtime was not entered.
+            RejectedError: The run was rejected and did not start.
+            RuntimeError: The runtime has not been entered.
         """
         if not self._entered:
             raise RuntimeError("The runtime has not been started. Enter it first with `async with runtime:`.")
@@ -269,9 +269,9 @@ class Runtime:
         return run.queue_wait_seconds > 0 or self._limiter.waiting > 0
 
     def provider(self, name: str) -> Provider:
-        """The model provider of that name, with a circuit breaker of its own, made when it is first asked for.
+        """Return the model provider with this name, creating it with its own circuit breaker on first use.
 
-        Its calls wait while the breaker is open. New runs are refused meanwhile if runs have called it lately.
+        Its calls wait while the breaker is open. During that time, new runs are rejected if runs have used it recently.
         """
         if name not in self._providers:
             circuit = Circuit(self._settings.circuit_breaker, window_calls=self._breaker_window_calls)
@@ -282,7 +282,7 @@ class Runtime:
         return self._providers[name]
 
     def drain(self) -> None:
-        """Starts the shut-down: unready now; after the delay nothing more is admitted and what waits is refused."""
+        """Start a drain. Become unready now, and reject new and queued runs after the drain delay."""
         if self._draining.is_set():
             return
         self._draining.set()
@@ -293,7 +293,7 @@ class Runtime:
             self._shut_door()
 
     def resume(self) -> None:
-        """Takes a drain back: ready again, and runs are admitted. What was refused stays refused."""
+        """Cancel a drain, become ready and admit runs again. Runs that were rejected stay rejected."""
         if self._shutting is not None:
             self._shutting.cancel()
         if self._draining.is_set():
@@ -307,10 +307,11 @@ class Runtime:
             self._refuse_waiting(RejectReason.DRAINING, _RETRY_DRAINING_SECONDS, since=0.0)
 
     async def wait_drained(self, *, linger_seconds: float = 0.0) -> None:
-        """Returns when a drain was started, and not taken back, and the last run has ended.
+        """Wait until a drain has started, has not been canceled, and the last run has finished.
 
         Args:
-            linger_seconds: Least time from the first refusal: late callers get a refusal, not a closed port.
+            linger_seconds: Minimum time to keep serving after admission stops, so that late clients get a rejection
+                instead of a connection error.
         """
         while True:
             await self._shut.wait()
@@ -320,18 +321,18 @@ class Runtime:
                 return
 
     def render_metrics(self) -> bytes:
-        """The body of a scrape; its content type is `CONTENT_TYPE`."""
+        """Return the response body for a scrape. Its content type is `CONTENT_TYPE`."""
         return self.metrics.render()
 
     async def _admit(self) -> tuple[float, Reservation | None]:
         self._refuse_if_draining()
         try:
-            # An open breaker refuses at once: who waits for a worker to be told no has waited for nothing.
+            # Check the breakers first, so that a run does not queue only to be rejected.
             self._check_breakers()
             wait_seconds = await self._limiter.acquire()
             try:
                 self._check_providers()
-                return wait_seconds, self.breaker.reserve()  # it may have opened meanwhile
+                return wait_seconds, self.breaker.reserve()  # the breaker may have opened during the wait
             except CircuitOpenError:
                 self._limiter.release()
                 raise
@@ -355,7 +356,7 @@ class Runtime:
             await self._pause()
             try:
                 self._tick()
-            except Exception:  # a bug or an odd disk must not freeze the settings for the rest of the process's life
+            except Exception:  # a bug or a disk error must not freeze the settings permanently
                 logger.exception("Could not check or apply the settings. The runtime will retry.")
 
     async def _pause(self) -> None:
@@ -379,7 +380,7 @@ class Runtime:
         if shut_since is None or not self._limiter.waiting:
             return
         shut_seconds = time.monotonic() - shut_since
-        # While others run, their ends free memory; not soon enough if the runs that wait would be refused before.
+        # Runs in flight free memory when they finish, but that may be too late for the waiting runs.
         if running == 0 or shut_seconds > self._memory_wait_seconds / 2:
             self._relieve_memory()
         if shut_seconds > self._memory_wait_seconds:
@@ -390,7 +391,7 @@ class Runtime:
         if now - self._gave_back_at >= _GIVE_BACK_SECONDS:
             self._gave_back_at = now
             give_back()
-        else:  # step by step: the next measurement may find that it was enough
+        else:  # shrink in steps, because the next measurement may show that it was enough
             self.cache.shrink(self.cache.size_bytes // 2)
 
     def _refuse_waiting(self, reason: RejectReason, retry_after_seconds: float, *, since: float) -> None:
@@ -411,7 +412,7 @@ class Runtime:
         return max(1, settings.providers.max_concurrent_calls // processes)
 
     def _share_cache(self) -> None:
-        """Processes come and go, and with them the bytes for the cache of this one."""
+        """Recompute this process's share of the cache size, which changes as processes start and exit."""
         if self._pod is not None:
             self.cache.retune(self._cache_of(self._settings))
 
@@ -427,8 +428,8 @@ class Runtime:
             self._calls.resize(self._calls_of(settings))
             self._limiter.resize(settings.workers.max_concurrent)
         except BaseException:
-            self._file.forget()  # the next poll brings the same settings again
+            self._file.forget()  # so that the next poll returns the same settings again
             raise
         self._settings = settings
-        self._generation = tuning.generation  # last: it says that all of the above is in force
+        self._generation = tuning.generation  # set last, because it reports that everything was applied
         logger.info("Applied settings generation %s.", tuning.generation)

@@ -1,4 +1,4 @@
-"""The settings that can be tuned while an agent runs. Names, units and bounds are those of docs/tuning.schema.json."""
+"""The settings that can change at runtime. Names, units and ranges match docs/tuning.schema.json."""
 
 from dataclasses import dataclass, field, fields
 
@@ -9,16 +9,16 @@ def _bounded(default: int, minimum: int, maximum: int) -> int:
 
 @dataclass(frozen=True, kw_only=True)
 class _Section:
-    """Whole numbers, each within its bounds.
+    """A group of integer settings with ranges.
 
     Raises:
-        ValueError: A value is not a whole number or out of bounds.
+        ValueError: A value is not an integer or is out of range.
     """
 
     def __post_init__(self) -> None:
         for each in fields(self):
             value = getattr(self, each.name)
-            if type(value) is not int:  # bool is an int to Python, and 12.0 equals 12: neither is meant
+            if type(value) is not int:  # isinstance would accept bool
                 raise ValueError(f"{each.name} must be a whole number, not {value!r}")
             minimum, maximum = each.metadata["minimum"], each.metadata["maximum"]
             if not minimum <= value <= maximum:
@@ -27,10 +27,10 @@ class _Section:
 
 @dataclass(frozen=True, kw_only=True)
 class WorkerSettings(_Section):
-    """Concurrent runs.
+    """The concurrency limit.
 
     Attributes:
-        max_concurrent: Runs carried out at a time.
+        max_concurrent: Maximum number of concurrent runs.
     """
 
     max_concurrent: int = _bounded(8, 1, 10_000)
@@ -38,11 +38,11 @@ class WorkerSettings(_Section):
 
 @dataclass(frozen=True, kw_only=True)
 class CacheSettings(_Section):
-    """Cache bounds.
+    """Cache limits.
 
     Attributes:
-        max_bytes: Bytes held at most; 0 stores nothing.
-        ttl_seconds: Age in seconds at which an entry is no longer used.
+        max_bytes: Maximum size in bytes. 0 disables the cache.
+        ttl_seconds: Time to live of an entry.
     """
 
     max_bytes: int = _bounded(64 * 2**20, 0, 2**40)
@@ -51,14 +51,14 @@ class CacheSettings(_Section):
 
 @dataclass(frozen=True, kw_only=True)
 class CircuitBreakerSettings(_Section):
-    """When upstream calls stop and how they resume; words as in resilience4j.
+    """Circuit breaker settings, named as in resilience4j.
 
     Attributes:
-        failure_rate_threshold_percent: Share of failed calls in the window at which the breaker opens.
-        wait_duration_in_open_state_seconds: How long an open breaker refuses before it tries again, in seconds.
-        sliding_window_seconds: Age in seconds up to which finished calls count.
-        minimum_number_of_calls: Fewer calls than this in the window never open the breaker.
-        permitted_calls_in_half_open_state: Trial calls after the wait.
+        failure_rate_threshold_percent: Percentage of failed calls in the window at which the breaker opens.
+        wait_duration_in_open_state_seconds: How long the breaker stays open before it allows trial calls.
+        sliding_window_seconds: Maximum age of the calls in the window.
+        minimum_number_of_calls: Minimum number of calls in the window before the breaker can open.
+        permitted_calls_in_half_open_state: Number of trial calls.
     """
 
     failure_rate_threshold_percent: int = _bounded(50, 1, 100)
@@ -70,10 +70,10 @@ class CircuitBreakerSettings(_Section):
 
 @dataclass(frozen=True, kw_only=True)
 class ProviderSettings(_Section):
-    """Calls to model providers.
+    """Limits for calls to model providers.
 
     Attributes:
-        max_concurrent_calls: Calls under way at a time to all providers together.
+        max_concurrent_calls: Maximum number of concurrent calls to all providers together.
     """
 
     max_concurrent_calls: int = _bounded(10_000, 1, 10_000)
@@ -84,10 +84,10 @@ class Settings:
     """All settings of one agent process.
 
     Attributes:
-        workers: Concurrent runs.
-        cache: Cache bounds.
-        circuit_breaker: When upstream calls stop and how they resume.
-        providers: Calls to model providers.
+        workers: The concurrency limit.
+        cache: Cache limits.
+        circuit_breaker: Circuit breaker settings.
+        providers: Limits for calls to model providers.
     """
 
     workers: WorkerSettings = WorkerSettings()

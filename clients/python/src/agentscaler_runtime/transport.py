@@ -1,6 +1,6 @@
-"""Calls to model providers that wait for them and are counted: for clients on httpx, httpx2 and aiohttp.
+"""Adapters for httpx, httpx2 and aiohttp that count provider calls and hold them during an outage.
 
-Each host is a provider of its own.
+Each host is treated as a separate provider.
 """
 
 import math
@@ -16,19 +16,19 @@ from agentscaler_runtime.provider import HOLD_SECONDS
 from agentscaler_runtime.runtime import Runtime
 
 _OF_READ_TIMEOUT: Final = 0.5
-"""For so much of the client's time-out a call may wait, so that the rest is left for the answer."""
+"""The fraction of the client's timeout for which a call may be held. The rest is left for the response."""
 
 
 class Transport:
-    """A transport for `AsyncClient` of httpx and of httpx2, upon which the clients of OpenAI and Anthropic are built.
+    """A transport for the `AsyncClient` of httpx and httpx2, which the OpenAI and Anthropic SDKs use.
 
-    While a provider is ill its calls wait. When they have waited too long they are answered with status 503, upon which
-    these clients do not try again.
+    Calls are held during a provider outage. A call that is held for too long gets status 503, with a header that stops
+    these SDKs from retrying.
 
     Args:
-        runtime: Entered while calls are made.
-        inner: Sends the requests; default: an `AsyncHTTPTransport` of the client's own library.
-        hold_seconds: For so long a call waits at most, and for half of the client's read time-out.
+        runtime: The runtime, which must be entered while calls are made.
+        inner: The transport that sends the requests. Default: an `AsyncHTTPTransport` of the client's library.
+        hold_seconds: Maximum hold time. It is also limited to half of the client's read timeout.
     """
 
     def __init__(self, runtime: Runtime, inner: Any = None, *, hold_seconds: float = HOLD_SECONDS) -> None:
@@ -37,7 +37,7 @@ class Transport:
         self._hold_seconds = hold_seconds
 
     async def handle_async_request(self, request: Any) -> Any:
-        """Send a request when its provider takes it. The call lasts until its answer is closed."""
+        """Send a request when its provider admits it. The call lasts until the response is closed."""
         library = import_module(type(request).__module__.partition(".")[0])
         if self._inner is None:
             self._inner = library.AsyncHTTPTransport()
@@ -72,7 +72,7 @@ def _body_class(library: ModuleType) -> type[Any]:
     base: Any = library.AsyncByteStream
 
     class Body(base):  # type: ignore[misc]  # of the one library or the other
-        """The body of an answer, with which its call ends."""
+        """A response body that ends its call when it is closed."""
 
         def __init__(self, stream: Any, call: AsyncExitStack) -> None:
             self._stream = stream
@@ -96,11 +96,11 @@ def _body_class(library: ModuleType) -> type[Any]:
 def aiohttp_middleware(
     runtime: Runtime, *, hold_seconds: float = HOLD_SECONDS
 ) -> Callable[[Any, Callable[[Any], Awaitable[Any]]], Awaitable[Any]]:
-    """A middleware for `aiohttp.ClientSession(middlewares=...)`. A call lasts until the head of its answer is there.
+    """Return a middleware for `aiohttp.ClientSession(middlewares=...)`. A call lasts until its headers arrive.
 
     Args:
-        runtime: Entered while calls are made.
-        hold_seconds: For so long a call waits at most while its provider is ill; then `CircuitOpenError` is raised.
+        runtime: The runtime, which must be entered while calls are made.
+        hold_seconds: Maximum hold time during a provider outage. After it, the call raises `CircuitOpenError`.
     """
 
     async def handle(request: Any, send: Callable[[Any], Awaitable[Any]]) -> Any:

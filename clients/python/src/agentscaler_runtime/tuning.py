@@ -1,4 +1,4 @@
-"""`tuning.json`: from bytes to settings."""
+"""The parser for `tuning.json`."""
 
 import json
 from dataclasses import dataclass, fields, replace
@@ -13,20 +13,20 @@ from agentscaler_runtime.settings import (
     WorkerSettings,
 )
 
-MAX_BYTES = 64 * 1024  # a file of the operator has less than 1 KiB
-GENERATION_MAX = 2**53 - 1  # what every language's JSON numbers hold exactly
+MAX_BYTES = 64 * 1024  # the operator writes less than 1 KiB
+GENERATION_MAX = 2**53 - 1  # the largest integer that every JSON parser represents exactly
 
 _S = TypeVar("_S", WorkerSettings, CacheSettings, CircuitBreakerSettings, ProviderSettings)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Tuning:
-    """One valid `tuning.json`.
+    """A valid `tuning.json`.
 
     Attributes:
-        generation: The writer's number of this file.
-        settings: The file's values over the agent's defaults.
-        unknown_keys: Keys that this reader does not know, as paths with dots; they have no effect.
+        generation: The version number that the writer gave this file.
+        settings: The file's values merged over the agent's defaults.
+        unknown_keys: Dotted paths of the keys that this version ignores.
     """
 
     generation: int
@@ -35,14 +35,14 @@ class Tuning:
 
 
 def parse(content: bytes, defaults: Settings) -> Tuning:
-    """Reads a `tuning.json`; an absent key leaves the default.
+    """Parse a `tuning.json`. Absent keys keep their defaults.
 
     Args:
-        content: The file, UTF-8.
-        defaults: The agent's own settings.
+        content: The content of the file, in UTF-8.
+        defaults: The agent's default settings.
 
     Raises:
-        TuningError: The content is not JSON or breaks the schema.
+        TuningError: The content is not valid JSON or violates the schema.
     """
     if len(content) > MAX_BYTES:
         raise TuningError(f"the file is larger than {MAX_BYTES} bytes")
@@ -92,7 +92,7 @@ def _section(name: str, document: dict[str, Any], default: _S, unknown: list[str
 
 def _whole(path: str, value: Any) -> int:
     if isinstance(value, float) and value.is_integer():
-        return int(value)  # JSON knows one kind of number: 12.0 is 12
+        return int(value)  # JSON has one number type, so 12.0 is 12
     if type(value) is not int:
         raise TuningError(f"{path} must be a whole number, not {json.dumps(value)[:40]}")
     return value

@@ -1,10 +1,10 @@
-"""What an exception says about the upstream."""
+"""Classification of exceptions as upstream failures."""
 
 from enum import StrEnum
 
 
 class UpstreamErrorKind(StrEnum):
-    """How an upstream call failed; the label `kind` of `agent_upstream_errors_total`."""
+    """How an upstream call failed. It is the `kind` label of `agent_upstream_errors_total`."""
 
     RATE_LIMITED = "429"
     SERVER_ERROR = "5xx"
@@ -19,7 +19,7 @@ _CONNECTION_LOST = {
     "ClientConnectionError",  # aiohttp
     "TransportError",  # httpx
     "APIConnectionError",  # the OpenAI and Anthropic clients
-    # Cut in the middle of the answer, which these clients do not call a connection error:
+    # Truncated responses, which these clients do not report as connection errors:
     "ClientPayloadError",  # aiohttp
     "ChunkedEncodingError",  # requests
     "IncompleteRead",  # http.client
@@ -27,13 +27,13 @@ _CONNECTION_LOST = {
 
 
 def classify_error(error: Exception) -> UpstreamErrorKind | None:
-    """Sorts the exceptions of the usual HTTP clients and of the standard library.
+    """Classify an exception from a common HTTP client or the standard library.
 
-    An HTTP status is looked for in `status` (aiohttp), `status_code` (the OpenAI and Anthropic clients) and
+    The HTTP status is read from `status` (aiohttp), `status_code` (the OpenAI and Anthropic SDKs) or
     `response.status_code` (httpx, requests).
 
     Returns:
-        The kind; None for what says nothing about the upstream's health: any other status, any other exception.
+        The kind of failure, or None for any status or exception that does not indicate an unhealthy upstream.
     """
     response = getattr(error, "response", None)
     for status in (
@@ -43,18 +43,18 @@ def classify_error(error: Exception) -> UpstreamErrorKind | None:
     ):
         if isinstance(status, int) and status >= 400:
             return kind_of_status(status)
-    # Most clients have time-outs and lost connections of their own, which inherit nothing from the standard library.
+    # Most clients define timeout and connection errors that do not inherit from those of the standard library.
     names = {each.__name__ for each in type(error).__mro__}
     if isinstance(error, TimeoutError) or names & {"TimeoutException", "Timeout", "APITimeoutError"}:
         return UpstreamErrorKind.TIMEOUT
-    # asyncio raises a plain OSError for an unreachable host; FileNotFoundError and its like are not the upstream's.
+    # asyncio raises a plain OSError for an unreachable host. Subclasses such as FileNotFoundError are local errors.
     if type(error) is OSError or names & _CONNECTION_LOST:
         return UpstreamErrorKind.SERVER_ERROR
     return None
 
 
 def kind_of_status(status: int) -> UpstreamErrorKind | None:
-    """What an HTTP status says about the upstream; None: no failure of its own."""
+    """Return the kind of upstream failure that an HTTP status indicates, or None if it indicates none."""
     if status == 429:
         return UpstreamErrorKind.RATE_LIMITED
     return UpstreamErrorKind.SERVER_ERROR if status >= 500 else None

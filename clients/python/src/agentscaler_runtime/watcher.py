@@ -1,4 +1,4 @@
-"""The settings file on disk."""
+"""Polling of the settings file."""
 
 import fcntl
 import logging
@@ -16,45 +16,45 @@ logger = logging.getLogger("agentscaler_runtime")
 
 
 class SettingsFile:
-    """Reads `tuning.json` whenever it is polled and tells what is new.
+    """Reads `tuning.json` on each poll and reports changes.
 
-    It opens the file by its path each time and compares the content. That is cheap (one small file in memory), needs no
-    inotify, and cannot be fooled: neither by the `..data` symlink swap of a ConfigMap volume, which silences a watch on
-    the file, nor by equal sizes and times.
+    It opens the file by path and compares the content. This is cheap for one small file and needs no inotify. It also
+    detects changes that keep the size and the timestamp, and the `..data` symlink swap of a ConfigMap volume, which a
+    watch on the file would miss.
     """
 
     def __init__(self, directory: Path, defaults: Settings, metrics: Metrics) -> None:
         self._path = directory / FILE_NAME
         self._defaults = defaults
         self._metrics = metrics
-        self._seen: bytes | str | None = None  # the last content, or why it could not be read
+        self._seen: bytes | str | None = None  # the last content, or the read error
         self._claimed: int | None = None
 
     def claim(self) -> bool:
-        """Whether nobody else has claimed the directory; until `release` nobody else can."""
+        """Lock the directory until `release`. Return False if another process holds the lock."""
         self.release()
         try:
             self._claimed = os.open(self._path.parent, os.O_RDONLY | os.O_CLOEXEC)
             fcntl.flock(self._claimed, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             return False
-        except OSError:  # there is none, or the file system knows no locks
+        except OSError:  # the directory is missing, or the file system has no locks
             pass
         return True
 
     def release(self) -> None:
-        """Lets others claim the directory."""
+        """Release the lock on the directory."""
         if self._claimed is not None:
             os.close(self._claimed)
             self._claimed = None
 
     def poll(self) -> Tuning | None:
-        """The settings of a file that is new since the last poll; None: nothing new, no file, or a broken one."""
+        """Return the settings if the file has changed, or None if it is unchanged, missing or invalid."""
         try:
             with self._path.open("rb") as file:
                 content = file.read(MAX_BYTES + 1)
         except FileNotFoundError:
-            # Not an error: the mount is optional. What was seen is kept, so that the same file coming back is not news.
+            # The mount is optional. Keep the last content, so that the same file is not applied again if it returns.
             return None
         except OSError as error:
             self._broken(seen=str(error), why=str(error))
@@ -72,7 +72,7 @@ class SettingsFile:
         return tuning
 
     def forget(self) -> None:
-        """Makes the next poll bring what is there, also when it is not new."""
+        """Make the next poll return the file's settings even if they are unchanged."""
         self._seen = None
 
     def _broken(self, *, seen: bytes | str, why: str) -> None:
