@@ -1,7 +1,7 @@
 """The YAML examples in docs/ are accepted by the code that reads them.
 
-A block is one of: complete manifests, a fragment with `spec` or a container's `env` as its only key, chart values (first
-line `# values.yaml`), or a Prometheus configuration (first line `# prometheus.yml`).
+A block is one of: complete manifests, a fragment with `spec` or a container's `env` as its only key, chart values
+(first line `# values.yaml`), or a Prometheus configuration (first line `# prometheus.yml`).
 """
 
 from __future__ import annotations
