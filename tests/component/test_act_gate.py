@@ -101,7 +101,7 @@ async def test_an_address_that_may_come_from_elsewhere_is_asked_for(stage: Stage
     template["spec"]["containers"][0]["envFrom"] = [{"secretRef": {"name": "keys"}}]
     stage.apply(template=template, gate={"line": ["openai"]})
     await stage.until(lambda: stage.conditions().get("Stalled") == "True", "Stalled")
-    assert "write the address that it is to call into env" in stage.condition("Stalled")["message"]
+    assert "Set the base URL explicitly in env" in stage.condition("Stalled")["message"]
 
 
 async def test_the_calls_of_a_service_are_divided_over_its_pods(stage: Stage) -> None:
@@ -223,5 +223,5 @@ async def test_a_kubernetes_without_native_sidecars_is_told_and_gets_no_pods(
     monkeypatch.setattr(stage.api, "get", old)
     stage.apply(template=with_a_port(), gate={})
     await stage.until(lambda: stage.conditions().get("Stalled") == "True", "Stalled")
-    assert "this is 1.28: upgrade it" in stage.condition("Stalled")["message"]
+    assert "this cluster runs 1.28. Upgrade the cluster" in stage.condition("Stalled")["message"]
     assert stage.find(DEPLOYMENTS.path(stage.namespace, "one")) is None

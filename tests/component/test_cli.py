@@ -85,7 +85,7 @@ def test_a_wrong_name_gets_the_right_ones(cluster: ControlPlane, namespace: str)
     create(cluster, namespace, "first")
     result = invoke(cluster, "explain", "frist", "-n", namespace)
     assert result.exit_code == 1
-    assert f"frist not found in namespace {namespace}; there are: first" in result.stderr
+    assert f"frist not found in namespace {namespace}; available: first" in result.stderr
 
 
 def test_an_operator_url_that_does_not_answer_is_an_error(cluster: ControlPlane, namespace: str) -> None:
@@ -101,7 +101,7 @@ def test_a_user_without_rights_is_told_which_one_is_missing(cluster: ControlPlan
     kubeconfig = cluster.user_kubeconfig(namespace, "nobody")
     result = CliRunner().invoke(app, ["status", "--kubeconfig", str(kubeconfig)])
     assert result.exit_code == 1
-    assert f"you may not list agentdeployments.agentscaler.dev in namespace {namespace}" in result.stderr
+    assert f"you are not allowed to list agentdeployments.agentscaler.dev in namespace {namespace}" in result.stderr
 
 
 def test_kubectl_finds_it_as_a_plugin(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:

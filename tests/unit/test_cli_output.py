@@ -267,4 +267,4 @@ def test_no_kubeconfig_exits_2_and_says_what_to_set() -> None:
 def test_a_name_and_all_namespaces_exclude_each_other() -> None:
     result = CliRunner().invoke(app, ["status", "researcher", "-A"])
     assert result.exit_code == 2
-    assert "give the namespace with -n" in result.stderr
+    assert "select the namespace with -n" in result.stderr

@@ -138,7 +138,7 @@ def test_a_file_that_is_not_there_is_named() -> None:
 def test_a_record_of_the_first_version_says_that_another_one_decided_it() -> None:
     stored = (Path(__file__).parent / "fixtures_stored" / "record.json").read_text()
     result = invoke(stored)
-    assert "another version decided this" in result.stdout
+    assert "recorded by another version" in result.stdout
     (told,) = json.loads(invoke(stored, "-o", "json").stdout)
     assert told["sameVersion"] is False
     assert {each["path"].split(".")[1] for each in told["differences"]} <= {"settings", "recommended", "reason"}

@@ -54,5 +54,5 @@ def test_what_cannot_be_patched_is_told() -> None:
 def test_kubectl_asks_for_it_too() -> None:
     """`kubectl agentscaler` reads its words with another parser, which has to leave those of the gate as they are."""
     result = CliRunner().invoke(app, ["gate", "-n", "agents", "--patch", "pod/one"])
-    assert (result.exit_code, result.stderr) == (2, "agentscaler: --patch pod/one: write deployment/NAME\n")
+    assert (result.exit_code, result.stderr) == (2, "agentscaler: --patch pod/one: expected deployment/NAME\n")
     assert "--settings-dir" in CliRunner().invoke(app, ["gate", "--help"]).stdout

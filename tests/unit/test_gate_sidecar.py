@@ -85,11 +85,11 @@ def test_what_the_user_says_of_it() -> None:
         (pod(), {"port": 15080}, "spec.gate.port: 15080"),
         (pod(ports=[{"containerPort": 8000}, {"containerPort": 15081}]), {"line": ["openai"]}, "15081"),
         (pod(ports=[{"containerPort": 18080}]), {"portVariable": "PORT"}, "18080"),
-        (pod(ports=[{"name": "grpc", "containerPort": 8000}]), {}, "gRPC or HTTP/2 at port 8000"),
+        (pod(ports=[{"name": "grpc", "containerPort": 8000}]), {}, "gRPC or HTTP/2 on port 8000"),
         (pod(ports=[{"name": "h2c-runs", "containerPort": 8000}]), {}, "HTTP/2"),
         (pod(livenessProbe={"grpc": {"port": 8000}}), {}, "gRPC"),
-        (pod(readinessProbe={"httpGet": {"port": "http", "scheme": "HTTPS"}}), {}, "TLS at port 8000"),
-        (pod(ports=[{"name": "https", "containerPort": 8443}]), {}, "TLS at port 8443"),
+        (pod(readinessProbe={"httpGet": {"port": "http", "scheme": "HTTPS"}}), {}, "TLS on port 8000"),
+        (pod(ports=[{"name": "https", "containerPort": 8443}]), {}, "TLS on port 8443"),
     ],
 )
 def test_what_cannot_have_a_gate_is_told_why(given: dict[str, Any], gate: dict[str, Any], said: str) -> None:
@@ -105,7 +105,7 @@ def test_grpc_beside_the_port_of_the_gate_is_left_alone() -> None:
 
 def test_a_kubernetes_without_native_sidecars_is_named() -> None:
     check_version({"major": "1", "minor": "29+"})
-    with pytest.raises(GateError, match=r"Kubernetes 1\.29, and this is 1\.28"):
+    with pytest.raises(GateError, match=r"Kubernetes 1\.29, but this cluster runs 1\.28"):
         check_version({"major": "1", "minor": "28"})
 
 

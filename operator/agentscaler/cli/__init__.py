@@ -1,4 +1,4 @@
-"""The command line: `agentscaler`, and `kubectl agentscaler` by kubectl's plugin names."""
+"""The `agentscaler` command, which also works as the kubectl plugin `kubectl agentscaler`."""
 
 from agentscaler.cli.commands import app
 

@@ -1,4 +1,4 @@
-"""AgentDeployments as the command line reads them, with errors that say what to do."""
+"""Reads AgentDeployments from the API server for the CLI, and turns failures into actionable errors."""
 
 from __future__ import annotations
 
@@ -14,17 +14,16 @@ from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, Throt
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 
 TIMEOUT_SECONDS = (3.0, 15.0)
-PATIENCE = 3
+RETRIES = 3
 LONGEST_WAIT_SECONDS = 2.0
 NO_CRD = "the CRD is not installed in this cluster: run `agentscaler crds | kubectl apply -f -`"
 _SERVICE_ACCOUNT_NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 
 class CliError(Exception):
-    """Something that a person has to mend; the text says how.
+    """An error that the user has to fix. The message says how.
 
-    Attributes:
-        exit_code: Of the command: 2 for wrong input, 1 for anything else.
+    `exit_code` is 2 for invalid input and 1 for any other failure.
     """
 
     def __init__(self, message: str, *, exit_code: int = 1) -> None:
@@ -33,10 +32,10 @@ class CliError(Exception):
 
 
 class Cluster:
-    """The API server that the kubeconfig names; a context manager.
+    """A context manager for the connection to the API server in the kubeconfig.
 
     Raises:
-        CliError: No kubeconfig, or a broken one.
+        CliError: The kubeconfig is missing or invalid.
     """
 
     def __init__(self, kubeconfig: str | None = None) -> None:
@@ -44,7 +43,7 @@ class Cluster:
             configuration = load_configuration(kubeconfig)
         except (config.ConfigException, OSError) as error:
             raise CliError(
-                f"no access to a cluster: {error}; set KUBECONFIG or give --kubeconfig FILE", exit_code=2
+                f"cannot load the kubeconfig: {error}; set KUBECONFIG or pass --kubeconfig FILE", exit_code=2
             ) from error
         self._connection = Connection(configuration, connections=1, timeout_seconds=TIMEOUT_SECONDS)
         self.namespace = _namespace(kubeconfig)
@@ -56,68 +55,68 @@ class Cluster:
         self._connection.close()
 
     def list(self, namespace: str) -> list[Body]:
-        """All objects of a namespace, of all namespaces for an empty one, in the order of their names."""
+        """Return the objects in a namespace, or in all namespaces if it is empty, sorted by name."""
         try:
             found = self.raw(AGENT_DEPLOYMENTS.path(namespace))["items"]
         except NotFound as error:
             raise CliError(NO_CRD) from error
         except KubeError as error:
-            raise _explained(error) from error
+            raise _cli_error(error) from error
         return sorted(found, key=lambda body: (body["metadata"]["namespace"], body["metadata"]["name"]))
 
     def get(self, namespace: str, name: str) -> Body:
-        """One object."""
+        """Return one object."""
         try:
             return self.raw(AGENT_DEPLOYMENTS.path(namespace, name))
         except NotFound:
             others = [body["metadata"]["name"] for body in self.list(namespace)]
         except KubeError as error:
-            raise _explained(error) from error
-        known = f"there are: {', '.join(others)}" if others else "there are none; is it in another one (-n)?"
+            raise _cli_error(error) from error
+        known = f"available: {', '.join(others)}" if others else "the namespace has none, so try another one with -n"
         raise CliError(f"AgentDeployment {name} not found in namespace {namespace}; {known}")
 
     def raw(self, path: str, params: dict[str, str | int] | None = None, *, read_seconds: float | None = None) -> Body:
-        """A GET whose failure the caller explains. One that the server puts off is tried again.
+        """Send a GET request, retrying if it is throttled. The caller reports failures.
 
         Args:
-            path: Of the resource.
-            params: Of the query.
-            read_seconds: Longest wait for the answer, where it is not the usual one.
+            path: The API path.
+            params: The query parameters.
+            read_seconds: The read timeout, if it differs from the default.
 
         Raises:
-            KubeError: It failed.
+            KubeError: The request failed.
         """
         request = Request("GET", path, params or {}, read_seconds=read_seconds)
-        for _ in range(PATIENCE):
+        for _ in range(RETRIES):
             try:
                 return self._connection.call(request)
-            except Throttled as error:  # also for a moment after the CRD was installed
+            except Throttled as error:  # also happens briefly after the CRD is installed
                 time.sleep(min(error.retry_after_seconds, LONGEST_WAIT_SECONDS))
         return self._connection.call(request)
 
     def forward(self, namespace: str, pod: str, port: int, path: str) -> tuple[int, Any]:
-        """Status and JSON of a GET from a pod, which the kubelet passes on.
+        """Send a GET request to a pod through a port-forward, and return the status and the JSON body.
 
         Raises:
-            NotForwardedError: There is no way to the pod, or no answer.
+            NotForwardedError: The pod is unreachable or did not respond.
         """
         return port_forward.get(self._connection.client, namespace, pod, port, path)
 
 
-def _explained(error: KubeError) -> CliError:
+def _cli_error(error: KubeError) -> CliError:
     if isinstance(error, Forbidden):
-        return CliError(f"you may not {error.access}: ask the cluster's administrator for that right")
+        return CliError(f"you are not allowed to {error.access}: ask a cluster administrator for this RBAC permission")
     if isinstance(error, Unauthorized):
-        return CliError("the API server does not accept these credentials: log in again, or check the kubeconfig")
+        return CliError("the API server rejected your credentials: log in again or check the kubeconfig")
     if isinstance(error, Unavailable):
-        return CliError(f"the API server does not answer ({error}): is it up, and is the right context chosen?")
+        return CliError(f"cannot reach the API server ({error}): check that it is up and your context is correct")
     return CliError(str(error))
 
 
 def _namespace(kubeconfig: str | None) -> str:
-    """The namespace of the current context, as kubectl takes it."""
+    """Return the namespace of the current context, as kubectl determines it."""
     try:
-        context: dict[str, Any] = config.list_kube_config_contexts(kubeconfig)[1]  # type: ignore[no-untyped-call]  # theirs
+        context: dict[str, Any] = config.list_kube_config_contexts(kubeconfig)[1]  # type: ignore[no-untyped-call]  # untyped library
         return str(context["context"].get("namespace") or "default")
     except config.ConfigException:
         pass

@@ -1,4 +1,4 @@
-"""The commands and their options. What they do stands in the modules beside this one."""
+"""The commands and their options. The modules next to this one implement them."""
 
 from __future__ import annotations
 
@@ -56,26 +56,31 @@ def main(
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and exit.")
     ] = False,
 ) -> None:
-    """Keep LLM-agent services inside their objectives: replicas, workers, cache and circuit breaker together."""
+    """Autoscale LLM agent services: tune replicas, workers, cache and circuit breaker to meet their SLOs."""
 
 
 @app.command()
 def run(
     *,
-    config: Annotated[Path | None, typer.Option(metavar="FILE", help="YAML file of the operator's settings.")] = None,
+    config: Annotated[Path | None, typer.Option(metavar="FILE", help="YAML configuration file.")] = None,
     namespace: Annotated[
-        list[str] | None, typer.Option("--namespace", "-n", help="Serve this one only; may be repeated. Default: all.")
+        list[str] | None,
+        typer.Option("--namespace", "-n", help="Namespace to watch. Can be repeated. Default: all namespaces."),
     ] = None,
     prometheus: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME=URL", help="A Prometheus server that objects may name; may be repeated."),
+        typer.Option(metavar="NAME=URL", help="Prometheus server that spec.prometheus can refer to. Can be repeated."),
     ] = None,
     kubeconfig: Kubeconfig = None,
-    tick_seconds: Annotated[float | None, typer.Option(help="Seconds between two passes of the control loop.")] = None,
-    port: Annotated[int | None, typer.Option(help="Of /livez, /readyz, /metrics and /records.")] = None,
-    log_format: Annotated[LogFormat | None, typer.Option(help="Form of the log on standard error.")] = None,
+    tick_seconds: Annotated[float | None, typer.Option(help="Seconds between reconcile passes.")] = None,
+    port: Annotated[int | None, typer.Option(help="Port for /livez, /readyz, /metrics and /records.")] = None,
+    log_format: Annotated[LogFormat | None, typer.Option(help="Format of the log, which goes to stderr.")] = None,
 ) -> None:
-    """Run the operator until SIGTERM. Exit code 2: the settings are wrong; other non-zero: it cannot go on."""
+    """Run the operator until it receives SIGTERM.
+
+    Flags override AGENTSCALER_* environment variables, which override the configuration file. The exit code is 2 if the
+    settings are invalid, and another non-zero code after a fatal error.
+    """
     try:
         code = run_operator(
             config,
@@ -93,22 +98,30 @@ def run(
 
 @app.command("crds")
 def print_crds() -> None:
-    """Print the CustomResourceDefinition: `agentscaler crds | kubectl apply -f -`."""
+    """Print the CustomResourceDefinition. Install it with `agentscaler crds | kubectl apply -f -`."""
     sys.stdout.write(crd.to_yaml(crd.render()))
 
 
 @app.command()
 def status(
     *,
-    name: Annotated[str | None, typer.Argument(help="Of an AgentDeployment. Default: all.", show_default=False)] = None,
+    name: Annotated[
+        str | None,
+        typer.Argument(help="Name of the AgentDeployment. Default: all in the namespace.", show_default=False),
+    ] = None,
     namespace: Namespace = None,
-    all_namespaces: Annotated[bool, typer.Option("--all-namespaces", "-A", help="Of all namespaces.")] = False,
+    all_namespaces: Annotated[
+        bool, typer.Option("--all-namespaces", "-A", help="List objects in all namespaces.")
+    ] = False,
     output: OutputForm = None,
     kubeconfig: Kubeconfig = None,
 ) -> None:
-    """Show AgentDeployments: is each of them fine, and why did it move last."""
+    """Show the readiness, settings and last decision of AgentDeployments.
+
+    With a name, also show the signals (metrics) of that object.
+    """
     if name is not None and all_namespaces:
-        fail(CliError("a name and --all-namespaces exclude each other: give the namespace with -n", exit_code=2))
+        fail(CliError("a name cannot be combined with --all-namespaces: select the namespace with -n", exit_code=2))
     try:
         with Cluster(kubeconfig) as cluster:
             place = "" if all_namespaces else namespace or cluster.namespace
@@ -131,20 +144,24 @@ def status(
 @app.command()
 def explain(
     *,
-    name: Annotated[str, typer.Argument(help="Of an AgentDeployment.")],
+    name: Annotated[str, typer.Argument(help="Name of the AgentDeployment.")],
     namespace: Namespace = None,
-    full: Annotated[bool, typer.Option("--full", help="Every signal, step and condition.")] = False,
+    full: Annotated[bool, typer.Option("--full", help="Show every signal, step, condition and recent change.")] = False,
     output: OutputForm = None,
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
 ) -> None:
-    """Explain the last decision: what was seen, what is needed, and what keeps it from that."""
+    """Explain the latest decision for an AgentDeployment and the constraints on it.
+
+    The output also shows the load, what the operator has learned, the conditions and the signals. The command reads the
+    decision record from the operator, and falls back to the object's status if it cannot reach the operator's Service.
+    """
     try:
         with Cluster(kubeconfig) as cluster:
             place = namespace or cluster.namespace
             body = cluster.get(place, name)
-            found, told = answered(
+            found, shown = answered(
                 lambda: records(cluster, place, name, url=operator_url, service=operator_service),
                 meanwhile=None
                 if output
@@ -156,7 +173,7 @@ def explain(
         print(json.dumps(found.newest or body.get("status", {}), indent=2))
     elif found.newest is not None:
         console().print(explained(from_record(body, found.newest, found.moved), full=full))
-    elif told:
+    elif shown:
         console().print(only_status(found.problem))
     else:
         console().print(explained(from_status(body, missing=found.problem), full=full))
@@ -164,7 +181,7 @@ def explain(
 
 @app.command(add_help_option=False, context_settings={"ignore_unknown_options": True, "allow_extra_args": True})
 def gate(context: typer.Context) -> None:
-    """Stand in front of an agent: limit its runs, queue them, measure them, and lose none when the agent goes."""
+    """Run the gate, a sidecar proxy that limits, queues, measures and drains an agent's runs."""
     gate_command.gate(context.args)
 
 

@@ -1,8 +1,10 @@
-"""`agentscaler gate --patch`: what the owner of an adopted Deployment has to apply for its gate."""
+"""`agentscaler gate --patch`: prints the patch that adds the gate to an adopted Deployment."""
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
+from typing import Any, Final
 
 import yaml
 
@@ -14,13 +16,15 @@ from agentscaler.kube.manifests.gate_sidecar import GateError, check_version
 from agentscaler.kube.watch.store import project
 from agentscaler.kube.write.gate_patch import gate_patch
 
+_DEFAULT_GRACE_SECONDS: Final = 30
+
 
 def print_patch(target: str, namespace: str | None) -> None:
-    """Print the patch as YAML.
+    """Print the patch as YAML on stdout, and any warnings on stderr.
 
     Args:
         target: `deployment/NAME`.
-        namespace: None: that of the current context.
+        namespace: The Deployment's namespace, or None for that of the current context.
     """
     try:
         sys.stdout.write(_patch(target, namespace))
@@ -31,23 +35,41 @@ def print_patch(target: str, namespace: str | None) -> None:
 def _patch(target: str, namespace: str | None) -> str:
     kind, _, name = target.partition("/")
     if kind not in {"deployment", "deployments", "deploy"} or not name:
-        raise CliError(f"--patch {target}: write deployment/NAME", exit_code=2)
+        raise CliError(f"--patch {target}: expected deployment/NAME", exit_code=2)
     with Cluster() as cluster:
         place = namespace or cluster.namespace
         adopting = [each for each in map(project, cluster.list(place)) if each.adopts and each.target_name == name]
         record = next(iter(adopting), None)
         if record is None or record.spec is None or record.spec.gate is None:
             which = f"AgentDeployment {record.name}" if record is not None else "an AgentDeployment with scaleTargetRef"
-            raise CliError(f"nobody wants a gate for Deployment {name} in namespace {place}: set spec.gate of {which}")
+            raise CliError(f"no gate is configured for Deployment {place}/{name}: set spec.gate in {which}")
         image = record.spec.gate.image or (record.status.get("gate") or {}).get("image")
         if not image:
-            why = "the operator has not told its image yet"
             raise CliError(
-                f"{why}: is it up? Try again, or name one in spec.gate.image of AgentDeployment {record.name}"
+                "the operator has not reported the gate image yet: check that it is running and try again, "
+                f"or set spec.gate.image in AgentDeployment {record.name}"
             )
         try:
             check_version(cluster.raw("/version"))
-            patch = gate_patch(record, cluster.raw(DEPLOYMENTS.path(place, name)), image)
+            deployment = cluster.raw(DEPLOYMENTS.path(place, name))
+            patch = gate_patch(record, deployment, image)
         except (KubeError, GateError) as error:
             raise CliError(str(error)) from error
+    for warning in patch_warnings(deployment):
+        print(f"Warning: {warning}", file=sys.stderr)
     return yaml.safe_dump(patch, sort_keys=False)
+
+
+def patch_warnings(deployment: dict[str, Any]) -> Iterator[str]:
+    """Yield the problems with a Deployment that the patch does not solve."""
+    grace = deployment["spec"]["template"]["spec"].get("terminationGracePeriodSeconds", _DEFAULT_GRACE_SECONDS)
+    if grace <= _DEFAULT_GRACE_SECONDS:
+        yield (
+            f"terminationGracePeriodSeconds is {grace}, so runs that need longer to finish are cut off when a pod "
+            "terminates. Set it higher than your longest run."
+        )
+    if release := (deployment["metadata"].get("annotations") or {}).get("meta.helm.sh/release-name"):
+        yield (
+            f"Helm release {release} manages this Deployment. If you apply the patch directly, `helm upgrade` and "
+            "`helm rollback` can fail. Make these changes in the chart instead, and remove its replicas field."
+        )

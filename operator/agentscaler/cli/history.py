@@ -87,7 +87,7 @@ def history(
         with Cluster(kubeconfig) as cluster:
             place = namespace or cluster.namespace
             body = cluster.get(place, name)
-            found, told = answered(
+            found, shown = answered(
                 lambda: records(cluster, place, name, url=operator_url, service=operator_service),
                 meanwhile=None if output else lambda: _show(body, (), NOT_YET, show_all=show_all, wide=wide),
             )
@@ -95,7 +95,7 @@ def history(
         fail(error)
     if output is Output.JSON:
         print(json.dumps([asdict(each) for each in merged(body, found.kept)], indent=2))
-    elif told and found.problem:
+    elif shown and found.problem:
         console().print(only_status(found.problem))
     else:
         _show(body, found.kept, found.problem, show_all=show_all, wide=wide)

@@ -1,7 +1,7 @@
-"""Full records of decisions, fetched from the operator: by its URL, else through the API server.
+"""Fetches full decision records from the operator, by URL or through the API server.
 
-The API server's proxy reaches the operator's Service in one request, but not everywhere: the control planes of private
-clusters are often let through to the kubelets only. A port-forward goes by way of these.
+The API server's service proxy needs only one request. However, the control plane of a private cluster can often reach
+only the kubelets, so the fallback is a port-forward, which goes through the kubelet.
 """
 
 from __future__ import annotations
@@ -22,53 +22,53 @@ from agentscaler.kube.client.paths import PODS, Resource
 DEFAULT_SERVICE = "agentscaler-system/agentscaler:8080"
 _SERVICE = re.compile(r"(?P<namespace>[a-z0-9-]+)/(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)")
 _TRIES = 8
-"""A Service leads to any of its pods, and a standby keeps no records: the one that leads is met soon."""
+"""The Service routes to any operator pod, and only the leader has records. A few attempts will reach it."""
 _TIMEOUT = urllib3.Timeout(connect=3, read=10)
 _PROXY_SECONDS = 4.0
-"""An operator that is reached answers at once; one behind a firewall never does."""
+"""A reachable operator responds at once, and one behind a firewall never does."""
 _SERVICES = Resource("", "v1", "services")
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What the operator told."""
+    """The records that the operator returned."""
 
     newest: dict[str, Any] | None
-    """The full record of the newest tick; None: status is all there is."""
+    """The record of the latest decision, or None if only the status is available."""
     moved: dict[str, Any] | None = None
-    """That of the newest one that moved something."""
+    """The record of the latest decision that changed a setting."""
     kept: tuple[dict[str, Any], ...] = ()
-    """All that the operator keeps, oldest first."""
+    """All records that the operator has, oldest first."""
     problem: str = ""
-    """Why there is none."""
+    """Why there are no records."""
 
 
 def records(cluster: Cluster, namespace: str, name: str, *, url: str | None, service: str) -> Found:
-    """Ask the operator for an object's records.
+    """Fetch the decision records of an object from the operator.
 
     Args:
-        cluster: Whose API server leads to the Service.
-        namespace: Of the object.
-        name: Of the object.
-        url: The operator's own URL; comes before the Service.
+        cluster: The cluster through which the Service is reached.
+        namespace: The object's namespace.
+        name: The object's name.
+        url: The operator's URL. If set, it is used instead of the Service.
         service: `NAMESPACE/NAME:PORT`.
 
     Raises:
-        CliError: The URL was given and does not answer, or the Service is not written as it should be.
+        CliError: The URL does not respond, or `service` is malformed.
     """
     params: dict[str, str | int] = {"namespace": namespace, "name": name}
     if url is not None:
         return _found(_direct(f"{url.rstrip('/')}/records?{urlencode(params)}"))
     match = _SERVICE.fullmatch(service)
     if match is None:
-        raise CliError(f"--operator-service {service}: write it as NAMESPACE/NAME:PORT", exit_code=2)
+        raise CliError(f"--operator-service {service}: expected NAMESPACE/NAME:PORT", exit_code=2)
     path = _SERVICES.path(match["namespace"], f"{match['name']}:{match['port']}", "proxy/records")
     for _ in range(_TRIES):
         try:
             return _found(cluster.raw(path, params, read_seconds=_PROXY_SECONDS))
-        except (Unavailable, NotFound) as error:  # it is not found, too, while it has no endpoints
+        except (Unavailable, NotFound) as error:  # NotFound also means that the Service has no endpoints
             if error.status == 503 and not error.reason:
-                continue  # the answer of a standby; the API server's own names a reason
+                continue  # a standby's 503; the API server's own 503 has a reason
             answer, why = _forwarded(cluster, match["namespace"], match["name"], match["port"], params)
             if answer is not None:
                 return _found(answer)
@@ -77,18 +77,18 @@ def records(cluster: Cluster, namespace: str, name: str, *, url: str | None, ser
             why = str(error)
             break
     else:
-        why = "only operators that stand by answer"
+        why = "only standby operator pods responded"
     return Found(
         None,
-        problem=f"the operator's Service {service} could not be reached ({why}): give --operator-url for its record",
+        problem=f"cannot reach the operator's Service {service} ({why}); set --operator-service or --operator-url",
     )
 
 
 def _forwarded(
     cluster: Cluster, namespace: str, service: str, port: str, params: dict[str, str | int]
 ) -> tuple[Any, str]:
-    """The answer of the pod that leads, or None and why there is none."""
-    why = "no pod of it runs"
+    """Return the leader's response through a port-forward, or None and the cause of the failure."""
+    why = "it has no running pod"
     try:
         spec = cluster.raw(_SERVICES.path(namespace, service))["spec"]
         selector = ",".join(f"{key}={value}" for key, value in (spec.get("selector") or {}).items())
@@ -109,12 +109,12 @@ def _forwarded(
             continue
         if status == 200:
             return answer, ""
-        why = "only operators that stand by answer"
+        why = "only standby operator pods responded"
     return None, why
 
 
 def _number(pod: dict[str, Any], port: int | str) -> int:
-    """The port of a pod by its name."""
+    """Resolve a port name to the pod's port number."""
     named = {
         each.get("name"): each["containerPort"]
         for container in pod["spec"]["containers"]
@@ -127,21 +127,21 @@ def _direct(url: str) -> Any:
     try:
         response = urllib3.request("GET", url, timeout=_TIMEOUT, retries=False)
         if response.status >= 400:
-            raise CliError(f"{url} answers {response.status}: is --operator-url that of the operator's port?")
+            raise CliError(f"{url} returned HTTP {response.status}: check that --operator-url has the operator's port")
         return json.loads(response.data)
     except (urllib3.exceptions.HTTPError, ValueError) as error:
-        raise CliError(f"the operator does not answer at {url} ({error}): check --operator-url") from error
+        raise CliError(f"cannot read records from {url} ({error}): check --operator-url") from error
 
 
 def _found(answer: Any) -> Found:
-    # An object, since a client of the API server's proxy takes nothing else.
+    # The operator wraps the list in an object, because clients of the API server's proxy accept only objects.
     kept = answer.get("records") if isinstance(answer, dict) else answer
     if not kept:
-        return Found(None, problem="the operator keeps no record of this object: it has not decided since it started")
+        return Found(None, problem="the operator has made no decision for this object since it started")
     return Found(kept[-1], next(filter(_moves, reversed(kept)), None), tuple(kept))
 
 
 def _moves(record: dict[str, Any]) -> bool:
-    """Whether anything moved; replicas that were held did not."""
+    """Return whether a setting changed. A replica count that was not applied does not count."""
     before, after = record["decision"]["current"], record["decision"]["settings"]
     return bool(before != (after | {"replicas": before["replicas"]} if record.get("held") else after))

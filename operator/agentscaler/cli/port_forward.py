@@ -1,4 +1,4 @@
-"""A GET from a pod through a port-forward: by way of the kubelet, which every API server reaches."""
+"""A GET request to a pod through a port-forward. It goes through the kubelet, which every API server can reach."""
 
 from __future__ import annotations
 
@@ -16,43 +16,43 @@ SECONDS: Final = 5.0
 
 
 class NotForwardedError(Exception):
-    """No answer came; the text says why."""
+    """The pod did not respond. The message says why."""
 
 
 def get(connected: client.ApiClient, namespace: str, pod: str, port: int, path: str) -> tuple[int, Any]:
-    """The status and the JSON of one answer.
+    """Return the status and the JSON body of the response.
 
     Args:
-        connected: To the API server.
-        namespace: Of the pod.
-        pod: Its name.
-        port: Where it listens.
-        path: With its query.
+        connected: The API client.
+        namespace: The pod's namespace.
+        pod: The pod's name.
+        port: The port on which the pod listens.
+        path: The path, including the query string.
 
     Raises:
-        NotForwardedError: There is no way to the pod, or it does not answer in time.
+        NotForwardedError: The pod is unreachable or did not respond in time.
     """
     websocket.setdefaulttimeout(SECONDS)  # the official client has no other way to set one
     try:
-        way = portforward(
+        tunnel = portforward(
             client.CoreV1Api(connected).connect_get_namespaced_pod_portforward, pod, namespace, ports=str(port)
         )
-        line = http.client.HTTPConnection("localhost", port)
-        line.sock = way.socket(port)
-        line.sock.settimeout(SECONDS)
+        connection = http.client.HTTPConnection("localhost", port)
+        connection.sock = tunnel.socket(port)
+        connection.sock.settimeout(SECONDS)
         try:
-            line.request("GET", path, headers={"Connection": "close"})
-            answer = line.getresponse()
-            return answer.status, json.loads(answer.read())
+            connection.request("GET", path, headers={"Connection": "close"})
+            response = connection.getresponse()
+            return response.status, json.loads(response.read())
         finally:
-            way.close()
+            tunnel.close()
     except (client.ApiException, http.client.HTTPException, OSError, ValueError) as error:
-        right = Access("create", "", "pods/portforward", namespace)
-        raise NotForwardedError(f"cannot {right}: {_why(error)}") from error
+        access = Access("create", "", "pods/portforward", namespace)
+        raise NotForwardedError(f"cannot {access}: {_why(error)}") from error
 
 
 def _why(error: Exception) -> str:
-    """The API server's own words where there are any: the official client puts all headers around them."""
+    """Extract the API server's message, which the official client buries among the response headers."""
     refusal = error.__context__
     if isinstance(refusal, websocket.WebSocketBadStatusException):
         try:

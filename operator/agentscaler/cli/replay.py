@@ -1,4 +1,4 @@
-"""`agentscaler replay`: make recorded decisions once more, and say where they come out differently."""
+"""`agentscaler replay`: recomputes recorded decisions and reports the differences."""
 
 from __future__ import annotations
 
@@ -22,16 +22,14 @@ from agentscaler.kube.stored.decision_records import DecisionRecord, from_json, 
 from agentscaler.kube.stored.memory_versions import VERSION
 from agentscaler.yaml_files import decoded
 
-MOST_SHOWN = 40
-"""Differences of one record on the screen; -o json has all."""
-_FORMS = (
-    "give a record as the operator logs it (`kubectl logs`), as `explain -o json` prints it, or as /records answers"
-)
+MAX_SHOWN = 40
+"""Maximum differences printed per record. The JSON output has all of them."""
+_FORMS = "pass the operator's log (`kubectl logs`), the output of `explain -o json`, or a response from /records"
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One value that came out differently. A value that only one side has is None on the other."""
+    """A value that differs. A value that is missing on one side is None there."""
 
     path: str
     recorded: Any
@@ -40,25 +38,31 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Replayed:
-    """One record, made again."""
+    """The result of replaying one record."""
 
     record: DecisionRecord
     differences: tuple[Difference, ...]
     by_another_version: bool = False
-    """Then only what was decided is compared, and not how."""
+    """If true, only the outcome is compared, not the steps that led to it."""
 
     @property
     def name(self) -> str:
-        """Of the object."""
+        """The object's `namespace/name`."""
         return f"{self.record.namespace}/{self.record.name}"
 
 
 def replay(
     *,
-    file: Annotated[str, typer.Argument(metavar="RECORD", help="File with one record or many, or - for the input.")],
+    file: Annotated[
+        str, typer.Argument(metavar="RECORD", help="File with one or more decision records, or - for stdin.")
+    ],
     output: OutputForm = None,
 ) -> None:
-    """Make recorded decisions again from their inputs. Exit code 1: one comes out differently."""
+    """Recompute recorded decisions from their inputs and show any differences.
+
+    The input can be the operator's JSON log, the output of `explain -o json`, or a response from /records. The exit
+    code is 1 if a decision differs, and 2 if the input is invalid.
+    """
     try:
         results = [replayed(plain) for plain in parse(read(file), file)]
     except CliError as error:
@@ -72,10 +76,10 @@ def replay(
 
 
 def read(file: str) -> str:
-    """The text of a file, or of standard input for `-`.
+    """Return the text of a file, or of stdin for `-`.
 
     Raises:
-        CliError: It cannot be read.
+        CliError: The file cannot be read.
     """
     try:
         return decoded(sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes())
@@ -84,32 +88,32 @@ def read(file: str) -> str:
 
 
 def parse(text: str, source: str) -> list[dict[str, Any]]:
-    """All records in a text: one JSON value, or a log with a value a line, whose other lines are passed over.
+    """Extract all records from one JSON value or from a JSON log. Other log lines are skipped.
 
     Args:
-        text: What was read.
-        source: Its name, for errors.
+        text: The input.
+        source: The name of the input, for error messages.
 
     Raises:
-        CliError: There is none.
+        CliError: The input has no record.
     """
     try:
         found = list(_records(json.loads(text)))
     except ValueError:
         found = [record for line in text.splitlines() for record in _records(_line(line))]
     if not found:
-        raise CliError(f"{source}: no decision record in it; {_FORMS}", exit_code=2)
+        raise CliError(f"{source}: no decision record found; {_FORMS}", exit_code=2)
     return found
 
 
 def replayed(plain: dict[str, Any]) -> Replayed:
-    """Make one decision again.
+    """Recompute one decision.
 
     Args:
         plain: The record as JSON.
 
     Raises:
-        CliError: It is not a whole record; the text names the field.
+        CliError: The record is incomplete or invalid. The message names the field.
     """
     try:
         record = from_json(plain)
@@ -117,19 +121,19 @@ def replayed(plain: dict[str, Any]) -> Replayed:
         first = error.errors(include_url=False)[0]
         place = ".".join(str(part) for part in first["loc"])
         raise CliError(
-            f"the record is not whole: {place}: {first['msg']}; was it made by another version? {_FORMS}", exit_code=2
+            f"invalid record, possibly from another version: {place}: {first['msg']}; {_FORMS}", exit_code=2
         ) from error
     recorded, again = plain["decision"], to_json(replace(record, decision=decide(*record.inputs())))["decision"]
     if plain.get("memory_version") == VERSION:
-        recorded = recorded | {"memory": to_json(record)["decision"]["memory"]}  # a field that is new has its default
-        told = {key: value for key, value in again.items() if key in recorded or key != "forecast"}  # no log has it
-        return Replayed(record, tuple(_differences("decision", recorded, told)))
+        recorded = recorded | {"memory": to_json(record)["decision"]["memory"]}  # fills in defaults of new fields
+        compared = {key: value for key, value in again.items() if key in recorded or key != "forecast"}  # not in logs
+        return Replayed(record, tuple(_differences("decision", recorded, compared)))
     decided = [{key: each[key] for key in ("settings", "recommended", "reason")} for each in (recorded, again)]
     return Replayed(record, tuple(_differences("decision", *decided)), by_another_version=True)
 
 
 def _records(value: Any) -> Iterator[dict[str, Any]]:
-    """The records in one JSON value, whatever is wrapped around them."""
+    """Yield the records in a JSON value, however they are wrapped."""
     if isinstance(value, list):
         for each in value:
             yield from _records(each)
@@ -141,7 +145,7 @@ def _records(value: Any) -> Iterator[dict[str, Any]]:
 
 
 def _line(line: str) -> Any:
-    """The JSON of a log line, also after the prefix that `kubectl logs --prefix` writes."""
+    """Parse a log line, ignoring a prefix such as that of `kubectl logs --prefix`."""
     try:
         return json.loads(line[line.index("{") :])
     except ValueError:
@@ -161,7 +165,7 @@ def _differences(path: str, recorded: Any, made: Any) -> Iterator[Difference]:
 
 
 def _same(recorded: Any, made: Any) -> bool:
-    """Equal to the last bit; 3 and 3.0 are one number, since tools like jq write either."""
+    """Compare exactly, except that 3 equals 3.0, because tools such as jq write either form."""
     if isinstance(recorded, int | float) and isinstance(made, int | float) and not isinstance(recorded, bool):
         return recorded == made and repr(float(recorded)) == repr(float(made))
     return type(recorded) is type(made) and bool(recorded == made)
@@ -171,14 +175,14 @@ def _shown(result: Replayed) -> RenderableType:
     record, found = result.record, result.differences
     head = Text.assemble((result.name, "bold"), f"  {clock(record.now)}  ")
     if result.by_another_version:
-        head.append("another version decided this; here ", style="yellow")
+        head.append("(recorded by another version) ", style="yellow")
     if not found:
         return head.append_text(Text.assemble(("same", "green"), f": {record.decision.summary}"))
-    head.append_text(Text(f"{len(found)} values differ", style="red"))
+    head.append_text(Text("1 value differs" if len(found) == 1 else f"{len(found)} values differ", style="red"))
     shown = plain_table("  FIELD", "RECORDED", "REPLAYED")
-    for each in found[:MOST_SHOWN]:
+    for each in found[:MAX_SHOWN]:
         shown.add_row(f"  {each.path}", _value(each.recorded), _value(each.replayed))
-    rest = [Text(f"  and {len(found) - MOST_SHOWN} more (-o json shows them)")] if len(found) > MOST_SHOWN else []
+    rest = [Text(f"  and {len(found) - MAX_SHOWN} more (-o json shows them)")] if len(found) > MAX_SHOWN else []
     return Group(head, shown, *rest)
 
 

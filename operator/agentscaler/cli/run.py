@@ -1,4 +1,4 @@
-"""`agentscaler run`: settings out of file, environment and flags, and the operator on them."""
+"""`agentscaler run`: loads the settings from the file, the environment and the flags, and starts the operator."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from agentscaler.cli.cluster import CliError
 
 
 class LogFormat(StrEnum):
-    """Forms of the operator's log."""
+    """Formats of the operator's log."""
 
     JSON = "json"
     TEXT = "text"
@@ -33,12 +33,12 @@ def run_operator(
     port: int | None,
     log_format: LogFormat | None,
 ) -> int:
-    """Run the operator until it ends; the result is its exit code.
+    """Run the operator until it stops, and return its exit code.
 
-    Flags stand above the environment (AGENTSCALER_*), and that above the file.
+    Flags override the environment (AGENTSCALER_*), which overrides the file.
 
     Raises:
-        CliError: The settings are wrong; the text names the field and the mend.
+        CliError: The settings are invalid. The message names the field and the fix.
     """
     flags: dict[str, Any] = {
         "namespaces": namespaces,
@@ -48,7 +48,7 @@ def run_operator(
         "health_port": port,
         "log_format": None if log_format is None else log_format.value,
     }
-    # kopf and the whole operator: a second of imports that no other command needs.
+    # Importing kopf and the operator takes a second, which the other commands should not pay.
     from prometheus_client import disable_created_metrics  # noqa: PLC0415
 
     from agentscaler import app, operator_settings  # noqa: PLC0415
@@ -59,16 +59,16 @@ def run_operator(
     except operator_settings.SettingsError as error:
         raise CliError(str(error), exit_code=2) from error
     _share_arenas()
-    # Prometheus' text format turns each of them into a gauge of no use.
+    # In the Prometheus text format, each `_created` series becomes a useless gauge.
     disable_created_metrics()  # type: ignore[no-untyped-call]  # the library has no annotation there
     return asyncio.run(app.run(chosen))
 
 
 def _share_arenas() -> None:
-    """Have all threads allocate from two arenas.
+    """Limit glibc to two malloc arenas.
 
-    glibc gives each of the request threads an arena of its own, which keeps what the largest answer once took:
-    with 1,000 objects about 70 MiB. Other C libraries have no such call and no such arenas.
+    By default each request thread gets its own arena, which retains the memory of the largest response it has handled:
+    about 70 MiB with 1,000 objects. Other C libraries have neither the call nor such arenas.
     """
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
@@ -78,5 +78,5 @@ def _share_arenas() -> None:
 def _server(text: str) -> tuple[str, str]:
     name, separator, url = text.partition("=")
     if not separator or not name or not url:
-        raise CliError(f"--prometheus {text}: write it as NAME=URL, say default=http://prometheus:9090", exit_code=2)
+        raise CliError(f"--prometheus {text}: expected NAME=URL, such as default=http://prometheus:9090", exit_code=2)
     return name, url

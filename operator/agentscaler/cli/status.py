@@ -1,4 +1,4 @@
-"""`agentscaler status`: one line for each object, and the signals of one."""
+"""`agentscaler status`: one row per object, and the signals of a single object."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from rich.text import Text
 
 from agentscaler.cli.formatting import DASH, age, breaker_words, cache_words, coloured, plain_table, quantity, unix
 
-_WELL = ("Fresh", "Idle")
+_HEALTHY = ("Fresh", "Idle")
 
 
 def row(body: dict[str, Any]) -> dict[str, Any]:
-    """What the table shows of an object, for programs. Names and units are those of status."""
+    """Return the JSON output for an object, with the names and units of its status."""
     metadata, status = body["metadata"], body.get("status") or {}
     settings, last = status.get("settings") or {}, status.get("lastDecision")
     return {
@@ -36,10 +36,10 @@ def row(body: dict[str, Any]) -> dict[str, Any]:
 
 
 def table(bodies: list[dict[str, Any]], *, with_namespace: bool, now: float | None = None) -> Table:
-    """The objects, a line each."""
+    """Render one row per object."""
     moment = time.time() if now is None else now
     place = ["NAMESPACE"] if with_namespace else []
-    columns = ["NAME", "READY", "REPLICAS", "WORKERS", "CACHE", "BREAKER", "DIAGNOSIS", "SIGNALS", "WHEN"]
+    columns = ["NAME", "READY", "REPLICAS", "WORKERS", "CACHE", "BREAKER", "DIAGNOSIS", "SIGNALS", "DECIDED"]
     shown = plain_table(*place, *columns, "LAST DECISION")
     for body in bodies:
         r, status = row(body), body.get("status") or {}
@@ -62,7 +62,7 @@ def table(bodies: list[dict[str, Any]], *, with_namespace: bool, now: float | No
 
 
 def signal_table(body: dict[str, Any], now: float | None = None) -> Table:
-    """The signals as they were when status was written last."""
+    """Render the signals as of the last status update."""
     moment = time.time() if now is None else now
     shown = plain_table("SIGNAL", "VALUE", "HEALTH", "OBSERVED")
     for signal in (body.get("status") or {}).get("signals") or ():
@@ -82,14 +82,14 @@ def _ready(status: dict[str, Any]) -> str:
 
 
 def _healths(signals: list[dict[str, Any]]) -> Text:
-    """What is not well by name; all else as a count."""
+    """Name the unhealthy signals, or count the signals if all are healthy."""
     if not signals:
         return Text(DASH)
     counts = Counter(signal["health"] for signal in signals)
-    bad = [health for health in counts if health not in _WELL]
+    bad = [health for health in counts if health not in _HEALTHY]
     if not bad:
         return Text(f"{counts['Fresh']} fresh, {counts['Idle']} idle", style="green")
-    names = [signal["name"] for signal in signals if signal["health"] not in _WELL]
+    names = [signal["name"] for signal in signals if signal["health"] not in _HEALTHY]
     shown = ", ".join(names[:2]) + (f" and {len(names) - 2} more" if len(names) > 2 else "")
     return Text(f"{'/'.join(bad)}: {shown}", style="red")
 

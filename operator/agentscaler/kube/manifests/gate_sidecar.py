@@ -1,11 +1,11 @@
-"""The gate as a part of a pod: a native sidecar, and what changes at the agent's container for it. Pure.
+"""Adds the gate to a pod spec as a native sidecar, and adapts the agent container to it. Pure.
 
-Callers come to the gate because it takes over a port of the agent, in one of two ways. Either the port's *name* moves:
-Services look a named `targetPort` up among the ports that containers declare, whoever listens there. Or, with
-`portVariable`, the gate takes the port itself and the agent is told another one.
+The gate receives the agent's traffic in one of two ways. By default it takes over the port's *name*: a Service resolves
+a named `targetPort` among the declared container ports, whichever container listens there. With `portVariable`, the
+gate takes over the port number and the agent is given another port.
 
-At the end of a pod both containers get their `preStop` hooks at once: the gate's begins the drain, the agent's keeps
-SIGTERM from the agent until the last run has ended. The gate itself ends after the agent, as native sidecars do.
+When a pod terminates, both `preStop` hooks start together. The gate's hook starts the drain. The agent's hook delays
+its SIGTERM until the last run has finished. As a native sidecar, the gate stops after the agent.
 """
 
 from __future__ import annotations
@@ -15,92 +15,93 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
-from agentscaler.kube.manifests.gate_line import LINE_PORT, Line, LineError, lead
+from agentscaler.kube.manifests.gate_egress import EGRESS_PORT, Egress, EgressError, route_through_gate
 
 CONTAINER: Final = "agentscaler-gate"
-DOOR_PORT: Final = 15_080
+LISTEN_PORT: Final = 15_080
 ADMIN_PORT: Final = 15_091
-"""Not 15090, nor another port that Istio's proxy takes in each pod of its mesh."""
+"""Chosen to avoid 15090 and the other ports that Istio's proxy uses."""
 ADMIN_PORT_NAME: Final = "agentscaler"
 AGENT_PORT: Final = 18_080
-"""Where an agent listens that is told its port."""
+"""The agent's port when `portVariable` is set."""
 
 _PROBES: Final = ("startupProbe", "livenessProbe", "readinessProbe")
 _HTTP2: Final = re.compile(r"(grpc|h2c|http2)(-(?!web$).*)?")
-"""Names of ports at which callers begin with HTTP/2, as service meshes and Ingresses read them; gRPC-Web does not."""
+"""Port names that service meshes and Ingresses treat as HTTP/2. gRPC-Web works over HTTP/1.1."""
 _TLS: Final = re.compile(r"https(-.*)?")
 _RESOURCES: Final = {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}
-"""No limit of CPU: a throttled proxy makes every caller wait."""
+"""There is no CPU limit, because a throttled proxy delays every client."""
+_WITHOUT_GATE: Final = "remove spec.gate and have the agent limit its runs and export the metrics itself"
 
 Body = dict[str, Any]
 
 
 class GateError(ValueError):
-    """A pod that cannot have a gate; the text names the field and the mend."""
+    """The gate cannot be added to a pod. The message names the field and the fix."""
 
 
 def add_gate(pod: Body, agent: Body, gate: Gate, image: str, settings: Body) -> None:
-    """Put a gate into the pod of a template, in place.
+    """Add the gate to a pod spec, in place.
 
     Args:
         pod: `spec` of the pod template.
-        agent: The agent's container in it.
-        gate: What the user wants of it.
-        image: Of the gate.
-        settings: Mount of the ConfigMap with `tuning.json`; the pod has its volume.
+        agent: The agent container in that spec.
+        gate: `spec.gate`.
+        image: The gate's image.
+        settings: The mount of the ConfigMap with `tuning.json`. The pod must already have the volume.
 
     Raises:
-        GateError: This pod cannot have one.
+        GateError: The gate cannot be added to this pod.
     """
     port = _port(agent, gate)
     _check(pod, agent, port, gate)
-    line = _line(agent, gate)
+    egress = _egress(agent, gate)
     if gate.port_variable is not None:
-        door, behind = port, AGENT_PORT
+        listen_port, agent_port = port, AGENT_PORT
         others = [each for each in agent.get("env") or () if each["name"] != gate.port_variable]
-        # First, since others may refer to it: GUNICORN_CMD_ARGS for one.
+        # It goes first because other variables, such as GUNICORN_CMD_ARGS, may refer to it.
         agent["env"] = [{"name": gate.port_variable, "value": str(AGENT_PORT)}, *others]
     else:
-        door, behind = DOOR_PORT, port
-    _keep_probes(agent, port, behind)
-    agent["ports"] = _ports(agent, port, door)
+        listen_port, agent_port = LISTEN_PORT, port
+    _keep_probes(agent, port, agent_port)
+    agent["ports"] = _ports(agent, port, listen_port)
     hook = {"httpGet": {"path": "/drained", "port": ADMIN_PORT}}
     agent["lifecycle"] = {**(agent.get("lifecycle") or {}), "preStop": hook}
     pod["initContainers"] = [
         *(pod.get("initContainers") or ()),
-        _sidecar(pod, gate, image, [settings, *line.mounts], line, door=door, behind=behind),
+        _sidecar(pod, gate, image, [settings, *egress.mounts], egress, listen_port=listen_port, agent_port=agent_port),
     ]
 
 
-def check_version(told: Mapping[str, Any]) -> None:
-    """Refuse a gate where an init container that goes on running would keep the agent from its start for ever.
+def check_version(version: Mapping[str, Any]) -> None:
+    """Reject clusters without native sidecars, where the gate would block the agent's start forever.
 
     Args:
-        told: What the API server answers at `/version`; some write the minor one as `29+`.
+        version: The API server's response to `/version`. Some servers report the minor version as `29+`.
 
     Raises:
         GateError: Kubernetes has no native sidecars.
     """
-    major, minor = (int(str(told[part]).rstrip("+")) for part in ("major", "minor"))
+    major, minor = (int(str(version[part]).rstrip("+")) for part in ("major", "minor"))
     if (major, minor) < (1, 29):
         raise GateError(
-            f"spec.gate needs the native sidecars of Kubernetes 1.29, and this is {major}.{minor}: upgrade it, or "
-            "leave spec.gate out and have the agent export the contract itself"
+            f"spec.gate requires the native sidecars of Kubernetes 1.29, but this cluster runs {major}.{minor}. "
+            f"Upgrade the cluster, or {_WITHOUT_GATE}."
         )
 
 
 def image_of(pod: Mapping[str, Any]) -> str:
-    """Image of the gate in a pod; empty where there is none."""
+    """Return the image of the gate in a pod spec, or an empty string if it has no gate."""
     found = (each.get("image") for each in pod.get("initContainers") or () if each.get("name") == CONTAINER)
     return str(next(found, None) or "")
 
 
-def _line(agent: Body, gate: Gate) -> Line:
+def _egress(agent: Body, gate: Gate) -> Egress:
     if gate.providers is None:
-        return Line((), (), ())
+        return Egress((), (), ())
     try:
-        return lead(agent, gate.providers)
-    except LineError as error:
+        return route_through_gate(agent, gate.providers)
+    except EgressError as error:
         field = "providers" if gate.written_line is None else "line"
         raise GateError(f"spec.gate.{field}: {error}") from None
 
@@ -112,39 +113,39 @@ def _port(agent: Body, gate: Gate) -> int:
         if each.get("protocol", "TCP") == "TCP":
             return int(each["containerPort"])
     raise GateError(
-        f"spec.gate.port: container {agent['name']} declares no port: write the one where the agent listens"
+        f"spec.gate.port: container {agent['name']} declares no TCP port. Set the port on which the agent listens."
     )
 
 
 def _check(pod: Body, agent: Body, port: int, gate: Gate) -> None:
     if pod.get("hostNetwork"):
         raise GateError(
-            "spec.template.spec.hostNetwork: pods of one node would want the same ports for their gates: "
-            "take hostNetwork out, or leave spec.gate out and have the agent export the contract itself"
+            "spec.template.spec.hostNetwork: gates on the same node would compete for the same ports. "
+            f"Remove hostNetwork, or {_WITHOUT_GATE}."
         )
     if (agent.get("lifecycle") or {}).get("preStop"):
         raise GateError(
-            f"spec.template: container {agent['name']} has a preStop hook, and the gate needs that place: take it out; "
-            "the gate keeps the agent alive until its last run has ended"
+            f"spec.template: container {agent['name']} has a preStop hook, but the gate must set its own. Remove the "
+            "hook. The gate keeps the agent running until its last run has finished."
         )
     _check_protocol(agent, port)
-    taken = {ADMIN_PORT, DOOR_PORT if gate.port_variable is None else AGENT_PORT}
-    taken |= {LINE_PORT} if gate.providers is not None else set()
+    taken = {ADMIN_PORT, LISTEN_PORT if gate.port_variable is None else AGENT_PORT}
+    taken |= {EGRESS_PORT} if gate.providers is not None else set()
     if port in taken:
-        raise GateError(f"spec.gate.port: {port} is the gate's own port: have the agent listen at another one")
+        raise GateError(f"spec.gate.port: {port} is reserved for the gate. Make the agent listen on another port.")
     for container in _containers(pod):
         if container["name"] == CONTAINER:
-            raise GateError(f"spec.template: {CONTAINER} is the name of the gate's own container: rename yours")
+            raise GateError(f"spec.template: the name {CONTAINER} is reserved for the gate. Rename your container.")
         for each in container.get("ports") or ():
             if each.get("containerPort") in taken or each.get("name") == ADMIN_PORT_NAME:
                 raise GateError(
                     f"spec.template: container {container['name']} declares port {each.get('name', '')} "
-                    f"{each['containerPort']}, which is the gate's: choose another port and name"
+                    f"{each['containerPort']}, which the gate reserves. Choose another port number and name."
                 )
     if gate.port_variable is not None and port < 1024:
         raise GateError(
-            f"spec.gate.portVariable: the gate is not root and cannot take port {port}: leave portVariable out, and "
-            "name the port in your Service's targetPort"
+            f"spec.gate.portVariable: the gate does not run as root and cannot listen on port {port}. Remove "
+            "portVariable, and use the port's name as targetPort in your Service."
         )
 
 
@@ -152,20 +153,19 @@ def _check_protocol(agent: Body, port: int) -> None:
     for speaks, protocol, ours in ((_speaks_http2, "gRPC or HTTP/2", "HTTP/1.1"), (_speaks_tls, "TLS", "plain HTTP")):
         if speaks(agent, port):
             raise GateError(
-                f"spec.gate: container {agent['name']} speaks {protocol} at port {port}, and the gate {ours}: name a "
-                f"port for {ours} in spec.gate.port, or leave spec.gate out and have the agent export the contract "
-                "itself"
+                f"spec.gate: container {agent['name']} uses {protocol} on port {port}, but the gate supports only "
+                f"{ours}. Set spec.gate.port to a port that serves {ours}, or {_WITHOUT_GATE}."
             )
 
 
 def _speaks_http2(agent: Body, port: int) -> bool:
-    """Whether the template tells so; what a Service says by `appProtocol` is not seen here."""
+    """Return whether the template indicates HTTP/2. A Service's `appProtocol` is not visible here."""
     probed = {((agent.get(probe) or {}).get("grpc") or {}).get("port") for probe in _PROBES}
     return port in probed or any(_HTTP2.fullmatch(name) for name in _names(agent, port))
 
 
 def _speaks_tls(agent: Body, port: int) -> bool:
-    """Whether the template tells so, by the port's name or by what the kubelet asks there."""
+    """Return whether the port's name or a probe's scheme indicates TLS."""
     names = _names(agent, port)
     asked = [(agent.get(probe) or {}).get("httpGet") or {} for probe in _PROBES]
     probed = {each.get("port") for each in asked if each.get("scheme") == "HTTPS"}
@@ -173,7 +173,7 @@ def _speaks_tls(agent: Body, port: int) -> bool:
 
 
 def _names(agent: Body, port: int) -> set[str]:
-    """Names of a port."""
+    """Return the names under which the agent declares a port."""
     return {each["name"] for each in agent.get("ports") or () if each.get("containerPort") == port and "name" in each}
 
 
@@ -182,41 +182,44 @@ def _containers(pod: Body) -> Iterator[Body]:
     yield from pod["containers"]
 
 
-def _ports(agent: Body, port: int, door: int) -> Sequence[Body]:
-    """What the agent's container declares: the name of its port leads to the door.
+def _ports(agent: Body, port: int, listen_port: int) -> Sequence[Body]:
+    """Return the agent container's declared ports, with its port name pointing to the gate.
 
-    The gate's ports stand here and not at the gate, since Services of Kubernetes before 1.32 and many a PodMonitor do
-    not find the names that an init container declares.
+    The gate's ports are declared on the agent container, because Services before Kubernetes 1.32 and many PodMonitors
+    do not find port names in init containers.
     """
     ports = [dict(each) for each in agent.get("ports") or ()]
     moved = [each for each in ports if each.get("containerPort") == port and each.get("protocol", "TCP") == "TCP"]
     for each in moved:
-        each["containerPort"] = door
+        each["containerPort"] = listen_port
     if not moved:
-        ports.append({"name": "gate", "containerPort": door})
+        ports.append({"name": "gate", "containerPort": listen_port})
     return [*ports, {"name": ADMIN_PORT_NAME, "containerPort": ADMIN_PORT}]
 
 
-def _keep_probes(agent: Body, port: int, behind: int) -> None:
-    """Let the kubelet's questions go to the agent itself, by the number where it listens."""
+def _keep_probes(agent: Body, port: int, agent_port: int) -> None:
+    """Point probes and lifecycle hooks at the agent's own port number, so that they bypass the gate."""
     hooks = dict(agent.get("lifecycle") or {})
     for owner, keys in ((agent, _PROBES), (hooks, tuple(hooks))):
         for key in keys:
             probe = dict(owner.get(key) or {})
             for kind in ("httpGet", "tcpSocket"):
                 if kind in probe and probe[kind].get("port") in {port, str(port), *_names(agent, port)}:
-                    probe[kind] = {**probe[kind], "port": behind}
+                    probe[kind] = {**probe[kind], "port": agent_port}
                     owner[key] = probe
     if hooks:
         agent["lifecycle"] = hooks
 
 
-def _sidecar(pod: Body, gate: Gate, image: str, mounts: Sequence[Body], line: Line, *, door: int, behind: int) -> Body:
+def _sidecar(
+    pod: Body, gate: Gate, image: str, mounts: Sequence[Body], egress: Egress, *, listen_port: int, agent_port: int
+) -> Body:
     runs = gate.runs
-    args = ["gate", f"--agent=http://127.0.0.1:{behind}", f"--door=:{door}", f"--admin=:{ADMIN_PORT}"]
+    # `--door` and `--line` are the flag names that every gate image accepts, including pinned older ones.
+    args = ["gate", f"--agent=http://127.0.0.1:{agent_port}", f"--door=:{listen_port}", f"--admin=:{ADMIN_PORT}"]
     args += [f"--run-method={method}" for method in (runs.methods if runs else None) or ()]
     args += [f"--run-path={path}" for path in (runs.paths if runs else None) or ()]
-    args += line.args
+    args += egress.args
     security: Body = {
         "allowPrivilegeEscalation": False,
         "capabilities": {"drop": ["ALL"]},
@@ -225,15 +228,15 @@ def _sidecar(pod: Body, gate: Gate, image: str, mounts: Sequence[Body], line: Li
         "seccompProfile": {"type": "RuntimeDefault"},
     }
     if (pod.get("securityContext") or {}).get("runAsUser") == 0:
-        security["runAsUser"] = 65_532  # where the pod says nothing, the image or the cluster chooses
+        security["runAsUser"] = 65_532  # otherwise the image or the cluster chooses the user
     return {
         "name": CONTAINER,
         "image": image,
         "restartPolicy": "Always",
         "args": args,
-        **({"env": list(line.env)} if line.env else {}),
-        "startupProbe": _asks("/livez", periodSeconds=1, failureThreshold=60),
-        "readinessProbe": _asks("/readyz", periodSeconds=2),
+        **({"env": list(egress.env)} if egress.env else {}),
+        "startupProbe": _http_probe("/livez", periodSeconds=1, failureThreshold=60),
+        "readinessProbe": _http_probe("/readyz", periodSeconds=2),
         "lifecycle": {"preStop": {"exec": {"command": ["agentscaler", "gate", "--drain", f"--admin=:{ADMIN_PORT}"]}}},
         "resources": gate.resources if gate.resources is not None else _RESOURCES,
         "securityContext": security,
@@ -241,5 +244,5 @@ def _sidecar(pod: Body, gate: Gate, image: str, mounts: Sequence[Body], line: Li
     }
 
 
-def _asks(path: str, **pace: int) -> Body:
-    return {"httpGet": {"path": path, "port": ADMIN_PORT}, "timeoutSeconds": 5, **pace}
+def _http_probe(path: str, **timing: int) -> Body:
+    return {"httpGet": {"path": path, "port": ADMIN_PORT}, "timeoutSeconds": 5, **timing}

@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from agentscaler.kube.manifests.gate_line import Line, LineError, lead
+from agentscaler.kube.manifests.gate_egress import Egress, EgressError, route_through_gate
 
 HERE = "http://127.0.0.1:15081"
 SECRET = {"valueFrom": {"secretKeyRef": {"name": "litellm", "key": "url"}}}
 
 
-def led(providers: list[str], *env: dict[str, Any], **agent: Any) -> tuple[dict[str, Any], Line]:
+def led(providers: list[str], *env: dict[str, Any], **agent: Any) -> tuple[dict[str, Any], Egress]:
     """The agent's variables by name, and what the gate gets."""
     container = {"name": "agent", "env": list(env), **copy.deepcopy(agent)}
-    line = lead(container, providers)
+    line = route_through_gate(container, providers)
     return {each["name"]: each.get("value", each.get("valueFrom")) for each in container["env"]}, line
 
 
@@ -52,7 +52,7 @@ def test_another_provider_is_named_by_the_variable_with_its_address() -> None:
     env, line = led(["AZURE_OPENAI_ENDPOINT"], azure)
     assert env == {"AZURE_OPENAI_ENDPOINT": f"{HERE}/azure_openai_endpoint"}
     assert line.args[1:] == ["--provider=azure_openai_endpoint=$(AZURE_OPENAI_ENDPOINT)"]
-    with pytest.raises(LineError, match="does not set AZURE_OPENAI_ENDPOINT"):
+    with pytest.raises(EgressError, match="does not set AZURE_OPENAI_ENDPOINT"):
         led(["AZURE_OPENAI_ENDPOINT"])
 
 
@@ -70,7 +70,7 @@ def test_what_an_address_refers_to_goes_along_and_what_refers_to_it_stays_behind
 
 def test_an_address_that_nobody_can_see_is_asked_for() -> None:
     hidden = [{"secretRef": {"name": "keys"}}]
-    with pytest.raises(LineError, match=r"envFrom.*OPENAI_BASE_URL: https://api\.openai\.com/v1$"):
+    with pytest.raises(EgressError, match=r"envFrom.*OPENAI_BASE_URL: https://api\.openai\.com/v1$"):
         led(["openai"], envFrom=hidden)
     _, line = led(["openai"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}, envFrom=hidden)
     assert line.args[1:] == ["--provider=openai=$(OPENAI_BASE_URL)"]
@@ -80,9 +80,9 @@ def test_an_address_that_may_not_be_there_is_refused_before_a_gate_fails_for_it(
     hidden = [{"configMapRef": {"name": "company"}}]
     host = {"name": "OPENAI_BASE_URL", "value": "http://$(LLM_HOST)/v1"}
     optional = {"configMapKeyRef": {"name": "company", "key": "llm", "optional": True}}
-    with pytest.raises(LineError, match="OPENAI_BASE_URL from an optional key"):
+    with pytest.raises(EgressError, match="OPENAI_BASE_URL from an optional key"):
         led(["openai"], {"name": "OPENAI_BASE_URL", "valueFrom": optional})
-    with pytest.raises(LineError, match="envFrom"):
+    with pytest.raises(EgressError, match="envFrom"):
         led(["openai"], host, envFrom=hidden)
     _, line = led(["openai"], host)  # of a Service, say, whose variables every container has
     assert line.env == [host]

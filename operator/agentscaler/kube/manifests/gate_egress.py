@@ -1,0 +1,163 @@
+"""Routes an agent's calls to model providers through the gate's egress proxy by rewriting its environment. Pure.
+
+Model clients read their base URL from an environment variable. The agent's variable is set to the gate's address, and
+its original definition is copied to the gate, which forwards to it. A URL that comes from a Secret or points to the
+user's own proxy therefore keeps working, and the operator never has to read it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+EGRESS_PORT: Final = 15_081
+
+Body = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Provider:
+    """A provider that can be selected by name."""
+
+    variables: tuple[str, ...]
+    """Variables from which clients read the base URL. The first one that the container sets is used."""
+    public: str
+    """The URL that clients call if no variable is set."""
+    version: str = ""
+    """The path that clients expect at the end of the base URL."""
+
+
+PROVIDERS: Final[Mapping[str, Provider]] = {
+    # llama-index reads only the older variable.
+    "openai": Provider(("OPENAI_BASE_URL", "OPENAI_API_BASE"), "https://api.openai.com", "/v1"),
+    "anthropic": Provider(("ANTHROPIC_BASE_URL",), "https://api.anthropic.com"),
+    "google": Provider(("GOOGLE_GEMINI_BASE_URL",), "https://generativelanguage.googleapis.com"),
+}
+_PROXIES: Final = frozenset({"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"})
+_NO_PROXY: Final = ("NO_PROXY", "no_proxy")
+_LOCALHOST: Final = "127.0.0.1,localhost"
+_AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+"""CA certificate settings, which the gate needs behind a TLS-inspecting proxy."""
+_REFERENCE: Final = re.compile(r"\$\(([^)]+)\)")
+
+
+class EgressError(ValueError):
+    """The container's calls cannot be routed through the gate. The message says why and what to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Egress:
+    """The arguments, variables and mounts that the gate container needs for the egress proxy."""
+
+    args: Sequence[str]
+    env: Sequence[Body]
+    mounts: Sequence[Body]
+
+
+def route_through_gate(agent: Body, providers: Sequence[str]) -> Egress:
+    """Route the agent's calls to these providers through the gate. Modifies the container in place.
+
+    Args:
+        agent: The agent container.
+        providers: Keys of `PROVIDERS`, or names of variables that hold another provider's base URL.
+
+    Raises:
+        EgressError: The base URL cannot be determined from the container spec.
+    """
+    env = _Environment(agent)
+    args, needed, addresses = [f"--line=127.0.0.1:{EGRESS_PORT}"], set[str](), dict[str, str]()
+    for each in dict.fromkeys(providers):
+        known = PROVIDERS.get(each) or Provider((each,), "")
+        name = each.lower()
+        theirs = next((variable for variable in known.variables if env.has(variable)), None)
+        if theirs is None and (agent.get("envFrom") or not known.public):
+            raise EgressError(_unknown(agent, known))
+        if theirs is not None and not env.is_certain(theirs, has_env_from=bool(agent.get("envFrom"))):
+            raise EgressError(
+                f"container {agent['name']} takes {theirs} from an optional key, or builds it from variables that "
+                "envFrom may provide, so the gate might not get the same URL. Set the full URL in env, or take it from "
+                "a required key."
+            )
+        needed |= {theirs} if theirs else set()
+        args.append(f"--provider={name}={f'$({theirs})' if theirs else known.public}")
+        path = "" if theirs else known.version
+        addresses |= dict.fromkeys(known.variables, f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}")
+    proxies = {name for name in env.names if name.upper() in _PROXIES}
+    authorities = {name for name in _AUTHORITIES if env.has(name)}
+    if proxies:
+        needed |= proxies | {name for name in _NO_PROXY if env.has(name)}
+    kept = env.with_references(needed | authorities)
+    mounts = [each for each in agent.get("volumeMounts") or () if any(env.is_below(a, each) for a in authorities)]
+    agent["env"] = env.changed(addresses, bypass_proxy=bool(proxies))
+    return Egress(args, kept, mounts)
+
+
+def _unknown(agent: Body, provider: Provider) -> str:
+    variable = provider.variables[0]
+    if not provider.public:
+        return f"container {agent['name']} does not set {variable}. Set it in env to the provider's base URL."
+    return (
+        f"container {agent['name']} uses envFrom, so the operator cannot tell whether {variable} is set. "
+        f"Set the base URL explicitly in env, for example {variable}: {provider.public}{provider.version}"
+    )
+
+
+class _Environment:
+    """The variables in a container's `env`."""
+
+    def __init__(self, container: Body) -> None:
+        self._entries: list[Body] = list(container.get("env") or ())
+        self._by_name = {each["name"]: each for each in self._entries}
+
+    @property
+    def names(self) -> Sequence[str]:
+        return tuple(self._by_name)
+
+    def has(self, name: str) -> bool:
+        """Return whether a variable is set and not empty. Clients treat an empty URL as unset."""
+        entry = self._by_name.get(name, {})
+        return bool(entry.get("value") or entry.get("valueFrom"))
+
+    def is_certain(self, name: str, *, has_env_from: bool) -> bool:
+        """Return whether a variable is sure to resolve fully, and to the same value in another container.
+
+        Args:
+            name: The variable's name.
+            has_env_from: Whether the container gets further variables from `envFrom`.
+        """
+        entries = self.with_references({name})
+        optional = any(source.get("optional") for each in entries for source in (each.get("valueFrom") or {}).values())
+        named = {other for each in entries for other in _REFERENCE.findall(str(each.get("value", "")))}
+        return not optional and not (has_env_from and named - self._by_name.keys())
+
+    def is_below(self, name: str, mount: Body) -> bool:
+        """Return whether a variable holds a path inside a mount."""
+        file, place = str(self._by_name[name].get("value", "")), str(mount["mountPath"]).rstrip("/")
+        return file == place or file.startswith(f"{place}/")
+
+    def with_references(self, names: set[str]) -> list[Body]:
+        """Return these variables and all that they refer to, in their original order."""
+        more = {other for name in names for other in _REFERENCE.findall(str(self._by_name[name].get("value", "")))}
+        more = (more & self._by_name.keys()) - names
+        if more:
+            return self.with_references(names | more)
+        return [dict(each) for each in self._entries if each["name"] in names]
+
+    def changed(self, values: Mapping[str, str], *, bypass_proxy: bool) -> list[Body]:
+        """Return all variables with these values replaced. The order is kept for `$(VAR)` references."""
+        new = {name: [{"name": name, "value": value}] for name, value in values.items()}
+        if bypass_proxy:
+            new |= {name: list(self._no_proxy(name)) for name in _NO_PROXY}
+        made = [part for each in self._entries for part in new.pop(each["name"], [each])]
+        return [*made, *(part for parts in new.values() for part in parts)]
+
+    def _no_proxy(self, name: str) -> Iterator[Body]:
+        """Add localhost to the hosts that bypass the proxy. Clients read either spelling of the name."""
+        theirs = next((self._by_name[each] for each in (name, name.swapcase()) if self.has(each)), {"value": ""})
+        if "valueFrom" in theirs:
+            copy = f"AGENTSCALER_{name}"
+            yield {"name": copy, "valueFrom": theirs["valueFrom"]}
+            theirs = {"value": f"$({copy})"}
+        yield {"name": name, "value": f"{theirs['value']},{_LOCALHOST}".lstrip(",")}
