@@ -1,14 +1,15 @@
-# Adopt a Deployment that exists: its template is never touched, and deleting the AgentDeployment leaves it running.
+# Adopts an existing Deployment. The operator never modifies its pod template, and deleting the AgentDeployment leaves
+# it running.
 #
-# The operator writes settings into the ConfigMap `<name of the AgentDeployment>-settings`. To receive them the
-# Deployment mounts that ConfigMap as a directory at /etc/agentscaler, with `optional: true`, so that it also starts
-# without the operator. Without the mount, replicas are moved all the same, and the condition Delivered says what to add.
+# The operator writes the settings into the ConfigMap `<AgentDeployment name>-settings`. To receive them, mount that
+# ConfigMap as a directory at /etc/agentscaler. With `optional: true`, the pods also start without the operator. Without
+# the mount, replicas are still scaled, and the Delivered condition says what to add.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: summarizer
 spec:
-  # No `replicas` here: a manifest that says the size would set it back at each apply.
+  # Omit `replicas`, or every apply would reset the replica count.
   selector:
     matchLabels: {app: summarizer}
   template:
@@ -28,7 +29,7 @@ spec:
             requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 1Gi}
           volumeMounts:
-            - {name: agentscaler-settings, mountPath: /etc/agentscaler}      # no subPath: such files never change
+            - {name: agentscaler-settings, mountPath: /etc/agentscaler}      # no subPath: such mounts are never updated
       volumes:
         - name: agentscaler-settings
           configMap: {name: summarizer-settings, optional: true}
@@ -38,7 +39,7 @@ kind: AgentDeployment
 metadata:
   name: summarizer
 spec:
-  scaleTargetRef:           # cannot be changed later
+  scaleTargetRef:           # immutable
     apiVersion: apps/v1
     kind: Deployment
     name: summarizer

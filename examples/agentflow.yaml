@@ -1,10 +1,10 @@
-# An agent on AgentFlow, now AgenticGoKit (Go), behind a gate. Nothing in its code changes: the gate limits and measures
-# its runs, which the module does not.
+# An AgentFlow (now AgenticGoKit, Go) agent behind the gate sidecar, which limits and measures its runs without code
+# changes.
 #
-# `framework`, `delivery` and the ConfigMap are for code of yours that acts on a settings file: leave them out
-# otherwise. The operator puts what it decides into your file, and writes the result as agentflow.toml beside
-# `tuning.json` into the ConfigMap `planner-settings`, mounted at /etc/agentscaler, where clients/go reads it live. The
-# ConfigMap below stays yours.
+# `framework`, `delivery` and the ConfigMap are needed only if your code acts on a settings file. The operator applies
+# the tuned values to a copy of your file and writes it as agentflow.toml, next to tuning.json, into the ConfigMap
+# `planner-settings`. That ConfigMap is mounted at /etc/agentscaler, where the Go client (clients/go) reloads it on
+# change. The operator never modifies the ConfigMap below.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -24,21 +24,21 @@ kind: AgentDeployment
 metadata:
   name: planner
 spec:
-  gate: {}                                 # docs/gate.md: it limits, queues and measures the runs of any HTTP agent
+  gate: {}                                 # sidecar proxy that limits, queues and measures runs
   framework: agentflow
   delivery:
     mode: Hot
     baseConfigMap: {name: planner-base, key: settings.toml}
   template:
     spec:
-      terminationGracePeriodSeconds: 300     # longer than a run, or pods that leave cut it
+      terminationGracePeriodSeconds: 300     # longer than your longest run, so that it can finish
       containers:
         - name: agent
-          image: registry.example/planner:1.0        # put your own here
+          image: registry.example/planner:1.0        # replace with your image
           env:
-            - {name: GOMEMLIMIT, value: 920MiB}  # about 90 % of the limit: Go's collector works harder before a kill
+            - {name: GOMEMLIMIT, value: 920MiB}  # about 90% of the limit, so Go collects before an OOM kill
           ports:
-            - {name: http, containerPort: 8080}  # where your server listens
+            - {name: http, containerPort: 8080}  # the port on which your server listens
           readinessProbe:
             httpGet: {path: /health, port: http}
           resources:
@@ -52,4 +52,4 @@ metadata:
 spec:
   selector: {agentscaler.dev/name: planner}
   ports:
-    - {port: 80, targetPort: http}         # the port's name: it leads to the gate
+    - {port: 80, targetPort: http}         # use the port's name, which points to the gate

@@ -1,19 +1,19 @@
-# An agent on AIAgentSharp (C#) behind a gate. Nothing in its code changes: the gate limits and measures its runs, which
-# the package does not. docs/frameworks.md says what such an agent can take besides.
+# An AIAgentSharp (C#) agent behind the gate sidecar, which limits and measures its runs without code changes. For
+# further tuning options, see docs/how-to/frameworks/aiagentsharp.md.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
   name: scout
 spec:
-  gate: {}                                 # docs/gate.md: it limits, queues and measures the runs of any HTTP agent
+  gate: {}                                 # sidecar proxy that limits, queues and measures runs
   template:
     spec:
-      terminationGracePeriodSeconds: 300     # longer than a run, or pods that leave cut it
+      terminationGracePeriodSeconds: 300     # longer than your longest run, so that it can finish
       containers:
         - name: agent
-          image: registry.example/scout:1.0        # put your own here
+          image: registry.example/scout:1.0        # replace with your image
           ports:
-            - {name: http, containerPort: 8080}  # where your server listens
+            - {name: http, containerPort: 8080}  # the port on which your server listens
           readinessProbe:
             httpGet: {path: /health, port: http}
           resources:
@@ -27,4 +27,4 @@ metadata:
 spec:
   selector: {agentscaler.dev/name: scout}
   ports:
-    - {port: 80, targetPort: http}         # the port's name: it leads to the gate
+    - {port: 80, targetPort: http}         # use the port's name, which points to the gate

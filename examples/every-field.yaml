@@ -1,13 +1,14 @@
-# Every field of the resource. Nobody needs all of them: start from minimal.yaml and add what you want to decide
-# yourself. docs/reference.md tells the meaning, unit, bounds and default of each.
+# Shows most fields of an AgentDeployment; gate.yaml, adopt.yaml and agentflow.yaml show the rest. Start from
+# minimal.yaml and add only what you need. docs/reference/api.md has the meaning, unit, bounds and default of each
+# field.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
   name: researcher
 spec:
-  framework: generic        # an agent that keeps the contract of docs/contract.md
+  framework: generic        # an agent that implements docs/reference/agent-contract.md
 
-  # The pods. Or adopt an existing Deployment by scaleTargetRef: see adopt.yaml.
+  # The pod template. To adopt an existing Deployment with scaleTargetRef instead, see adopt.yaml.
   template:
     metadata:
       labels: {team: research}
@@ -25,24 +26,24 @@ spec:
           resources:
             requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 1Gi}
-  container: agent          # whose limits and memory count, and which gets the settings; default: the first
+  container: agent          # the agent container; default: the first that is not a known sidecar
 
-  # With tuning.replicas.mode Auto: a change restarts from that size once. Otherwise what is written here is law, and
-  # `kubectl scale` or another autoscaler may drive it. 0 stops the service.
+  # If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues from there. Otherwise this value
+  # is applied as is, and `kubectl scale` or another autoscaler can set it. 0 scales the service to zero.
   replicas: 2
 
-  statefulness: none        # inMemory: pods keep what is lost with them, so that replicas never shrink by themselves
+  statefulness: none        # inMemory: pods hold state, so the operator does not scale in on its own
 
   objectives:
-    queueWait: {quantile: "0.99", targetMilliseconds: 5000}    # time before a run starts: what capacity can change
-    latency: {quantile: "0.95", targetMilliseconds: 30000}     # the whole run
-    errorRate: {targetPercent: "0.5"}                          # of the runs that ended
-    memory: {targetPercent: 80}                                # worst pod, of its limit
+    queueWait: {quantile: "0.99", targetMilliseconds: 5000}    # time before a run starts
+    latency: {quantile: "0.95", targetMilliseconds: 30000}     # total time, including the wait
+    errorRate: {targetPercent: "0.5"}                          # of completed runs
+    memory: {targetPercent: 80}                                # of the memory limit, in every pod
 
-  prometheus: default       # one of the servers that the administrator configured
+  prometheus: default       # a server from the operator's configuration
   signals:
     windowSeconds: 120      # 60, 120, 300 or 600
-    overrides:              # metrics that are named otherwise than the framework says
+    overrides:              # metrics whose names differ from the framework preset
       latency:
         metric: my_agent_run_milliseconds
         kind: Histogram
@@ -50,12 +51,12 @@ spec:
         scale: "0.001"      # milliseconds to seconds
 
   tuning:
-    intervalSeconds: 15     # between two decisions
+    intervalSeconds: 15     # time between decisions
     replicas:
-      mode: Auto            # Auto acts, Recommend only reports, Off leaves alone
+      mode: Auto            # Auto scales, Recommend only reports, Off does nothing
       min: 2
       max: 40
-      behavior:             # limits with the meaning that they have for the HPA
+      behavior:             # as in an HPA
         scaleUp:
           stabilizationWindowSeconds: 0
           selectPolicy: Max
@@ -70,34 +71,34 @@ spec:
             - {type: Percent, value: 10, periodSeconds: 60}
             - {type: Pods, value: 2, periodSeconds: 60}
           tolerance: "0.1"
-      schedules:            # other bounds at certain times; a min of 0 lets a service without work rest without pods
+      schedules:            # time windows with other bounds; a min of 0 allows scale to zero when idle
         - {name: office, days: [Mon, Tue, Wed, Thu, Fri], start: "08:30", end: "18:00", timeZone: Europe/Berlin, min: 6}
         - {name: night, start: "22:00", end: "06:00", timeZone: Europe/Berlin, min: 0, max: 10}
-      externalDemand:       # work that waits elsewhere, by a template that the administrator has configured
+      externalDemand:       # a queue length, read with a PromQL template from the operator's configuration
         template: rabbitmq-queue
         parameters: {queue: research}
         targetPerReplica: 20
-      fallback: {failureThreshold: 4, replicas: 5}    # at least 5 pods after 4 observations without a known demand
-    workers:                # concurrent runs in one pod
+      fallback: {failureThreshold: 4, replicas: 5}    # at least 5 pods after 4 observations without metrics
+    workers:                # concurrency limit per pod
       mode: Auto
       min: 2
       max: 64
       initial: 8
-    cache:                  # of one pod
+    cache:                  # per pod
       mode: Auto
       min: 64Mi
       max: 256Mi
       initial: 128Mi
       ttlSeconds: {min: 60, max: 3600, initial: 600}
-    circuitBreaker:         # resilience4j's names
+    circuitBreaker:         # field names as in resilience4j
       mode: Auto
       failureRateThresholdPercent: {min: 20, max: 80, initial: 50}
       waitDurationInOpenStateSeconds: {min: 5, max: 300, initial: 30}
 
   delivery:
-    mode: Restart           # Hot changes files of running pods; Restart rolls the Deployment to deliver settings
+    mode: Restart           # Hot updates files in running pods; Restart rolls the Deployment
     minRestartIntervalSeconds: 3600
 
-  paused: false             # true: no knob is moved
-  pausedScaleIn: false      # true: capacity is not lowered
-  pausedScaleOut: false     # true: capacity is not raised
+  paused: false             # true stops all tuning
+  pausedScaleIn: false      # true stops scale-in
+  pausedScaleOut: false     # true stops scale-out

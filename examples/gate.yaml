@@ -1,24 +1,23 @@
-# An agent that knows nothing of Agentscaler: the gate in front of its port does what is needed. `gate: {}` is enough;
-# the fields below are for agents that want something else.
+# An unmodified HTTP agent behind the gate sidecar, with every gate option. `gate: {}` is enough for most agents.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
   name: plain
 spec:
   gate:
-    port: 8000              # where the agent listens; default: the first port that its container declares
-    portVariable: PORT      # the agent reads its port from it, so that the Service below may name the port by its number
-    runs: {methods: [POST], paths: ["/run"]}                 # all other requests pass at once; default: every POST
-    providers: [openai]     # calls to OpenAI go through the gate, which holds them while it is ill; default: none do
-    maxConcurrentCalls: 40  # of all pods together: this service's share of what the account allows; default: no limit
+    port: 8000              # the agent's port; default: the first port that its container declares
+    portVariable: PORT      # the agent reads its port from this variable, so the Service can use the port number
+    runs: {methods: [POST], paths: ["/run"]}                 # other requests are not limited; default: every POST
+    providers: [openai]     # the gate proxies calls to OpenAI and holds them during an outage; default: none
+    maxConcurrentCalls: 40  # across all pods: this service's share of the account's limit; default: no limit
     resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 128Mi}}
-    image: agentscaler.dev/operator:0.2.0                    # default: that of the operator
+    image: agentscaler.dev/operator:0.2.0                    # default: the operator's image
   template:
     spec:
-      terminationGracePeriodSeconds: 300                     # longer than a run, or pods that leave cut it
+      terminationGracePeriodSeconds: 300                     # longer than your longest run, so that it can finish
       containers:
         - name: agent
-          image: agentscaler.dev/fastapi-agent:0.2.0         # e2e/agents/fastapi; put your own here
+          image: agentscaler.dev/fastapi-agent:0.2.0         # e2e/agents/fastapi; replace with your image
           command: [uvicorn, "agent:app", --host=0.0.0.0, --port=$(PORT)]
           ports:
             - {name: http, containerPort: 8000}

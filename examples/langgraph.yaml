@@ -1,5 +1,5 @@
-# LangGraph's Agent Server, scaled by its own metrics. Its workers are N_JOBS_PER_WORKER, which only a start reads: the
-# operator writes them into langgraph.env, and rolls the pods at most once an hour for it.
+# LangGraph's Agent Server, scaled on its own metrics. Its concurrency limit, N_JOBS_PER_WORKER, is read only at
+# startup. The operator writes it into langgraph.env and restarts the pods at most once an hour to apply it.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
@@ -7,15 +7,15 @@ metadata:
 spec:
   framework: langgraph
   delivery:
-    mode: Restart           # Hot: replicas alone move, and no pod is restarted
+    mode: Restart           # with Hot, only replicas are tuned and no pod is restarted
     minRestartIntervalSeconds: 3600
   template:
     spec:
-      terminationGracePeriodSeconds: 300     # longer than BG_JOB_SHUTDOWN_GRACE_PERIOD_SECS, by default 180
+      terminationGracePeriodSeconds: 300     # longer than BG_JOB_SHUTDOWN_GRACE_PERIOD_SECS (default 180)
       containers:
         - name: agent
-          image: registry.example/graph:1.0  # made by `langgraph build`
-          # The image's own start, after the settings. Queue workers of their own start /storage/queue_entrypoint.sh.
+          image: registry.example/graph:1.0  # built with `langgraph build`
+          # Load the settings, then run the image's entrypoint. Separate queue workers use /storage/queue_entrypoint.sh.
           command:
             - sh
             - -c
@@ -24,12 +24,12 @@ spec:
               if [ -f $file ]; then set -a; . $file; set +a; fi
               exec /storage/entrypoint.sh
           env:
-            - {name: STATS_INTERVAL_SECS, value: "5"}                       # how often the server looks at its workers
-            - {name: EXPOSE_INTERNAL_METRICS_PROMETHEUS, value: "true"}     # durations and errors of runs
+            - {name: STATS_INTERVAL_SECS, value: "5"}                       # how often worker metrics are updated
+            - {name: EXPOSE_INTERNAL_METRICS_PROMETHEUS, value: "true"}     # exports run durations and errors
           envFrom:
-            - secretRef: {name: graph}       # DATABASE_URI, REDIS_URI, keys of providers and of the licence
+            - secretRef: {name: graph}       # DATABASE_URI, REDIS_URI, provider keys and the license key
           ports:
-            - {name: http, containerPort: 8000}                             # has /metrics, too
+            - {name: http, containerPort: 8000}                             # also serves /metrics
           readinessProbe:
             httpGet: {path: /ok, port: http}
           resources:

@@ -1,17 +1,18 @@
-# The least that an AgentDeployment needs: the pods.
+# The minimal AgentDeployment: only a pod template. The agent must implement the agent contract; for an unmodified
+# agent, see any-agent.yaml.
 #
-# The operator makes a Deployment named `researcher` from the template, reads its metrics from the Prometheus server
-# named `default`, and moves all four knobs: replicas (1 to 10), workers, cache and circuit breaker. It keeps 99 % of
-# the runs from waiting longer than 5 s, memory below 80 % of the limit and errors below 1 %.
-# `kubectl get agd researcher -o yaml` shows every default that was filled in under status.effective.
+# The operator creates the Deployment `researcher`, reads its metrics from the default Prometheus server, and tunes
+# replicas (1 to 10), workers, cache and circuit breaker. The default SLOs are a queue wait of at most 5 s for 99% of
+# runs, memory use below 80% of the limit, and an error rate below 1%. `kubectl get agd researcher -o yaml` shows all
+# defaults under status.effective.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
-  name: researcher          # at most 46 characters: names of pods are longer
+  name: researcher          # at most 46 characters
 spec:
   template:                 # a pod template, as in a Deployment
     spec:
-      terminationGracePeriodSeconds: 300          # longer than a run: a pod that is removed finishes what it runs
+      terminationGracePeriodSeconds: 300          # longer than your longest run, so that it can finish
       containers:
         - name: agent
           image: agentscaler.dev/reference-agent:0.2.0
@@ -22,4 +23,4 @@ spec:
             httpGet: {path: /readyz, port: http}
           resources:
             requests: {cpu: 250m, memory: 512Mi}
-            limits: {memory: 1Gi}                 # without a limit the operator cannot keep memory safe, and says so
+            limits: {memory: 1Gi}                 # required for the memory objective

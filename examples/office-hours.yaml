@@ -1,5 +1,5 @@
-# A service that reads jobs from a broker: large in office hours, without pods in the night unless jobs wait, and never
-# without capacity because its metrics are gone.
+# A service that reads jobs from a message broker. It keeps extra replicas during office hours, scales to zero at night
+# if no jobs are waiting, and falls back to a fixed minimum if its metrics are unavailable.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
@@ -19,18 +19,18 @@ spec:
           resources:
             requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 1Gi}
-  # statefulness: inMemory       # if pods kept what is lost with them: replicas would never shrink by themselves
+  # statefulness: inMemory       # set this if pods hold state; the operator then does not scale in on its own
   tuning:
     replicas:
       min: 1
       max: 20
       schedules:
         - {name: office, days: [Mon, Tue, Wed, Thu, Fri], start: "08:30", end: "18:00", timeZone: Europe/Berlin, min: 6}
-        # A min of 0: no pods after ten minutes without a run. Nothing holds requests back until a pod is there (there
-        # is no activator), so this suits work that waits elsewhere. A max of 0 would stop the service.
+        # A min of 0 scales to zero after ten minutes without a run. There is no activator that holds requests until a
+        # pod starts, so use it only if work waits in a queue. A max of 0 would stop the service.
         - {name: night, start: "22:00", end: "06:00", timeZone: Europe/Berlin, min: 0, max: 10}
-      # What waits in the broker, by a PromQL template that the administrator configured for the Prometheus server:
+      # The queue length, read with a PromQL template from the Helm value prometheus.<name>.demandTemplates:
       # rabbitmq-queue: sum(rabbitmq_queue_messages{namespace="${namespace}", queue="${queue}"})
       externalDemand: {template: rabbitmq-queue, parameters: {queue: reports}, targetPerReplica: 20}
-      # After four observations in a row (a minute) that do not tell the demand: four pods at least.
+      # Keep at least four pods after four consecutive observations (one minute) without metrics.
       fallback: {failureThreshold: 4, replicas: 4}

@@ -1,11 +1,11 @@
-# See what the operator would do before it may do anything: every knob is in mode Recommend. Nothing is moved; the
-# advice stands in status.recommended. Switch one knob after the other to Auto by `kubectl edit agd translator`.
+# A dry run: every setting is in mode Recommend, so the operator changes nothing and reports what it would do in
+# status.recommended. Switch the settings to Auto one at a time with `kubectl edit agd translator`.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
   name: translator
 spec:
-  replicas: 3               # the size, as long as tuning.replicas.mode is not Auto
+  replicas: 3               # applied as is while tuning.replicas.mode is not Auto
   template:
     spec:
       terminationGracePeriodSeconds: 300
