@@ -1,4 +1,4 @@
-"""Writes the chart's Grafana dashboard: `python charts/dashboard.py`; with `--check` it fails when the file differs."""
+"""Generates the chart's Grafana dashboard. With `--check`, it fails if the file is out of date."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HEIGHT: Final = 7
 
 OPERATOR: Final = '{job="$job"}'
 AGENTS: Final = f'{{namespace="$namespace", pod=~"$name{POD_SUFFIX}"}}'
-"""Pods of a Deployment, as the operator tells them by their names."""
+"""Selects the pods of a Deployment by name, as the operator does."""
 
 Json = dict[str, Any]
 
@@ -27,9 +27,9 @@ class Panel(NamedTuple):
     """One panel.
 
     Attributes:
-        title: Above it.
-        queries: PromQL by legend.
-        unit: Of Grafana: `s`, `bytes`, `short`, `percentunit`, `ops`.
+        title: The panel's title.
+        queries: PromQL expressions, keyed by legend.
+        unit: A Grafana unit: `s`, `bytes`, `short`, `percentunit`, `ops`.
         kind: `timeseries` or `stat`.
     """
 
@@ -40,133 +40,140 @@ class Panel(NamedTuple):
 
 
 def rate(metric: str, by: str = "", select: str = OPERATOR) -> str:
-    """The rate of a counter, summed by a label."""
+    """Return the rate of a counter, optionally summed by labels."""
     grouped = f"sum by ({by}) " if by else "sum "
     return f"{grouped}(rate({metric}{select}[$__rate_interval]))"
 
 
 def quantile(share: float, metric: str, select: str = OPERATOR) -> str:
-    """A quantile of a histogram."""
+    """Return a quantile of a histogram."""
     return f"histogram_quantile({share}, {rate(f'{metric}_bucket', 'le', select)})"
 
 
-def knob(name: str) -> str:
-    """A value in force of the object that is looked at."""
+def setting(name: str) -> str:
+    """Return the current value of a setting of the selected object."""
     return f'agentscaler_object_{name}{{job="$job", namespace="$namespace", name="$name"}}'
 
 
 OPERATOR_ROW: Final = (
-    Panel("Operators that act", {"": f"sum (agentscaler_leader{OPERATOR})"}, kind="stat"),
+    Panel("Leaders", {"": f"sum (agentscaler_leader{OPERATOR})"}, kind="stat"),
     Panel("AgentDeployments", {"{{state}}": f"sum by (state) (agentscaler_objects{OPERATOR})"}, kind="stat"),
     Panel(
-        "Since the last tick",
+        "Time since last reconcile pass",
         {"": f"time() - max (agentscaler_last_tick_timestamp_seconds{OPERATOR})"},
         unit="s",
         kind="stat",
     ),
     Panel("Version", {"{{version}}": f"count by (version) (agentscaler_build_info{OPERATOR})"}, kind="stat"),
     Panel(
-        "Ticks",
+        "Reconcile pass duration",
         {
-            "tick, median": quantile(0.5, "agentscaler_tick_duration_seconds"),
-            "tick, 99 %": quantile(0.99, "agentscaler_tick_duration_seconds"),
-            "collecting signals, 99 %": quantile(0.99, "agentscaler_prometheus_collect_duration_seconds"),
+            "p50": quantile(0.5, "agentscaler_tick_duration_seconds"),
+            "p99": quantile(0.99, "agentscaler_tick_duration_seconds"),
+            "Prometheus queries, p99": quantile(0.99, "agentscaler_prometheus_collect_duration_seconds"),
         },
         unit="s",
     ),
     Panel(
-        "Queries to Prometheus",
+        "Prometheus queries",
         {
             "sent": rate("agentscaler_prometheus_queries_total"),
             "failed": rate("agentscaler_prometheus_query_failures_total"),
         },
         unit="ops",
     ),
-    Panel("Writes", {"{{kind}} {{outcome}}": rate("agentscaler_writes_total", "kind, outcome")}, unit="ops"),
+    Panel("API server writes", {"{{kind}} {{outcome}}": rate("agentscaler_writes_total", "kind, outcome")}, unit="ops"),
     Panel(
-        "Requests to the API server",
+        "API server requests",
         {"{{verb}} {{resource}}": rate("agentscaler_kube_requests_total", "verb, resource")},
         unit="ops",
     ),
-    Panel("Requests that failed", {"{{error}}": rate("agentscaler_kube_request_failures_total", "error")}, unit="ops"),
+    Panel(
+        "Failed API server requests",
+        {"{{error}}": rate("agentscaler_kube_request_failures_total", "error")},
+        unit="ops",
+    ),
     Panel("CPU", {"cores": rate("process_cpu_seconds_total")}),
     Panel("Memory", {"{{instance}}": f"process_resident_memory_bytes{OPERATOR}"}, unit="bytes"),
     Panel(
-        "Ticks left out, failures",
+        "Skipped passes and errors",
         {
-            "ticks left out": rate("agentscaler_ticks_skipped_total"),
-            "objects that failed": rate("agentscaler_object_failures_total"),
+            "skipped passes": rate("agentscaler_ticks_skipped_total"),
+            "object errors": rate("agentscaler_object_failures_total"),
         },
         unit="ops",
     ),
 )
 DECISIONS_ROW: Final = (
-    Panel("Decisions, by reason", {"{{reason}}": rate("agentscaler_decisions_total", "reason")}, unit="ops"),
-    Panel("Signals, by health", {"{{health}}": f"sum by (health) (agentscaler_signals{OPERATOR})"}),
+    Panel("Decisions by reason", {"{{reason}}": rate("agentscaler_decisions_total", "reason")}, unit="ops"),
+    Panel("Signals by health", {"{{health}}": f"sum by (health) (agentscaler_signals{OPERATOR})"}),
     Panel(
-        "Signals that are not known",
+        "Unhealthy signals",
         {
             "{{signal}} {{health}}": 'sum by (signal, health) (agentscaler_signals{job="$job", health!~"Fresh|Idle"})',
         },
     ),
     Panel(
-        "Objects whose target somebody else drives",
+        "Scaling conflicts",
         {"{{reason}}": f"sum by (reason) (agentscaler_conflicts{OPERATOR})"},
     ),
 )
-KNOBS_ROW: Final = (
-    Panel("Replicas and workers", {"replicas": knob("replicas"), "workers in a pod": knob("workers")}),
-    Panel("Cache", {"size": knob("cache_bytes")}, unit="bytes"),
-    Panel("Lifetime in the cache", {"TTL": knob("cache_ttl_seconds")}, unit="s"),
+SETTINGS_ROW: Final = (
+    Panel("Replicas and workers", {"replicas": setting("replicas"), "workers per pod": setting("workers")}),
+    Panel("Cache size limit", {"size": setting("cache_bytes")}, unit="bytes"),
+    Panel("Cache TTL", {"TTL": setting("cache_ttl_seconds")}, unit="s"),
     Panel(
-        "Circuit breaker: failed calls that open it",
-        {"threshold": knob("breaker_failure_threshold_ratio")},
+        "Circuit breaker failure threshold",
+        {"threshold": setting("breaker_failure_threshold_ratio")},
         unit="percentunit",
     ),
-    Panel("Circuit breaker: wait while open", {"wait": knob("breaker_wait_seconds")}, unit="s"),
+    Panel("Circuit breaker open duration", {"wait": setting("breaker_wait_seconds")}, unit="s"),
 )
 AGENTS_ROW: Final = (
     Panel(
-        "Work",
+        "Concurrency",
         {
-            "running": f"sum (agent_inflight_requests{AGENTS})",
-            "waiting": f"sum (agent_queue_depth{AGENTS})",
-            "workers": f"sum (agent_worker_limit{AGENTS})",
+            "in flight": f"sum (agent_inflight_requests{AGENTS})",
+            "queued": f"sum (agent_queue_depth{AGENTS})",
+            "worker limit": f"sum (agent_worker_limit{AGENTS})",
         },
     ),
     Panel(
-        "Wait in the queue",
+        "Queue wait",
         {
-            "median": quantile(0.5, "agent_queue_wait_seconds", AGENTS),
-            "99 %": quantile(0.99, "agent_queue_wait_seconds", AGENTS),
-        },
-        unit="s",
-    ),
-    Panel(
-        "Duration of runs",
-        {
-            "median": quantile(0.5, "agent_request_duration_seconds", AGENTS),
-            "95 %": quantile(0.95, "agent_request_duration_seconds", AGENTS),
+            "p50": quantile(0.5, "agent_queue_wait_seconds", AGENTS),
+            "p99": quantile(0.99, "agent_queue_wait_seconds", AGENTS),
         },
         unit="s",
     ),
-    Panel("Runs", {"{{status}}": rate("agent_requests_total", "status", AGENTS)}, unit="ops"),
-    Panel("Refused", {"{{reason}}": rate("agent_rejected_total", "reason", AGENTS)}, unit="ops"),
     Panel(
-        "The provider",
+        "Run duration",
+        {
+            "p50": quantile(0.5, "agent_request_duration_seconds", AGENTS),
+            "p95": quantile(0.95, "agent_request_duration_seconds", AGENTS),
+        },
+        unit="s",
+    ),
+    Panel("Completed runs by status", {"{{status}}": rate("agent_requests_total", "status", AGENTS)}, unit="ops"),
+    Panel("Rejected runs", {"{{reason}}": rate("agent_rejected_total", "reason", AGENTS)}, unit="ops"),
+    Panel(
+        "Model provider calls",
         {
             "calls: {{outcome}}": rate("agent_upstream_calls_total", "outcome", AGENTS),
             "errors: {{kind}}": rate("agent_upstream_errors_total", "kind", AGENTS),
         },
         unit="ops",
     ),
-    Panel("Breaker: 0 closed, 1 half-open, 2 open", {"{{pod}}": f"max by (pod) (agent_breaker_state{AGENTS})"}),
     Panel(
-        "Cache",
+        "Circuit breaker state (0 closed, 1 half-open, 2 open)",
+        {"{{pod}}": f"max by (pod) (agent_breaker_state{AGENTS})"},
+    ),
+    Panel(
+        "Cache activity",
         {
             "hits": rate("agent_cache_hits_total", select=AGENTS),
             "misses": rate("agent_cache_misses_total", select=AGENTS),
-            "evicted": rate("agent_cache_evictions_total", select=AGENTS),
+            "evictions": rate("agent_cache_evictions_total", select=AGENTS),
         },
         unit="ops",
     ),
@@ -180,15 +187,15 @@ AGENTS_ROW: Final = (
     ),
 )
 ROWS: Final = (
-    ("The operator", OPERATOR_ROW),
+    ("Operator", OPERATOR_ROW),
     ("Decisions", DECISIONS_ROW),
-    ("Knobs of $namespace/$name (needs settings.objectMetrics)", KNOBS_ROW),
-    ("Agents of $namespace/$name", AGENTS_ROW),
+    ("Tuned settings of $namespace/$name (requires settings.objectMetrics)", SETTINGS_ROW),
+    ("Agent pods of $namespace/$name", AGENTS_ROW),
 )
 
 
 def variable(name: str, label: str, query: str) -> Json:
-    """A choice of the person, filled from the values of a label."""
+    """Build a dashboard variable whose options are the values of a label."""
     return {
         "name": name,
         "label": label,
@@ -202,7 +209,7 @@ def variable(name: str, label: str, query: str) -> Json:
 
 
 def panel(number: int, given: Panel, place: Json) -> Json:
-    """One panel as Grafana has it."""
+    """Build one Grafana panel."""
     targets = [
         {"datasource": SOURCE, "expr": query, "legendFormat": legend, "refId": chr(ord("A") + at)}
         for at, (legend, query) in enumerate(given.queries.items())
@@ -223,7 +230,7 @@ def panel(number: int, given: Panel, place: Json) -> Json:
 
 
 def panels(rows: Sequence[tuple[str, Sequence[Panel]]]) -> list[Json]:
-    """All rows and panels from the top to the bottom, four stats or three graphs side by side."""
+    """Lay out all rows from top to bottom, with four stats or three graphs side by side."""
     made: list[Json] = []
     numbers = count(1)
     y = 0
@@ -245,7 +252,7 @@ def _place(x: int, y: int, wide: int, high: int) -> Json:
 
 
 def render() -> Json:
-    """The dashboard."""
+    """Build the dashboard."""
     return {
         "uid": "agentscaler",
         "title": "Agentscaler",

@@ -20,32 +20,32 @@ CHART: Final = ROOT / "charts" / "agentscaler"
 DOCUMENT: Final = ROOT / "docs" / "reference" / "helm-values.md"
 BEGIN: Final = "<!-- values: begin, written by `python charts/values.py` -->\n"
 END: Final = "<!-- values: end -->\n"
-HEADER: Final = "# Values of the chart, written from values.schema.json by `python charts/values.py`. Do not edit.\n"
+HEADER: Final = "# Default values, generated from values.schema.json by `python charts/values.py`. Do not edit.\n"
 WIDTH: Final = 110
 
 Schema = dict[str, Any]
 
 
 def schema() -> Schema:
-    """The schema as it is written."""
+    """Load the schema."""
     loaded: Schema = json.loads((CHART / "values.schema.json").read_text(encoding="utf-8"))
     return loaded
 
 
 def values(root: Schema) -> str:
-    """The text of values.yaml: every key with its description and its default.
+    """Render values.yaml, with the description and default of every key.
 
     Args:
         root: The schema.
 
     Raises:
-        KeyError: A key has neither a default nor keys of its own.
+        KeyError: A key has neither a default nor nested keys.
     """
     return HEADER + "".join(_lines(root, ""))
 
 
 def table(root: Schema) -> str:
-    """The table of all keys, those of servers included.
+    """Render the table of all keys, including those of Prometheus servers.
 
     Args:
         root: The schema.
@@ -55,10 +55,10 @@ def table(root: Schema) -> str:
 
 
 def document(text: str, rows: str) -> str:
-    """The page with the table put between its marks.
+    """Return the page with the table inserted between its markers.
 
     Args:
-        text: The page as it is.
+        text: The current page.
         rows: The table.
     """
     before, _, rest = text.partition(BEGIN)
@@ -102,7 +102,7 @@ def _rows(root: Schema, node: Schema, prefix: str) -> Iterator[tuple[str, str, s
 
 
 def _resolved(root: Schema, node: Schema) -> Schema:
-    """The node with what it refers to; its own words come first."""
+    """Merge a node with the definition that it refers to. The node's own keys take precedence."""
     name = node.get("$ref", "").rpartition("/")[2]
     return {**root["definitions"][name], **node} if name else node
 

@@ -1,9 +1,9 @@
 apiVersion: v2
 name: agentscaler
-description: Keeps services of LLM agents inside their objectives by moving replicas, workers, cache and circuit breaker as one explained decision.
+description: Kubernetes operator that autoscales LLM agent services by tuning replicas, concurrency, cache and circuit breaker to meet their SLOs.
 type: application
 version: 0.2.0
 appVersion: 0.2.0
-# The rules of the CRD name fields (`fieldPath`), which older API servers refuse.
+# The CRD's validation rules use `fieldPath`, which older API servers reject.
 kubeVersion: ">=1.29.0-0"
 keywords: [autoscaling, llm, agents, prometheus, operator]

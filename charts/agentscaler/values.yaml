@@ -1,128 +1,133 @@
-# Values of the chart, written from values.schema.json by `python charts/values.py`. Do not edit.
+# Default values, generated from values.schema.json by `python charts/values.py`. Do not edit.
 
-# Prometheus servers by the name that `spec.prometheus` of an AgentDeployment uses. No other server is ever
-# asked. Without one the operator stays up, is not ready, and says so.
+# Prometheus servers, keyed by the name that `spec.prometheus` of an AgentDeployment refers to. The operator
+# queries no other servers. With none configured, it keeps running but is not ready, and reports why.
 #   main:
 #     url: http://prometheus-operated.monitoring:9090
 #     matchers:
 #       cluster: prod
 prometheus: {}
 
-# Server of AgentDeployments that name none. Empty: the one called `default`, else the only one.
+# Server for AgentDeployments that do not set `spec.prometheus`. If empty, the server named `default` is used,
+# or else the only server.
 defaultServer: ""
 
-# Where the operator works. Empty: in the whole cluster, with a ClusterRole. Else only there, with a Role in
-# each, and nothing of the cluster is touched but the CRD. The namespaces have to exist.
+# Namespaces to watch. If empty, the operator watches all namespaces with a ClusterRole. Otherwise it gets a
+# Role in each listed namespace, and the CRD is the only cluster-scoped resource. The namespaces must exist.
 namespaces: []
 
-# Settings of the operator itself.
+# Operator settings.
 settings:
-  # Length of a tick in seconds. Objects are due by their own interval.
+  # Seconds between reconcile passes (ticks). Each object is evaluated at its own `tuning.intervalSeconds`.
   tickSeconds: 5
-  # Seconds between two LISTs of everything.
+  # Seconds between full LISTs of the AgentDeployments.
   resyncSeconds: 300
-  # Writes to the API server per second, on average.
+  # Average rate limit for writes to the API server.
   writesPerSecond: 100
-  # Writes to the API server that may go out at once.
+  # Burst limit for writes to the API server.
   writeBurst: 200
-  # Address of /livez, /readyz, /metrics and /records; `::` in an IPv6 cluster.
+  # Listen address for /livez, /readyz, /metrics and /records. Use `::` in an IPv6 cluster.
   healthAddress: "0.0.0.0"
-  # Port of the same in the pod. The Service has 8080 always.
+  # Container port for those endpoints. The Service always uses port 8080.
   healthPort: 8080
-  # One JSON object a line, or text for people.
+  # Log format: one JSON object per line, or human-readable text.
   logFormat: "json"
-  # Least level that is logged.
+  # Minimum log level.
   logLevel: "info"
-  # Whether /metrics has gauges for each object: twelve series a piece. The dashboard's row of one object
-  # needs them.
+  # Export gauges for each AgentDeployment (12 series per object). The dashboard's per-object rows need them.
   objectMetrics: false
 
-# Pods of the operator; one of them acts. With two, a standby with a warm store takes over when a node dies.
+# Number of operator pods. Only the leader acts. With two, a standby with a warm cache takes over if the
+# leader's node fails.
 replicas: 1
 
-# Which pod acts, by a Lease in the release's namespace.
+# Leader election, using a Lease in the release namespace.
 leaderElection:
-  # Off: one pod at most, and a new version starts only after the old one has ended.
+  # Enable leader election. If false, `replicas` must be at most 1, and an upgrade stops the old pod before it
+  # starts the new one.
   enabled: true
 
-# The CustomResourceDefinition. It outlives the release: deleting it deletes every AgentDeployment.
+# The CustomResourceDefinition. It is kept on uninstall, because deleting it deletes every AgentDeployment.
 crds:
-  # Whether the chart installs and upgrades it. Exactly one release of a cluster should.
+  # Install and upgrade the CRD. Enable this in exactly one release per cluster.
   install: true
 
-# Permissions.
+# RBAC permissions.
 rbac:
-  # Off: you bind the rules of docs/chart.md to the ServiceAccount yourself.
+  # Create the roles and bindings. If false, grant the permissions to the ServiceAccount yourself; the
+  # operator logs each missing one.
   create: true
-  # Let the cluster's roles `view`, `edit` and `admin` include AgentDeployments. Not with `namespaces`.
+  # Add AgentDeployments to the built-in `view`, `edit` and `admin` ClusterRoles. Ignored if `namespaces` is
+  # set.
   aggregate: true
-  # For OpenShift, where only who may delete an object may give it an owner: `delete` on Deployments and
-  # ConfigMaps, so that those out of a backup get theirs back. The operator deletes none.
+  # Grant `delete` on Deployments and ConfigMaps. OpenShift requires it to set an ownerReference on an
+  # existing object, for example after a restore from backup. The operator never deletes them.
   takeOver: false
 
-# Who the operator is.
+# The operator's ServiceAccount.
 serviceAccount:
-  # Off: it is there already.
+  # Create the ServiceAccount. If false, it must already exist.
   create: true
-  # Empty: the name of the release; `default` where none is created.
+  # Name of the ServiceAccount. If empty, the release's full name is used, or `default` if `create` is false.
   name: ""
-  # Its annotations.
+  # Annotations for the ServiceAccount.
   annotations: {}
 
-# What runs.
+# The operator's image, which is also the default image of the gate sidecar.
 image:
-  # Registry and name.
+  # Image repository, including the registry.
   repository: "agentscaler.dev/operator"
-  # Empty: the chart's appVersion.
+  # Image tag. If empty, the chart's appVersion is used.
   tag: ""
-  # `sha256:...`; comes before the tag.
+  # Image digest (`sha256:...`). Takes precedence over the tag.
   digest: ""
-  # When it is pulled.
+  # Image pull policy.
   pullPolicy: "IfNotPresent"
 
-# Secrets for the registry, as `- name: ...`.
+# Secrets for pulling the image, as a list of `name: ...`.
 imagePullSecrets: []
 
-# The defaults are enough for 1,000 AgentDeployments; benchmarks/README.md has what they need.
+# Resources of the operator container. The defaults are enough for 1,000 AgentDeployments.
 resources:
-  # What is reserved.
+  # Resource requests.
   requests:
     cpu: 100m
     memory: 192Mi
-  # What is never passed.
+  # Resource limits.
   limits:
     memory: 512Mi
 
-# Priority of the pods, `system-cluster-critical` for one.
+# PriorityClass of the operator pods, for example `system-cluster-critical`.
 priorityClassName: ""
 
-# Nodes by label.
+# Node selector for the operator pods.
 nodeSelector: {}
 
-# As in a pod.
+# Tolerations for the operator pods.
 tolerations: []
 
-# As in a pod.
+# Affinity rules for the operator pods.
 affinity: {}
 
-# As in a pod; without a `labelSelector` the operator's own is used. Empty with several replicas: one on each
-# node if that can be.
+# Topology spread constraints for the operator pods. `labelSelector` defaults to the operator's labels. If
+# empty, multiple replicas are spread across nodes where possible.
 topologySpreadConstraints: []
 
-# Made with more than one replica only: with one it would block every drain of a node.
+# PodDisruptionBudget for the operator. It is created only if `replicas` is above 1, so that it cannot block
+# node drains.
 podDisruptionBudget:
-  # Whether there is one.
+  # Create the PodDisruptionBudget.
   enabled: true
-  # Pods that may be away: a number or a percentage.
+  # Maximum unavailable pods, as a number or a percentage.
   maxUnavailable: 1
 
-# As in a pod; the default obeys the standard `restricted`. The user is the image's.
+# Pod security context. The default meets the `restricted` Pod Security Standard and runs as the image's user.
 podSecurityContext:
   runAsNonRoot: true
   seccompProfile:
     type: RuntimeDefault
 
-# As in a container; the default obeys the standard `restricted`.
+# Container security context. The default meets the `restricted` Pod Security Standard.
 securityContext:
   allowPrivilegeEscalation: false
   capabilities:
@@ -130,99 +135,103 @@ securityContext:
     - ALL
   readOnlyRootFilesystem: true
 
-# Time to finish writes and to release the Lease.
+# Time for the operator to finish its writes and release the Lease on shutdown.
 terminationGracePeriodSeconds: 30
 
-# Annotations of the pods.
+# Annotations for the operator pods.
 podAnnotations: {}
 
-# Labels of the pods, beside the chart's.
+# Extra labels for the operator pods.
 podLabels: {}
 
-# Labels of everything that the chart makes.
+# Extra labels for all resources that the chart creates.
 commonLabels: {}
 
-# More environment of the container, as in a pod.
+# Extra environment variables for the operator container.
 extraEnv: []
 
-# More containers of the pods, as in a pod: a proxy that signs requests to a managed Prometheus, for one,
-# whose `url` is then `http://localhost:PORT`.
+# Extra containers for the operator pods, for example a proxy that signs requests to a managed Prometheus. In
+# that case, set the server's `url` to `http://localhost:PORT`.
 extraContainers: []
 
-# More volumes, as in a pod.
+# Extra volumes for the operator pods.
 extraVolumes: []
 
-# Where the operator's container mounts them, as in a container.
+# Extra volume mounts for the operator container.
 extraVolumeMounts: []
 
-# The Service `kubectl agentscaler explain` asks, through the API server.
+# The operator's Service. `agentscaler explain` and `agentscaler history` reach it through the API server.
 service:
-  # Its annotations.
+  # Annotations for the Service.
   annotations: {}
 
-# The agents behind a gate, `spec.gate` of an AgentDeployment.
+# Resources for agents that use the gate sidecar (`spec.gate` of an AgentDeployment).
 agents:
-  # Has a Prometheus Operator scrape their gates.
+  # PodMonitor that scrapes the gate sidecars.
   podMonitor:
-    # Needs the API monitoring.coreos.com/v1.
+    # Create the PodMonitor. Requires the Prometheus Operator's API, monitoring.coreos.com/v1.
     enabled: false
-    # How often; the same as `prometheus.<name>.scrapeIntervalSeconds`.
+    # Scrape interval. It must match `prometheus.<name>.scrapeIntervalSeconds`.
     interval: "15s"
-    # What your Prometheus selects by.
+    # Labels that your Prometheus uses to select PodMonitors.
     labels: {}
 
-# Has a Prometheus Operator scrape the pods.
+# PodMonitor that scrapes the operator's own metrics.
 podMonitor:
-  # Needs the API monitoring.coreos.com/v1.
+  # Create the PodMonitor. Requires the Prometheus Operator's API, monitoring.coreos.com/v1.
   enabled: false
-  # How often.
+  # Scrape interval.
   interval: "30s"
-  # What your Prometheus selects by.
+  # Labels that your Prometheus uses to select PodMonitors.
   labels: {}
 
-# The same through the Service. Enable one of the two, or every figure counts twice.
+# ServiceMonitor that scrapes the operator's own metrics. Enable this or `podMonitor`; with both, every value
+# is counted twice.
 serviceMonitor:
-  # Needs the API monitoring.coreos.com/v1.
+  # Create the ServiceMonitor. Requires the Prometheus Operator's API, monitoring.coreos.com/v1.
   enabled: false
-  # How often.
+  # Scrape interval.
   interval: "30s"
-  # What your Prometheus selects by.
+  # Labels that your Prometheus uses to select ServiceMonitors.
   labels: {}
 
-# Recording rules and alerts on the operator; docs/runbook.md has an entry for each alert.
+# Recording rules and alerts for the operator. The runbook in the manual has an entry for each alert.
 prometheusRule:
-  # Needs the API monitoring.coreos.com/v1.
+  # Create the PrometheusRule. Requires the Prometheus Operator's API, monitoring.coreos.com/v1.
   enabled: false
-  # What your Prometheus selects by.
+  # Labels that your Prometheus uses to select PrometheusRules.
   labels: {}
-  # Where you publish docs/runbook.md; each alert then has a `runbook_url` with its own anchor.
+  # URL at which you publish the runbook. If set, each alert gets a `runbook_url` annotation that links to its
+  # entry.
   runbookUrl: ""
 
-# A Grafana dashboard in a ConfigMap, for Grafana's sidecar.
+# Grafana dashboard, in a ConfigMap for Grafana's dashboard sidecar.
 dashboard:
-  # Whether there is one.
+  # Create the ConfigMap.
   enabled: false
-  # What your sidecar selects by.
+  # Labels that the sidecar uses to select dashboards.
   labels:
     grafana_dashboard: '1'
-  # The sidecar's folder annotation for one.
+  # Annotations for the ConfigMap, for example the sidecar's folder annotation.
   annotations: {}
 
-# Who may talk with the operator: its port has no authentication.
+# NetworkPolicy for the operator pods. The operator's port has no authentication.
 networkPolicy:
-  # Whether there is one.
+  # Create the NetworkPolicy.
   enabled: false
-  # Peers that may reach the port, as in a NetworkPolicy: your Prometheus, and the API server for `kubectl
-  # agentscaler explain`. The pod of `helm test` always may. Empty: every pod of the cluster.
+  # NetworkPolicy peers that may reach the operator's port. Include your Prometheus, and the API server for
+  # `agentscaler explain`. The `helm test` pod is always allowed. If empty, all pods in the cluster are
+  # allowed.
   ingressFrom: []
-  # Rules, as in a NetworkPolicy: the API server, DNS and your Prometheus. Empty: everything may be reached.
+  # NetworkPolicy egress rules. Include the API server, DNS and your Prometheus. If empty, all egress is
+  # allowed.
   egress: []
 
-# Instead of the chart's name, in names and labels.
+# Replaces the chart name in resource names and labels.
 nameOverride: ""
 
-# Instead of the release's name, in names.
+# Replaces the generated full name in resource names.
 fullnameOverride: ""
 
-# Not read; Helm gives it to every chart that another one depends on.
+# Not used. Helm passes it to every subchart.
 global: {}

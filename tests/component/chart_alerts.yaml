@@ -1,5 +1,5 @@
-# Cases for `promtool test rules`: a quiet hour in which nothing fires, then one case for each alert.
-# test_chart_monitoring puts the place of the rules into rule_files.
+# Test cases for `promtool test rules`: a quiet hour in which nothing fires, then one case for each alert.
+# test_chart_monitoring fills in rule_files.
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
@@ -54,8 +54,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: No operator answers a scrape.
-              description: Agent services keep the capacity that they have; nothing follows their load.
+              summary: The Agentscaler operator is down or is not being scraped.
+              description: If it is down, agent services keep their current capacity and are not autoscaled. Check the operator's pods and its scrape target.
 
   - name: the loop stands still
     interval: 1m
@@ -69,8 +69,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: sys, job: op}
             exp_annotations:
-              summary: The control loop stands still.
-              description: The last tick ended 5m 0s ago.
+              summary: The operator's reconcile loop has stopped.
+              description: The last reconcile pass ended 5m 0s ago. Check the operator's log.
 
   - name: standbys only, then two that act
     interval: 1m
@@ -83,8 +83,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: sys, job: op}
             exp_annotations:
-              summary: No operator holds the Lease.
-              description: All of them stand by, so that nothing is scaled.
+              summary: No operator pod is the leader.
+              description: All operator pods are on standby, so nothing is autoscaled. Check the Lease and the operator's log.
       - {alertname: AgentscalerTwoLeaders, eval_time: 5m, exp_alerts: []}
       - {alertname: AgentscalerNoLeader, eval_time: 15m, exp_alerts: []}
       - alertname: AgentscalerTwoLeaders
@@ -92,8 +92,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: sys, job: op}
             exp_annotations:
-              summary: 2 operators act at once.
-              description: They share no Lease, and undo each other's work.
+              summary: 2 operator pods are acting as leader.
+              description: They do not share a Lease and overwrite each other's changes. Enable leader election, or remove the duplicate installation.
 
   - name: LISTs fail
     interval: 1m
@@ -106,8 +106,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: AgentDeployments have not been listed for long.
-              description: The last LIST that worked was 40m 0s ago.
+              summary: The operator's cache of AgentDeployments may be stale.
+              description: The last successful LIST was 40m 0s ago. Check the operator's log.
 
   - name: everything fails at once
     interval: 1m
@@ -128,59 +128,59 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: Ticks take longer than their pace.
-              description: "30 ticks were left out in ten minutes: decisions come late."
+              summary: Reconcile passes take longer than their interval.
+              description: "30 passes were skipped in 10 minutes, which delays decisions. Check the operator's CPU and the latency of Prometheus and the API server."
       - {alertname: AgentscalerObjectFailures, eval_time: 9m, exp_alerts: []}
       - alertname: AgentscalerObjectFailures
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: Something unforeseen went wrong for an object.
-              description: It holds what it has; the log has a line "object failed" or "tick failed" with the trace.
+              summary: The operator hit an unexpected error while reconciling.
+              description: Affected objects keep their current settings. Search the log for "object failed" or "tick failed" to find the traceback.
       - {alertname: AgentscalerObjectFailures, eval_time: 30m, exp_alerts: []}
       - alertname: AgentscalerWritesFailing
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op, outcome: WriteFailed}
             exp_annotations:
-              summary: Writes to the API server fail.
-              description: 20 passes ended with WriteFailed in ten minutes.
+              summary: Writes to the API server are failing.
+              description: 20 passes ended with WriteFailed in 10 minutes. The AbleToScale condition of each affected object names the cause.
       - alertname: AgentscalerForbidden
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: RBAC lacks a rule.
-              description: The log and a condition of each object concerned name the rule to add.
+              summary: The API server is denying the operator's requests.
+              description: The log and the conditions of the affected objects name the RBAC permission to add.
       - alertname: AgentscalerInvalidObjects
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: 2 AgentDeployments have a spec that the operator cannot read.
-              description: They are not tuned. Their condition Stalled says what to correct.
+              summary: 2 AgentDeployments have an invalid spec.
+              description: They are not autoscaled. Their Stalled condition names the field to correct.
       - alertname: AgentscalerConflicts
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op, reason: ForeignAutoscaler}
             exp_annotations:
-              summary: Somebody else drives the target of 1 AgentDeployments (ForeignAutoscaler).
-              description: The operator leaves them alone until one of the two goes. Their condition Conflict has the name.
+              summary: Another controller also scales the target of 1 AgentDeployments (ForeignAutoscaler).
+              description: The Conflict condition names it. With ForeignAutoscaler, the operator leaves replicas alone but still tunes the other settings. With ForeignWriter, it also scales out after a backoff, but never scales in. With TargetShared, the newer object does nothing.
       - alertname: AgentscalerSignalsUnknown
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: The load of 50% of the AgentDeployments is not known.
-              description: They keep their capacity. Their condition MetricsAvailable says what is missing.
+              summary: The load of 50% of the AgentDeployments is unknown.
+              description: They keep at least their current capacity. Their MetricsAvailable condition names the cause.
       - alertname: AgentscalerPrometheusFailing
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: 80% of the queries to Prometheus fail.
-              description: Without answers nothing shrinks and nothing follows the load.
+              summary: 80% of the operator's Prometheus queries are failing.
+              description: Without metrics, services keep their capacity and do not follow their load. Check the Prometheus server and its credentials.
 
   - name: RBAC refuses a single request, on a counter that was at 0 before
     interval: 1m
@@ -193,6 +193,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: sys, job: op}
             exp_annotations:
-              summary: RBAC lacks a rule.
-              description: The log and a condition of each object concerned name the rule to add.
+              summary: The API server is denying the operator's requests.
+              description: The log and the conditions of the affected objects name the RBAC permission to add.
       - {alertname: AgentscalerForbidden, eval_time: 30m, exp_alerts: []}

@@ -181,7 +181,7 @@ def test_a_namespace_that_is_a_number_to_yaml_is_taken(helm: Helm) -> None:
 @pytest.mark.parametrize(
     ("values", "said"),
     [
-        ({"image": {"tag": 1.1}}, "image.tag has to be text"),
+        ({"image": {"tag": 1.1}}, "image.tag must be a string"),
         ({"prometheus": {"main": {"headers": {"X-Scope-OrgID": 20240115}}}}, "prometheus.main.headers.X-Scope-OrgID"),
         ({"prometheus": {"main": {"matchers": {"cluster": 12345678}}}}, "prometheus.main.matchers.cluster"),
         ({"podAnnotations": {"prometheus.io/scrape": True}}, "podAnnotations.prometheus.io/scrape"),
@@ -193,7 +193,7 @@ def test_a_number_whose_spelling_is_lost_is_refused_with_the_mend(helm: Helm, va
     with pytest.raises(HelmError) as refused:
         helm.template(values)
     assert said in str(refused.value)
-    assert "put it into quotes in a file, or use --set-string" in str(refused.value)
+    assert "quote it in the values file, or use --set-string" in str(refused.value)
 
 
 def test_set_string_is_the_mend(helm: Helm) -> None:

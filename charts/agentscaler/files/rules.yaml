@@ -1,5 +1,5 @@
-# Recording rules and alerts on the operator. Each alert has an entry in docs/runbook.md and cases in
-# tests/component/chart_alerts.yaml. `job` tells two operators of one namespace apart.
+# Recording rules and alerts for the operator. Each alert has an entry in docs/runbook.md and test cases in
+# tests/component/chart_alerts.yaml. The `job` label distinguishes two operators in one namespace.
 groups:
   - name: agentscaler.rules
     rules:
@@ -13,7 +13,7 @@ groups:
         expr: |-
           sum by (namespace, job) (rate(agentscaler_prometheus_query_failures_total[5m]))
           / sum by (namespace, job) (rate(agentscaler_prometheus_queries_total[5m]))
-      # Runs in flight are what every agent reports: where they are not known, nothing is known.
+      # Every agent reports its in-flight runs, so this signal stands for whether the load is known at all.
       - record: agentscaler:objects_unknown:ratio
         expr: |-
           sum by (namespace, job) (agentscaler_signals{signal="inFlight", health!~"Fresh|Idle"})
@@ -26,88 +26,88 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: No operator answers a scrape.
-          description: Agent services keep the capacity that they have; nothing follows their load.
+          summary: The Agentscaler operator is down or is not being scraped.
+          description: If it is down, agent services keep their current capacity and are not autoscaled. Check the operator's pods and its scrape target.
       - alert: AgentscalerNotTicking
         expr: time() - max by (namespace, job) (agentscaler_last_tick_timestamp_seconds) > 120
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The control loop stands still.
-          description: The last tick ended {{ $value | humanizeDuration }} ago.
+          summary: The operator's reconcile loop has stopped.
+          description: The last reconcile pass ended {{ $value | humanizeDuration }} ago. Check the operator's log.
       - alert: AgentscalerNoLeader
         expr: max by (namespace, job) (agentscaler_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No operator holds the Lease.
-          description: All of them stand by, so that nothing is scaled.
+          summary: No operator pod is the leader.
+          description: All operator pods are on standby, so nothing is autoscaled. Check the Lease and the operator's log.
       - alert: AgentscalerTwoLeaders
         expr: sum by (namespace, job) (agentscaler_leader) > 1
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} operators act at once."
-          description: They share no Lease, and undo each other's work.
+          summary: "{{ $value }} operator pods are acting as leader."
+          description: They do not share a Lease and overwrite each other's changes. Enable leader election, or remove the duplicate installation.
       - alert: AgentscalerStoreStale
         expr: time() - max by (namespace, job) (agentscaler_last_resync_timestamp_seconds) > 1800
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: AgentDeployments have not been listed for long.
-          description: The last LIST that worked was {{ $value | humanizeDuration }} ago.
+          summary: The operator's cache of AgentDeployments may be stale.
+          description: The last successful LIST was {{ $value | humanizeDuration }} ago. Check the operator's log.
       - alert: AgentscalerTicksSkipped
         expr: sum by (namespace, job) (increase(agentscaler_ticks_skipped_total[10m])) > 12
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Ticks take longer than their pace.
-          description: "{{ $value | humanize }} ticks were left out in ten minutes: decisions come late."
+          summary: Reconcile passes take longer than their interval.
+          description: "{{ $value | humanize }} passes were skipped in 10 minutes, which delays decisions. Check the operator's CPU and the latency of Prometheus and the API server."
       - alert: AgentscalerObjectFailures
         expr: sum by (namespace, job) (increase(agentscaler_object_failures_total[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Something unforeseen went wrong for an object.
-          description: It holds what it has; the log has a line "object failed" or "tick failed" with the trace.
+          summary: The operator hit an unexpected error while reconciling.
+          description: Affected objects keep their current settings. Search the log for "object failed" or "tick failed" to find the traceback.
       - alert: AgentscalerWritesFailing
         expr: sum by (namespace, job, outcome) (increase(agentscaler_writes_total{outcome!="ok"}[10m])) > 3
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Writes to the API server fail.
-          description: "{{ $value | humanize }} passes ended with {{ $labels.outcome }} in ten minutes."
+          summary: Writes to the API server are failing.
+          description: "{{ $value | humanize }} passes ended with {{ $labels.outcome }} in 10 minutes. The AbleToScale condition of each affected object names the cause."
       - alert: AgentscalerForbidden
         expr: sum by (namespace, job) (increase(agentscaler_kube_request_failures_total{error="Forbidden"}[10m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: RBAC lacks a rule.
-          description: The log and a condition of each object concerned name the rule to add.
+          summary: The API server is denying the operator's requests.
+          description: The log and the conditions of the affected objects name the RBAC permission to add.
       - alert: AgentscalerInvalidObjects
         expr: sum by (namespace, job) (agentscaler_objects{state="invalid"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} AgentDeployments have a spec that the operator cannot read."
-          description: They are not tuned. Their condition Stalled says what to correct.
+          summary: "{{ $value }} AgentDeployments have an invalid spec."
+          description: They are not autoscaled. Their Stalled condition names the field to correct.
       - alert: AgentscalerConflicts
         expr: sum by (namespace, job, reason) (agentscaler_conflicts) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Somebody else drives the target of {{ $value }} AgentDeployments ({{ $labels.reason }}).
-          description: The operator leaves them alone until one of the two goes. Their condition Conflict has the name.
+          summary: Another controller also scales the target of {{ $value }} AgentDeployments ({{ $labels.reason }}).
+          description: The Conflict condition names it. With ForeignAutoscaler, the operator leaves replicas alone but still tunes the other settings. With ForeignWriter, it also scales out after a backoff, but never scales in. With TargetShared, the newer object does nothing.
       - alert: AgentscalerSignalsUnknown
         expr: agentscaler:objects_unknown:ratio > 0.25
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The load of {{ $value | humanizePercentage }} of the AgentDeployments is not known.
-          description: They keep their capacity. Their condition MetricsAvailable says what is missing.
+          summary: The load of {{ $value | humanizePercentage }} of the AgentDeployments is unknown.
+          description: They keep at least their current capacity. Their MetricsAvailable condition names the cause.
       - alert: AgentscalerPrometheusFailing
         expr: agentscaler:prometheus_query_failures:ratio5m > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the queries to Prometheus fail."
-          description: Without answers nothing shrinks and nothing follows the load.
+          summary: "{{ $value | humanizePercentage }} of the operator's Prometheus queries are failing."
+          description: Without metrics, services keep their capacity and do not follow their load. Check the Prometheus server and its credentials.

@@ -1,4 +1,4 @@
-{{- /* The operator's own configuration, in the words of its settings. JSON is YAML. */}}
+{{- /* The operator's configuration file. Values are written as JSON, which is valid YAML. */}}
 {{- define "agentscaler.config" -}}
 {{- range $key, $value := .Values.settings }}
 {{ $key }}: {{ toJson $value }}
@@ -63,8 +63,8 @@ keyFile: {{ $directory }}/tls.key
 {{- end }}
 
 {{- /*
-The files of one server. All are optional to the kubelet: a Secret that is missing must not keep the pod from starting,
-since only a running operator can say what to set.
+The credential files of one server. All are optional, so that a missing Secret does not keep the pod from starting:
+only a running operator can report what is missing.
 */}}
 {{- define "agentscaler.sources" -}}
 {{- with .secretHeaders }}

@@ -2,7 +2,7 @@
 {{- default .Chart.Name .Values.nameOverride }}
 {{- end }}
 
-{{- /* Cut so that every suffix of ours fits into the 63 characters of a label. */}}
+{{- /* Truncated so that the name plus any suffix of this chart fits into 63 characters. */}}
 {{- define "agentscaler.fullname" -}}
 {{- $name := include "agentscaler.name" . }}
 {{- if .Values.fullnameOverride }}
@@ -14,7 +14,7 @@
 {{- end }}
 {{- end }}
 
-{{- /* A number or a boolean as it would be written. A file's numbers are floats, which templates print as 2e+07. */}}
+{{- /* A value as a string. Helm reads numbers in files as floats, which templates would print as 2e+07. */}}
 {{- define "agentscaler.text" -}}
 {{- kindIs "string" . | ternary . (toJson .) }}
 {{- end }}
@@ -32,14 +32,14 @@ app.kubernetes.io/name: {{ include "agentscaler.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{- /* The pod of `helm test`, which neither the Service nor a monitor may take for the operator. */}}
+{{- /* Labels of the `helm test` pod. They differ so that the Service and the monitors do not select it. */}}
 {{- define "agentscaler.testSelector" -}}
 app.kubernetes.io/name: {{ include "agentscaler.name" . }}-test
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: test
 {{- end }}
 
-{{- /* Users' labels come before the chart's, but for those that Services, Deployments and Helm itself go by. */}}
+{{- /* User labels override the chart's, except for the selector labels and Helm's managed-by label. */}}
 {{- define "agentscaler.labels" -}}
 {{- $fixed := set (include "agentscaler.selector" . | fromYaml) "app.kubernetes.io/managed-by" .Release.Service }}
 {{- $others := dict
@@ -69,17 +69,17 @@ app.kubernetes.io/component: test
 {{- end }}
 {{- end }}
 
-{{- /* What cannot work, or would do harm, is refused before anything is made. */}}
+{{- /* Reject invalid or harmful values before any resource is created. */}}
 {{- define "agentscaler.check" -}}
 {{- if and (not .Values.leaderElection.enabled) (gt (int .Values.replicas) 1) }}
-{{- fail "replicas above 1 without leaderElection.enabled would let two operators act at once: enable it, or set replicas to 1" }}
+{{- fail "replicas above 1 requires leaderElection.enabled, or several operators would act at once: enable it, or set replicas to 1" }}
 {{- end }}
 {{- if and .Values.defaultServer (not (hasKey .Values.prometheus .Values.defaultServer)) }}
-{{- fail (printf "defaultServer %q is not under prometheus: add it there, or correct the name" .Values.defaultServer) }}
+{{- fail (printf "defaultServer %q is not defined under prometheus: add it there, or correct the name" .Values.defaultServer) }}
 {{- end }}
 {{- range $name, $server := .Values.prometheus }}
 {{- if and $server.bearerToken $server.basicAuth }}
-{{- fail (printf "prometheus.%s: bearerToken and basicAuth exclude each other: remove one" $name) }}
+{{- fail (printf "prometheus.%s: bearerToken and basicAuth are mutually exclusive: remove one" $name) }}
 {{- end }}
 {{- end }}
 {{- include "agentscaler.checkTexts" . }}
@@ -89,8 +89,8 @@ app.kubernetes.io/component: test
 {{- end }}
 
 {{- /*
-YAML and `--set` make numbers and booleans of some texts, and their spelling is lost: 1.10 becomes 1.1, and 2.0 becomes 2.
-The schema lets them pass so that this can say what to do.
+YAML and `--set` parse some strings as numbers or booleans, which loses their spelling: 1.10 becomes 1.1, and 2.0 becomes 2.
+The schema accepts such values so that this check can explain the fix.
 */}}
 {{- define "agentscaler.checkTexts" -}}
 {{- $values := .Values }}
@@ -112,15 +112,15 @@ The schema lets them pass so that this can say what to do.
 {{- range $place, $given := $texts }}
 {{- range $key, $value := $given }}
 {{- if not (kindIs "string" $value) }}
-{{- fail (printf "%s.%s has to be text, and YAML reads this as none: put it into quotes in a file, or use --set-string" $place $key) }}
+{{- fail (printf "%s.%s must be a string, but was parsed as a number or boolean: quote it in the values file, or use --set-string" $place $key) }}
 {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
 
 {{- /*
-A namespace that is not there would be found only after half of the objects were made. `helm template` sees no cluster
-at all: nothing is said unless at least one namespace can be seen.
+Without this check, a missing namespace would fail the install after some resources were already created. `helm template`
+has no cluster access, so the check applies only if at least one namespace is visible.
 */}}
 {{- define "agentscaler.checkNamespaces" -}}
 {{- $missing := list }}
@@ -133,6 +133,6 @@ at all: nothing is said unless at least one namespace can be seen.
 {{- end }}
 {{- end }}
 {{- if and $seen $missing }}
-{{- fail (printf "namespaces: there is no namespace %s: create it, or take it out of the list" (join ", " $missing)) }}
+{{- fail (printf "namespaces: there is no namespace %s: create it, or remove it from the list" (join ", " $missing)) }}
 {{- end }}
 {{- end }}

@@ -1,37 +1,37 @@
-{{- /* What the operator may do with agents: RULES of operator/agentscaler/kube/permissions.py, checked by a test. */}}
+{{- /* The operator's permissions. A test checks that they equal RULES in operator/agentscaler/kube/client/permissions.py. */}}
 {{- define "agentscaler.rules" -}}
-# The objects themselves. They are only read, and their status is written.
+# The operator reads AgentDeployments and writes only their status.
 - apiGroups: [agentscaler.dev]
   resources: [agentdeployments]
   verbs: [list, watch]
 - apiGroups: [agentscaler.dev]
   resources: [agentdeployments/status]
   verbs: [patch]
-# Deployments are made and written from templates; adopted ones are read. Sizes are written through /scale only.
+# It creates and updates Deployments from templates, and reads adopted ones. It sets replicas only through /scale.
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [get, list, create, patch{{ if .Values.rbac.takeOver }}, delete{{ end }}]
 - apiGroups: [apps]
   resources: [deployments/scale]
   verbs: [get, patch]
-# Which pods belong to the newest template.
+# ReplicaSets show which pods run the current template.
 - apiGroups: [apps]
   resources: [replicasets]
   verbs: [list]
-# <name>-settings, which the agents mount.
+# The <name>-settings ConfigMaps, which the agents mount.
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, list, create, patch{{ if .Values.rbac.takeOver }}, delete{{ end }}]
-# Patched in two annotations only: the deletion cost, so that idle pods go first, and a touch, so that the kubelet
-# brings new settings in seconds.
+# It patches only two pod annotations: the deletion cost, so that scale-in removes idle pods first, and one that makes
+# the kubelet refresh the settings volume within seconds.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, patch]
-# Events tell what was done.
+# Events report its decisions and problems.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
-# Other autoscalers of a target are named, never fought.
+# It lists other autoscalers to detect and report conflicts.
 - apiGroups: [autoscaling]
   resources: [horizontalpodautoscalers]
   verbs: [list]

@@ -11,7 +11,7 @@ spec:
   revisionHistoryLimit: 3
   strategy:
     {{- if .Values.leaderElection.enabled }}
-    type: RollingUpdate # the new pod warms its store as a standby
+    type: RollingUpdate # the new pod warms its cache as a standby
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
     {{- else }}
     type: Recreate # two operators must never act at once
@@ -56,7 +56,7 @@ spec:
           ports:
             - name: http
               containerPort: {{ .Values.settings.healthPort }}
-          startupProbe: # a node that is busy may need long to import everything
+          startupProbe: # Python imports can be slow on a busy node
             httpGet: {path: /livez, port: http}
             periodSeconds: 2
             failureThreshold: 60

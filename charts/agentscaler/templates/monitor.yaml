@@ -19,7 +19,7 @@ spec:
     - port: http
       path: /metrics
       interval: {{ $values.interval | quote }}
-      honorLabels: true # gauges of one object have its namespace
+      honorLabels: true # keeps the namespace label of the per-object gauges
 {{- end }}
 {{- end }}
 {{- with .Values.agents.podMonitor }}
@@ -36,7 +36,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  selector: {} # adopted Deployments have no label of ours; the port below is that of gates alone
+  selector: {} # adopted Deployments have no common label; only pods with a gate declare the port below
   namespaceSelector:
     {{- if $.Values.namespaces }}
     matchNames: {{ include "agentscaler.namespaces" $ }}

@@ -18,7 +18,7 @@ spec:
       from:
         {{- if .ingressFrom }}
         {{- toYaml .ingressFrom | nindent 8 }}
-        - podSelector: # `helm test` asks whether the operator is ready
+        - podSelector: # the `helm test` pod checks the operator's readiness
             matchLabels:
               {{- include "agentscaler.testSelector" $ | nindent 14 }}
         {{- else }}

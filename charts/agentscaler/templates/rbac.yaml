@@ -1,7 +1,7 @@
 {{- if .Values.rbac.create }}
 {{- /*
-The names of what gives rights on agents are the same for every release: two operators that would work on the same
-namespace collide here, before anything of the second is made.
+These roles have the same names in every release on purpose. If two operators would watch the same namespace, the second
+install fails on the name collision before it creates anything.
 */}}
 {{- if .Values.namespaces }}
 {{- range include "agentscaler.namespaces" . | fromJsonArray }}
@@ -59,7 +59,7 @@ subjects:
     namespace: {{ .Release.Namespace | quote }}
 {{- if .Values.rbac.aggregate }}
 ---
-# Who may view or edit Deployments in a namespace may do so with AgentDeployments.
+# Users with the built-in view or edit role get the same access to AgentDeployments.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -98,7 +98,7 @@ metadata:
   labels:
     {{- include "agentscaler.labels" . | nindent 4 }}
 rules:
-  # RBAC cannot bind the right to create to a name.
+  # RBAC cannot restrict create to a resource name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]

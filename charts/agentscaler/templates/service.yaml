@@ -10,7 +10,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  publishNotReadyAddresses: true # an operator that is not ready says why, and keeps its records
+  publishNotReadyAddresses: true # an unready operator still serves the cause and its decision records
   selector:
     {{- include "agentscaler.selector" . | nindent 4 }}
   ports:

@@ -1,4 +1,4 @@
-{{- /* `helm test`: asks the operator through its Service, with the Python of its image. */}}
+{{- /* `helm test`: checks the operator's readiness through its Service, using the Python in its image. */}}
 apiVersion: v1
 kind: Pod
 metadata:
@@ -8,7 +8,7 @@ metadata:
     {{- merge (include "agentscaler.testSelector" . | fromYaml) (include "agentscaler.labels" . | fromYaml) | toYaml | nindent 4 }}
   annotations:
     helm.sh/hook: test
-    # It stays until the next one: Helm 3 reads its log only then.
+    # Keep the pod until the next test, or Helm 3 cannot read its log.
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
   restartPolicy: Never
@@ -37,24 +37,24 @@ spec:
       args:
         - |
           import sys, time, urllib.error, urllib.request
-          url, said = sys.argv[1], "nothing"
+          url, cause = sys.argv[1], "no response"
           for _ in range(30):
               try:
-                  with urllib.request.urlopen(url, timeout=5) as answer:
-                      print("ready:", answer.read().decode())
+                  with urllib.request.urlopen(url, timeout=5) as response:
+                      print("ready:", response.read().decode())
                       sys.exit(0)
               except urllib.error.HTTPError as error:
-                  said = error.read().decode()
+                  cause = error.read().decode()
               except OSError as error:
-                  said = error
+                  cause = error
               time.sleep(1)
-          sys.exit(f"{url} is not ready: {said}")
+          sys.exit(f"{url} is not ready: {cause}")
         - http://{{ include "agentscaler.fullname" . }}.{{ .Release.Namespace }}:8080/readyz
       {{- with .Values.securityContext }}
       securityContext:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.resources }}
-      resources: # those that quotas and limits of the namespace let the operator have
+      resources: # the operator's, which are known to satisfy the namespace's quotas and limits
         {{- toYaml . | nindent 8 }}
       {{- end }}
