@@ -1,6 +1,6 @@
-"""Checks the pages that people write: prose in lines that fit an editor, links and file names that lead somewhere.
+"""Check the documentation: line width, links, names of source files, terminology and the site's navigation.
 
-`python docs/check.py` names each line that breaks a rule, and fails then. Tables and targets of links may be longer.
+`python docs/check.py` prints each problem and fails if there is one. Tables and link targets may exceed the width.
 """
 
 from __future__ import annotations
@@ -8,35 +8,84 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterator
-from itertools import chain
 from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 PAGES: Final = ("*.md", "docs/**/*.md", "clients/*/README.md", "benchmarks/README.md")
-"""The other pages of benchmarks/ are what programs have measured."""
+"""The other pages in benchmarks/ are program output."""
 WIDTH: Final = 120
-SOURCES: Final = ROOT / "operator" / "agentscaler"
+RETIRED_TERMS: Final = {
+    r"knobs?": "setting",
+    r"mend(s|ed)?": "fix",
+    r"doors?": "listen address",
+    r"(behind|through|of|for) the line(?! (number|in|of|that))": "egress proxy",
+    r"(is|are) law": "takes precedence",
+    r"in force": "applied, current",
+    r"under way": "in progress",
+    r"last word": "binding constraint",
+    r"(gives?|gave) way": "shrinks",
+    r"(hangs?|hung) up": "disconnects",
+    r"callers?": "client",
+    r"killed for memory": "OOMKilled",
+    r"(take[sn]?|took) away": "scale in, remove",
+    r"pods (come|go|came|went)": "scale out, scale in",
+    r"a person|somebody|nobody": "the user, another controller",
+    r"(is|are) (ill|away)": "degraded, unavailable",
+    r"rights": "RBAC permissions",
+    r"ghosts?": "stale cache entry",
+    r"quarrels?|truce": "write conflict, backoff",
+    r"anew": "again",
+}
+"""Nonstandard terms, and what to write instead. They may appear as API names, in code or in quotation marks."""
+TERMS_NOT_CHECKED: Final = {
+    "benchmarks/README.md",
+    "docs/concepts/scaling.md",
+    "docs/development/constants.md",
+    "docs/reference/cli.md",
+    "docs/reference/conditions.md",
+    "docs/reference/metrics.md",
+}
+"""Pages that still contain retired terms. Remove a page from this set when you rewrite it."""
 _LINK: Final = re.compile(r"\]\(([^)\s]+)\)")
 _SOURCE: Final = re.compile(r"`([a-z_/0-9]+\.py)`")
+_QUOTED: Final = re.compile(r'`[^`]*`|"[^"]*"')
 
 
-def problems(page: Path) -> Iterator[str]:
-    """What is wrong with a page, a sentence each."""
-    for number, line in _prose(page):
-        place = f"{page.relative_to(ROOT)}:{number}"
-        if not line.startswith("|") and len(_LINK.sub("]", line)) > WIDTH:
-            yield f"{place}: more than {WIDTH} characters: wrap the line"
-        for target in _LINK.findall(line):
-            if "://" not in target and not _leads(page, target):
-                yield f"{place}: {target} leads nowhere: correct the link"
-        for name in _SOURCE.findall(line):
-            if not (ROOT / name).exists() and not any(SOURCES.rglob(name)):
-                yield f"{place}: there is no {name}: name the file that has its subject"
+def problems(root: Path) -> Iterator[str]:
+    """Yield one message for each problem in the documentation below `root`."""
+    for pattern in PAGES:
+        for page in sorted(root.glob(pattern)):
+            for number, line in _prose(page):
+                for problem in _line_problems(root, page, line):
+                    yield f"{page.relative_to(root)}:{number}: {problem}"
+    listed = set(re.findall(r"(?m)^ *- (?:.*: )?(\S+\.md)$", (root / "mkdocs.yml").read_text(encoding="utf-8")))
+    present = {page.relative_to(root / "docs").as_posix() for page in root.glob("docs/**/*.md")}
+    for name in sorted(present - listed):
+        yield f"mkdocs.yml: Add {name} to nav."
+    for name in sorted(listed - present):
+        yield f"mkdocs.yml: docs/{name} does not exist. Remove it from nav."
+
+
+def _line_problems(root: Path, page: Path, line: str) -> Iterator[str]:
+    text = _LINK.sub("]", line)
+    if not line.startswith("|") and len(text) > WIDTH:
+        yield f"The line is longer than {WIDTH} characters. Wrap it."
+    for target in _LINK.findall(line):
+        if "://" not in target and not _resolves(page, target):
+            yield f"The link target {target} does not exist."
+    for name in _SOURCE.findall(line):
+        if not (root / name).exists() and not any((root / "operator" / "agentscaler").rglob(name)):
+            yield f"The file {name} does not exist."
+    if page.relative_to(root).as_posix() in TERMS_NOT_CHECKED:
+        return
+    for term, replacement in RETIRED_TERMS.items():
+        if found := re.search(rf"\b({term})\b", _QUOTED.sub("_", text), re.IGNORECASE):
+            yield f'"{found[0]}" is not a standard term. Use: {replacement}.'
 
 
 def _prose(page: Path) -> Iterator[tuple[int, str]]:
-    """The lines outside of code, with their numbers."""
+    """Yield the numbered lines that are outside code blocks."""
     code = False
     for number, line in enumerate(page.read_text(encoding="utf-8").splitlines(), 1):
         if line.lstrip().startswith("```"):
@@ -45,19 +94,20 @@ def _prose(page: Path) -> Iterator[tuple[int, str]]:
             yield number, line
 
 
-def _leads(page: Path, target: str) -> bool:
-    """Whether a link has a file, and that file the heading."""
+def _resolves(page: Path, target: str) -> bool:
+    """Check that the file of a link exists and has the heading."""
     name, _, heading = target.partition("#")
     file = page.parent / name if name else page
+    if heading and file.is_dir():
+        file /= "README.md"
     return file.exists() and (not heading or file.suffix != ".md" or heading in _anchors(file))
 
 
 def _anchors(page: Path) -> set[str]:
-    """Headings as GitHub names them in links."""
+    """Return the anchors that GitHub derives from the headings of a page."""
     headings = (line.lstrip("#").strip().lower() for _, line in _prose(page) if line.startswith("#"))
     return {re.sub(r"[^\w\- ]", "", heading).replace(" ", "-") for heading in headings}
 
 
 if __name__ == "__main__":
-    found = list(chain.from_iterable(problems(page) for pattern in PAGES for page in sorted(ROOT.glob(pattern))))
-    sys.exit("\n".join(found) or 0)
+    sys.exit("\n".join(problems(ROOT)) or 0)

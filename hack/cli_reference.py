@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 from argparse import SUPPRESS, ArgumentParser
 from collections.abc import Iterator
-from enum import Enum, EnumType
+from enum import Enum
 from typing import Any, Final
 
 from typer.main import get_command
@@ -55,8 +55,9 @@ def _typer_rows(command: Any) -> Iterator[tuple[str, str]]:
             name = _option([*each.opts, *each.secondary_opts], "" if each.is_flag else _metavar(each))
         default = each.default.value if isinstance(each.default, Enum) else each.default
         kind = each.type_descriptor.annotation
+        values = [member.value for member in kind] if isinstance(kind, type) and issubclass(kind, Enum) else []
         notes = (
-            f"Values: {markdown.codes(member.value for member in kind)}." if isinstance(kind, EnumType) else "",
+            f"Values: {markdown.codes(values)}." if values else "",
             f"Default: `{default}`."
             if each.show_default and default is not False and default not in (None, "")
             else "",

@@ -1,0 +1,84 @@
+# The documentation site. `make docs` builds it with Zensical, the successor of Material for MkDocs.
+site_name: Agentscaler
+site_description: A Kubernetes operator that autoscales LLM agent services.
+docs_dir: build/docs # docs/ and the files that it links to: see hack/site_sources.py
+site_dir: build/site
+
+theme:
+  font: false # no requests to a font service
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.indexes
+    - navigation.sections
+    - search.highlight
+    - toc.follow
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+
+# Only syntax that a Git host renders too.
+markdown_extensions:
+  - tables
+  - toc: {permalink: true}
+  - pymdownx.highlight
+  - pymdownx.superfences
+
+nav:
+  - Home: index.md
+  - Getting started:
+      - getting-started/install.md
+      - getting-started/first-agent.md
+      - getting-started/demo.md
+  - Concepts:
+      - concepts/overview.md
+      - concepts/agentdeployment.md
+      - concepts/scaling.md
+      - concepts/metrics.md
+      - concepts/gate.md
+      - concepts/egress-proxy.md
+      - concepts/failure-behavior.md
+  - How-to guides:
+      - how-to/adopt-a-deployment.md
+      - how-to/migrate-from-hpa-or-keda.md
+      - how-to/dry-run.md
+      - how-to/set-slos.md
+      - how-to/schedules.md
+      - how-to/scale-on-a-queue.md
+      - how-to/custom-metrics.md
+      - how-to/limit-provider-calls.md
+      - how-to/simulate.md
+      - Frameworks:
+          - how-to/frameworks/index.md
+          - how-to/frameworks/langgraph.md
+          - how-to/frameworks/opentelemetry.md
+          - how-to/frameworks/aiecs.md
+          - how-to/frameworks/agentflow.md
+          - how-to/frameworks/agentgraph.md
+          - how-to/frameworks/genericagents.md
+          - how-to/frameworks/aiagentsharp.md
+  - Operations:
+      - operations/prometheus.md
+      - operations/security.md
+      - operations/high-availability.md
+      - operations/monitoring.md
+      - operations/sizing.md
+      - operations/upgrade.md
+  - Troubleshooting:
+      - troubleshooting.md
+      - runbook.md
+  - Reference:
+      - reference/api.md
+      - reference/conditions.md
+      - reference/cli.md
+      - reference/helm-values.md
+      - reference/metrics.md
+      - reference/signals.md
+      - reference/agent-contract.md
+  - Development:
+      - development/architecture.md
+      - development/recipes.md
+      - development/constants.md
+      - development/benchmarks.md
