@@ -28,6 +28,8 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 def files(root: Path) -> Iterator[tuple[Path, str]]:
     """Yield each generated file below `root` with the text that it should have."""
     yield from version.files(root)
+    example = (root / "examples" / "any-agent.yaml").read_text(encoding="utf-8")
+    yield root / "README.md", markdown.with_generated(root / "README.md", [f"```yaml\n{example}```"])
     reference = root / "docs" / "reference"
     yield reference / "api.md", api_reference.generate()
     yield reference / "cli.md", cli_reference.generate()

@@ -20,7 +20,13 @@ ROOT = Path(__file__).parents[2]
 def copy(tmp_path: Path) -> Path:
     for name in ("docs", "examples"):
         shutil.copytree(ROOT / name, tmp_path / name)
-    for name in ("pyproject.toml", "Dockerfile", "charts/agentscaler/Chart.yaml", "operator/agentscaler/__init__.py"):
+    for name in (
+        "README.md",
+        "pyproject.toml",
+        "Dockerfile",
+        "charts/agentscaler/Chart.yaml",
+        "operator/agentscaler/__init__.py",
+    ):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
     generate.update(tmp_path, check=False)
