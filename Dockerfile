@@ -2,7 +2,7 @@
 ARG BASE=python:3.11-slim-bookworm
 
 FROM ${BASE} AS build
-# pip lives in an environment of its own, so that the one that is shipped never holds it.
+# pip has its own virtual environment, so that the shipped one does not contain it.
 RUN python3 -m venv /build && python3 -m venv --without-pip /opt/agentscaler
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
 WORKDIR /source
@@ -10,11 +10,11 @@ COPY requirements-build.lock requirements-operator.lock ./
 RUN /build/bin/pip install --quiet --require-hashes -r requirements-build.lock && \
     /build/bin/pip --python /opt/agentscaler/bin/python install --quiet --no-compile --require-hashes --only-binary :all: \
       -r requirements-operator.lock
-# What never loads: the asyncio twin of the Kubernetes client. tests/unit/test_image.py runs everything without it.
+# The operator never imports the asyncio variant of the Kubernetes client. tests/unit/test_image.py verifies that.
 RUN rm -r /opt/agentscaler/lib/python3*/site-packages/kubernetes/aio
-# The root file system is read-only at run time: without bytecode every start would compile hundreds of modules.
-# The client's API classes and models are left as sources: six of their thousand load, and their bytecode is 24 MB.
-# Unchecked: nothing in an image changes, whatever becomes of the files' times.
+# The root file system is read-only at run time, so without bytecode every start would compile hundreds of modules.
+# Skip the client's API classes and models: only six of about a thousand are imported, and their bytecode takes 24 MB.
+# unchecked-hash keeps the bytecode valid even if file timestamps change.
 RUN /opt/agentscaler/bin/python -m compileall -q -j 2 -x 'kubernetes/client/(api|models)/' --invalidation-mode unchecked-hash \
       /opt/agentscaler/lib
 COPY pyproject.toml README.md LICENSE ./
@@ -26,7 +26,7 @@ RUN /build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /whe
       /opt/agentscaler/lib/python3*/site-packages/agentscaler*
 
 FROM ${BASE}
-# The base's own pip goes as well, wherever Debian and the published images have it: nothing is installed here any more.
+# Nothing more is installed, so remove the base image's pip. The paths cover Debian and the official Python images.
 RUN python3 -m venv --without-pip /opt/agentscaler && \
     rm -rf /usr/bin/pip* /usr/lib/python3/dist-packages/* /usr/lib/python3*/ensurepip /usr/share/python-wheels \
       /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip
@@ -36,7 +36,7 @@ ENV PATH=/opt/agentscaler/bin:$PATH PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
 ARG VERSION=0.2.0
 ARG REVISION=""
 LABEL org.opencontainers.image.title="agentscaler" \
-      org.opencontainers.image.description="A Kubernetes operator that autoscales LLM-agent services: replicas, workers, cache and circuit breaker as one explained decision." \
+      org.opencontainers.image.description="A Kubernetes operator that autoscales LLM agent services: it tunes replicas, concurrency, cache size and circuit breakers together." \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
