@@ -1,6 +1,6 @@
-"""The chat completions of OpenAI's API, as far as its SDKs and the agents of the scenarios use them.
+"""The subset of OpenAI's chat completions API that its SDKs and the scenarios' agents use.
 
-The model calls the first tool that it is offered, and then answers. What it says means nothing.
+The model calls the first tool that it is offered, and then replies with a fixed text.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ _numbers = count(1)
 
 
 def completion(request: dict[str, Any]) -> dict[str, Any]:
-    """The answer to a request, whole."""
+    """Return the response to a request without streaming."""
     message, reason = _message(request)
     choice = {"index": 0, "message": message, "finish_reason": reason, "logprobs": None}
     return {**_head(request, "chat.completion"), "choices": [choice], "usage": USAGE}
 
 
 def chunks(request: dict[str, Any]) -> list[str]:
-    """The answer to a request that asks for a stream: its events."""
+    """Return the server-sent events for a streaming request."""
     message, reason = _message(request)
     head = _head(request, "chat.completion.chunk")
     calls = [{"index": number, **call} for number, call in enumerate(message.get("tool_calls", ()))]

@@ -1,4 +1,4 @@
-"""What a caller asks an agent for."""
+"""The request format of the reference agent."""
 
 from __future__ import annotations
 
@@ -46,5 +46,5 @@ def parse_request(body: bytes) -> RunRequest:
 
 
 def _is_text(key: str) -> bool:
-    # JSON may hold halves of surrogate pairs, which are no characters and have no bytes.
+    # JSON can contain lone surrogates, which cannot be encoded.
     return not any("\ud800" <= character <= "\udfff" for character in key)

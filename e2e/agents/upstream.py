@@ -1,11 +1,14 @@
-"""The model provider of the reference agents. It can fall ill while it runs.
+"""A mock model provider for the reference agents, whose failure mode can change while it runs.
 
 `python -m e2e.agents.upstream --port N` serves:
 
-`POST /complete {"seconds": s}` answers after s seconds.
-`POST /v1/chat/completions` is OpenAI's, whole or as a stream, and answers after `--answer-seconds`.
-`PUT /mode {"mode": ..., "error_share": x, "slow_factor": x, "requests_per_second": x}` changes how it feels.
-`GET /stats` tells what it was asked and how much of that was in vain.
+`POST /complete {"seconds": s}` responds after s seconds.
+
+`POST /v1/chat/completions` implements OpenAI's API, with or without streaming, and responds after `--answer-seconds`.
+
+`PUT /mode {"mode": ..., "error_share": x, "slow_factor": x, "requests_per_second": x}` sets the failure mode.
+
+`GET /stats` returns the number of calls and failures.
 """
 
 from __future__ import annotations
@@ -25,23 +28,23 @@ from aiohttp import web
 from e2e.agents import chat
 
 ModeName = Literal["healthy", "slow", "failing", "rate_limited", "outage"]
-FAIL_SECONDS = 1.0  # before the time scale: a failing provider says so fast, compared with an answer
-HANG_SECONDS = 600.0  # the caller gives up long before
+FAIL_SECONDS = 1.0  # before the time scale; a failure is fast compared with a response
+HANG_SECONDS = 600.0  # far longer than any client's timeout
 SLOW_FACTOR_MAX = 1_000.0
 REQUESTS_PER_SECOND = (0.001, 1_000_000.0)
 
 
 @dataclass(frozen=True)
 class Mode:
-    """How the provider feels.
+    """The provider's failure mode.
 
     Attributes:
-        mode: healthy; slow: answers take slow_factor times as long; failing: of the error_share half end with a fast
-            500 and half never answer; rate_limited: beyond requests_per_second it answers 429 at once; outage: every
-            call ends with a fast 503.
-        error_share: Share of calls that fail while failing, 0 to 1.
-        slow_factor: See slow.
-        requests_per_second: See rate_limited; a burst of one second's worth is let through.
+        mode: `healthy` responds normally. `slow` takes slow_factor times as long. `failing` fails error_share of the
+            calls, half with a fast 500 and half by never responding. `rate_limited` returns 429 immediately above
+            requests_per_second. `outage` fails every call with a fast 503.
+        error_share: Share of calls that fail in mode `failing`, from 0 to 1.
+        slow_factor: Factor on the response time in mode `slow`.
+        requests_per_second: The rate limit in mode `rate_limited`, with a burst of one second's worth.
     """
 
     mode: ModeName = "healthy"
@@ -71,7 +74,7 @@ class Mode:
 
 
 class TokenBucket:
-    """Lets a rate of calls through, and at first one second's worth at once."""
+    """A rate limiter with a burst of one second's worth of calls."""
 
     def __init__(self, rate: float) -> None:
         self._rate = rate
@@ -143,7 +146,7 @@ class Upstream:
         return answer
 
     async def _answer(self, seconds: float) -> web.Response | None:
-        """Take as long as an answer takes, and count the call; a response where it has failed."""
+        """Wait for the duration of a call and count it. Return an error response if the call fails."""
         mode = self._mode
         self._calls[mode.mode] += 1
         self._in_flight += 1
@@ -169,7 +172,7 @@ class Upstream:
         try:
             await asyncio.sleep(seconds)
         except asyncio.CancelledError:
-            self._fail(mode, "timeout", 504)  # the caller gave up: whatever was done was in vain
+            self._fail(mode, "timeout", 504)  # the client gave up, so the call was wasted
             raise
         return None
 
@@ -190,12 +193,12 @@ class Upstream:
         return web.json_response(asdict(self._mode))
 
     async def reset(self, _: web.Request) -> web.Response:
-        """As a new process would be; calls that are under way go on."""
+        """Restore the initial state. Calls in progress continue."""
         self._begin()
         return web.json_response({})
 
     async def stats(self, _: web.Request) -> web.Response:
-        """Calls, and those that ended without an answer for the caller; all from the start or the last reset."""
+        """Return the calls and the failed calls since the start or the last reset."""
         return web.json_response(
             {
                 "calls": self._calls.total(),
@@ -220,7 +223,7 @@ async def serve(host: str, port: int, upstream: Upstream) -> None:
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    # handler_cancellation: a call that its caller has given up must end here as well.
+    # handler_cancellation: a call must end when its client disconnects.
     runner = web.AppRunner(upstream.application(), access_log=None, handler_cancellation=True, shutdown_timeout=0.1)
     await runner.setup()
     await web.TCPSite(runner, host, port, backlog=1024).start()

@@ -1,1 +1,2 @@
-"""The demo: one agent service through a spike, an outage, memory pressure and blindness, on real parts."""
+"""The demo: one agent service goes through a load spike, a provider outage and other incidents, with real
+components."""

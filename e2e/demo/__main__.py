@@ -1,7 +1,10 @@
-"""`python -m e2e.demo`, which is `make demo`. KEEP=1 leaves it up, OPERATOR=off plays it without the operator, GATE=1
-with an agent that knows nothing of Agentscaler, TRACE=file replays a recorded load, JSON=file and REPORT=file.html
-write what came out. The exit code is 0 when the objectives of the manifest held, 1 when they did not, 2 when the demo
-could not be played to its end."""
+"""The entry point of `make demo`.
+
+KEEP=1 leaves everything running, OPERATOR=off runs without the operator, GATE=1 runs an unmodified agent behind a gate,
+and TRACE=file replays a recorded load. JSON=file and REPORT=file.html save the results.
+
+The exit code is 0 if the objectives were met, 1 if they were not, and 2 if the demo could not finish.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ LAST_ANSWERS_SECONDS = 25.0
 
 
 def main() -> int:
-    """Play it; the result is the exit code."""
+    """Run the demo and return the exit code."""
     console = Console(width=None if sys.stdout.isatty() else 200)
     try:
         asked = options(os.environ)
@@ -45,9 +48,9 @@ def main() -> int:
         console.print(str(error), markup=False, highlight=False, soft_wrap=True)
         return error.exit_code
     phases, operator_on = asked.script.phases, asked.operator_on
-    for number in (signal.SIGINT, signal.SIGTERM):  # the first is ignored by default where a shell started us with &
+    for number in (signal.SIGINT, signal.SIGTERM):  # a shell starts background jobs with SIGINT ignored
         signal.signal(number, _end)
-    # A person who stays wants kubectl; the demo itself does without.
+    # Only a user who explores the cluster afterwards needs kubectl.
     needed = (*tools.CONTROL_PLANE, "prometheus", *(["kubectl"] if asked.kept else []))
     try:
         binaries = tools.ensure(*needed)
@@ -101,7 +104,7 @@ def main() -> int:
     except KeyboardInterrupt:
         console.print("Interrupted. All processes were stopped.")
         return 130
-    except (RuntimeError, OSError, CalledProcessError) as error:  # OSError: also what requests raises, and time-outs
+    except (RuntimeError, OSError, CalledProcessError) as error:  # OSError includes timeouts and the errors of requests
         notes = "\n".join(getattr(error, "__notes__", ()))
         console.print(f"The demo cannot continue: {error}\n{notes}", markup=False, highlight=False, soft_wrap=True)
         return 2
@@ -111,14 +114,15 @@ def main() -> int:
 def _play(
     number: int, phases: tuple[Phase, ...], parts: Stage, world: World, view: View, *, late_seconds: float
 ) -> Span:
-    """One of the phases, its acts at their times. A run that waits longer than `late_seconds` is late."""
+    """Run one phase and perform its acts on schedule. `late_seconds` is the queue-wait target."""
     phase, began = phases[number], time.time()
     parts.load.set_rate(rate := phase.runs_per_second(0.0))
     view.say(f"--- {phase.name}: {phase.load} for {phase.seconds:g} s")
     acts = sorted(phase.acts)
     whole, left = (sum(each.seconds for each in some) for some in (phases, phases[number:]))
     while (elapsed := time.time() - began) < phase.seconds or acts:
-        if (wanted := phase.runs_per_second(elapsed)) != rate:  # else an act of the phase may have set another one
+        # Set it only on a change, because an act may have set another rate.
+        if (wanted := phase.runs_per_second(elapsed)) != rate:
             parts.load.set_rate(rate := wanted)
         while acts and acts[0][0] <= elapsed:
             _, act = acts.pop(0)
@@ -142,7 +146,7 @@ def _play(
 
 
 def _last_answers(parts: Stage, view: View, ended: float) -> None:
-    """Wait for the runs of the last phase, which are judged as well."""
+    """Wait for the runs of the last phase to finish, because they are judged too."""
     parts.load.set_rate(0)
     deadline = ended + LAST_ANSWERS_SECONDS
     while parts.load.stats()["in_flight"] and time.time() < deadline:
@@ -151,7 +155,7 @@ def _last_answers(parts: Stage, view: View, ended: float) -> None:
 
 
 def _stay(parts: Stage, console: Console) -> None:
-    """Leave all of it to a person."""
+    """Print how to reach the components, and wait for Ctrl-C."""
     parts.load.set_rate(QUIET_RATE)
     kubectl = tools.ensure("kubectl")["kubectl"]
     console.print(

@@ -1,4 +1,4 @@
-"""The demo's figures. All have the same time below and the same phases as bands."""
+"""The plots of the demo report. They share the time axis, and show the phases as bands."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Plot:
 
 
 def figures(report: Report, wanted: Manifest, world: World, records: Sequence[Record]) -> list[Plot]:
-    """All figures of a run."""
+    """Return all plots of a demo run."""
     clock = Clock(report.spans[0].began, report.spans[-1].ended)
     return [
         _load(report, clock, world, records),
@@ -94,7 +94,7 @@ def _most(samples: Sequence[AgentSample]) -> float:
 
 
 def _decisions(clock: Clock, world: World, said: Sequence[tuple[float, Any]]) -> list[Figure]:
-    """A marker for each decision, where the replicas stood: large where it moved something."""
+    """Return a marker for each decision on the replica line. Decisions that changed a setting get a large one."""
     made = []
     for name, moving, marker in (
         ("decision: change", True, {"symbol": "diamond", "size": 10, "color": PINK}),
@@ -118,7 +118,7 @@ def _decisions(clock: Clock, world: World, said: Sequence[tuple[float, Any]]) ->
 
 
 def _hover(decision: Any) -> str:
-    """The decision's words. Plotly reads tags in them, which they do not mean."""
+    """Return the hover text of a decision, escaped so that Plotly does not interpret tags."""
     words = f"{decision['diagnosis']}, {decision['reason']}: {decision['summary']}"
     return "<br>".join(escape(each, quote=False) for each in wrap(words, WORDS_WIDTH))
 
@@ -197,7 +197,7 @@ def _line(line: Line, name: str, colour: str, panel: int, **style: Any) -> Figur
 
 
 def _figure(report: Report, clock: Clock, data: list[Figure], *titles: str) -> Figure:
-    """Panels of one height, one below the other."""
+    """Return a figure of stacked panels of equal height."""
     height = (1 + GAP) / len(titles) - GAP
     lows = [1 - n * (height + GAP) - height for n in range(len(titles))]
     placed = [(title, max(0.0, low), low + height) for title, low in zip(titles, lows, strict=True)]

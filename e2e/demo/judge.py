@@ -1,6 +1,7 @@
-"""One phase judged by the promises of the manifest, from the load's own records and the processes' own memory.
+"""Judgment of one phase against the manifest's objectives, from the load generator's records and process memory.
 
-Prometheus and the operator have no say here, but for what moved and why.
+Latency, errors and memory do not come from Prometheus or the operator. The operator supplies only its decisions and the
+concurrency ceiling that it detected.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from e2e.demo.world import Json, World, describe_ceiling
 from e2e.harness.load_generator import Record
 
 MEMORY_GRACE_SECONDS = 20.0
-"""The memory objective holds if a phase breaks it for no longer than this: too much must first be seen."""
+"""How long a phase may exceed the memory objective. The operator has to observe the excess before it can react."""
 CEILING_RANGE = range(POOL_SIZE, 2 * POOL_SIZE + 1)
 """A lower ceiling leaves connections idle. At twice the pool size, a run in a full pod takes twice as long."""
 KNOBS = ("replicas", "workers", "cache", "circuitBreaker", "ceiling")
@@ -25,7 +26,7 @@ KNOBS = ("replicas", "workers", "cache", "circuitBreaker", "ceiling")
 
 @dataclass(frozen=True)
 class Span:
-    """A phase as it was played. Times are Unix seconds."""
+    """A phase with its actual start and end, in Unix seconds."""
 
     phase: Phase
     began: float
@@ -34,32 +35,32 @@ class Span:
 
 @dataclass(frozen=True)
 class Verdict:
-    """What became of the objectives in one phase."""
+    """The results of one phase."""
 
     requests: int
     late_share: float
     own_errors: int
-    """Errors, refusals, losses and time-outs that no ill provider is to blame for."""
+    """Errors, rejections, lost runs and timeouts that a provider outage did not cause."""
     provider_errors: int
     lost: int
     worst_memory_ratio: float
     memory_over_seconds: float
     oom_kills: int
     broken: tuple[str, ...]
-    """The objectives that were not kept, in words; empty: all were."""
+    """A description of each missed objective. Empty if all were met."""
 
 
 @dataclass(frozen=True)
 class Story:
-    """What moved in one phase, and why."""
+    """The settings that changed in one phase, and why."""
 
     paths: dict[str, str]
-    """`2 -> 6 -> 8` by knob; only those that moved."""
+    """The values of each setting that changed, such as `2 -> 6 -> 8`."""
     whys: tuple[str, ...]
     hpa: tuple[int, int] | None
-    """Least and most replicas that the HPA's rule asked for."""
+    """Minimum and maximum replica count that the HPA formula would have requested."""
     replicas: tuple[int, int]
-    """Least and most that there were."""
+    """Minimum and maximum of the actual replica count."""
 
 
 def verdict(
@@ -71,7 +72,7 @@ def verdict(
     *,
     ill: Sequence[tuple[float, float]] = (),
 ) -> Verdict:
-    """Judge a phase by the runs that were asked for in it. `ill`: from when to when the provider was."""
+    """Judge a phase by the runs that were sent during it. `ill` lists the start and end of each provider outage."""
     own = [record for record in records if span.began <= record.sent_at < span.ended]
     wait, errors, memory = policy.objectives.queue_wait, policy.objectives.error_ratio, policy.objectives.memory_ratio
     assert wait is not None
@@ -110,20 +111,20 @@ def verdict(
 
 
 def _is_the_providers(record: Record, ill: Sequence[tuple[float, float]]) -> bool:
-    """A run that failed while the provider was ill. A lost one never is: a provider answers, refuses or hangs."""
+    """Return whether a run failed during a provider outage. A lost run never counts, as a provider cannot lose it."""
     overlaps = any(record.sent_at < until and record.finished_at >= since for since, until in ill)
     return overlaps and record.status in {"error", "rejected", "timeout"}
 
 
 def is_late(record: Record, target_seconds: float, ill: Sequence[tuple[float, float]]) -> bool:
-    """A run that never started in its caller's patience is late, too; one that was refused at once is not."""
+    """Return whether a run missed the queue-wait target. A timeout is a miss, and an immediate rejection is not."""
     if record.status == "timeout":
         return not _is_the_providers(record, ill)
     return record.queue_wait_seconds is not None and record.queue_wait_seconds > target_seconds
 
 
 def story(span: Span, world: World) -> Story:
-    """What moved in a phase, from the API server's objects, and why, from the operator's records."""
+    """Return what changed in a phase according to the API server, and why according to the operator's records."""
     start = world.size_at(span.began)
     sizes = [start.replicas] if start else []
     sizes += [size.replicas for size in world.sizes if span.began < size.at <= span.ended]
@@ -154,14 +155,14 @@ def story(span: Span, world: World) -> Story:
 
 
 def moved_knobs(decision: Json) -> tuple[str, ...]:
-    """The knobs that a decision of a full record moves."""
+    """Return the settings that a decision changes."""
     before, after = decision["current"], decision["settings"]
     names = {"replicas": "replicas", "workers": "workers", "cache": "cache", "circuitBreaker": "breaker"}
     return tuple(knob for knob, name in names.items() if before[name] != after[name])
 
 
 def _path(values: Sequence[Any]) -> str:
-    """The values in their order, without repetitions; a long way is told by its turns."""
+    """Format a sequence of values without repetitions. A long sequence is reduced to its turning points."""
     steps = [value for i, value in enumerate(values) if value is not None and (i == 0 or values[i - 1] != value)]
     if len(steps) > 4 and all(isinstance(step, int) for step in steps):
         turns = [b for a, b, c in zip(steps, steps[1:], steps[2:], strict=False) if (b - a) * (c - b) < 0]

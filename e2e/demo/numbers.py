@@ -1,4 +1,4 @@
-"""The numbers of a run, each with its bar."""
+"""The checks of a demo run, each with a measured value and a target."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ LATENCY_WINDOW_SECONDS = 20.0
 RECOVERED_FACTOR = 2.0
 """Latency has recovered when its median is at most this multiple of the median in the phase before the saturation."""
 UNDER_WAY_SECONDS = 1.0
-"""A decision made on the last samples may still be being written when the series are gone."""
+"""A decision based on the last samples may still be being written when the metrics disappear."""
 RIGHT = {
     "replicas": ("Demand", "WorkerBound", "ReplicaBound", "MemoryLimited"),
     "workers": ("Economy", "MemoryPressure"),
     "cache": ("MemoryBound", "MemoryLimited"),
     "circuitBreaker": ("DependencyBound",),
 }
-"""What each knob is there for: the diagnosis of the decision, or the reason of the rule that moved the knob. A decision
-has one diagnosis, the most dangerous thing; after an outage the provider's covers for a while that memory is short."""
+"""The expected causes for a change of each setting: the decision's diagnosis, or the reason of the rule that changed
+it. Both count because a decision has only one diagnosis, and a recent outage can mask memory pressure."""
 
 
 @dataclass(frozen=True)
 class Number:
-    """One number. `good` is None where there is no bar, or nothing to compare with."""
+    """One check. `good` is None if there is no target or nothing to compare."""
 
     what: str
     value: str
@@ -47,7 +47,7 @@ def numbers(
     wasted_off_per_minute: float | None,
     records: Sequence[Record] = (),
 ) -> list[Number]:
-    """All numbers of a run with the operator. Those of a phase that was not played are left out, as under a trace."""
+    """Return the checks of a run with the operator. Omit those of phases that did not run, as in a trace replay."""
     spike = next((span for span in spans if span.phase.rate >= 5 and not span.phase.curve), None)
     outage = next((span for span in spans if span.phase.provider_ill), None)
     saturation = next((pair for pair in pairwise(spans) if pair[1].phase.saturates), None)
@@ -65,7 +65,7 @@ def numbers(
 
 
 def wasted_per_minute(world: World, began: float, ended: float) -> float | None:
-    """Upstream calls that ended in vain, per minute."""
+    """Return the failed provider calls per minute."""
     inside = [sample for sample in world.upstream if began <= sample.at <= ended]
     if len(inside) < 2:
         return None
@@ -73,12 +73,12 @@ def wasted_per_minute(world: World, began: float, ended: float) -> float | None:
 
 
 def ill_until(span: Span) -> float:
-    """When the provider was well again."""
+    """Return the time at which the provider recovered."""
     return span.began + next(at for at, act in span.phase.acts if act is Act.PROVIDER_WELL)
 
 
 def _reaction(world: World, spike: Span) -> Number:
-    """It is 0 where they stood open before."""
+    """Measure the time until enough capacity was requested. It is 0 if there was enough before the spike."""
     runs = spike.phase.runs_per_second(0.0) * RUN_SECONDS
 
     def are_enough(at: float) -> bool:
@@ -111,7 +111,7 @@ def _worker_writes(world: World) -> list[Delivered]:
 
 
 def _in_force_after(world: World, write: Delivered) -> float | None:
-    """Seconds until the last of the agents that served then has it; agents that left meanwhile do not count."""
+    """Return the seconds until all agents that were serving applied a write. Ignore those that terminated first."""
     serving = {sample.pod for sample in world.agents if write.at - 1.5 <= sample.at <= write.at}
     took = []
     for pod in serving:
@@ -120,7 +120,7 @@ def _in_force_after(world: World, write: Delivered) -> float | None:
         if first is not None:
             took.append(first - write.at)
         elif after and after[-1].at - write.at > DELIVERY_BAR_SECONDS:
-            took.append(after[-1].at - write.at)  # never, as long as it served
+            took.append(after[-1].at - write.at)  # it never applied the write
     return max(took) if took else None
 
 
@@ -145,7 +145,7 @@ def _outage(world: World, outage: Span, wasted_off_per_minute: float | None) -> 
     early = wasted_per_minute(world, outage.began, outage.began + EARLY_SECONDS)
     late = wasted_per_minute(world, outage.began + EARLY_SECONDS, well)
     whole = wasted_per_minute(world, outage.began, well)
-    # Shown, and no bar: another run of the demo, which serves another number of runs.
+    # Shown without a target, because it comes from another demo run with a different number of requests.
     without = "" if wasted_off_per_minute is None else f"; without the operator {wasted_off_per_minute:.0f}"
     fell = early is not None and late is not None and late < early
     return [
@@ -203,7 +203,7 @@ def _knobs(world: World) -> list[Number]:
             bool(found[knob] & set(right)),
         )
         for knob, right in RIGHT.items()
-        if knob != "cache" or knob in tuned  # a gate has none
+        if knob != "cache" or knob in tuned  # a gate has no cache
     ]
 
 

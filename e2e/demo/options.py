@@ -1,4 +1,4 @@
-"""What a person asks of the demo, by environment variables. What cannot be done is said before anything is started."""
+"""The demo's options, read from environment variables and validated before anything starts."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from e2e.demo.plan import Script
 
 @dataclass(frozen=True)
 class Options:
-    """How the demo is played, and what is left of it."""
+    """How the demo runs and what it saves."""
 
     operator_on: bool
     kept: bool
-    """Everything stays up at the end."""
+    """Whether everything keeps running after the last phase."""
     json: str | None
     report: Path | None
-    """The HTML file."""
+    """Path of the HTML report."""
     script: Script
     gated: bool
-    """The agent knows nothing of Agentscaler, and stands behind a gate."""
+    """Whether an unmodified agent runs behind a gate."""
 
 
 def options(environment: Mapping[str, str]) -> Options:
-    """The options in the environment.
+    """Read the options from the environment.
 
     Raises:
-        CliError: A trace cannot be played, or a report not be written.
+        CliError: The trace cannot be replayed, or the report cannot be written.
     """
     report = Path(environment["REPORT"]) if environment.get("REPORT") else None
     if report is not None:
@@ -54,7 +54,7 @@ def options(environment: Mapping[str, str]) -> Options:
 
 
 def _room_for(report: Path) -> None:
-    """Find out before eight minutes of work that its result has nowhere to go."""
+    """Check that the report can be written, before the demo spends minutes on producing it."""
     if report.is_dir():
         raise CliError(f"REPORT={report} is a directory. Set it to the path of a file.", exit_code=2)
     try:

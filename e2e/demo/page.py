@@ -1,4 +1,4 @@
-"""A run of the demo as one HTML file that loads nothing."""
+"""The demo report as a self-contained HTML file."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ BANDS = (
 
 
 def html(report: Report, wanted: Manifest, world: World, records: Sequence[Record]) -> str:
-    """The whole file.
+    """Return the HTML report.
 
     Args:
-        report: The run, judged.
-        wanted: Whose objectives are drawn.
-        world: What was seen.
-        records: Of the load.
+        report: The judged run.
+        wanted: The manifest whose objectives are plotted.
+        world: The observed timelines.
+        records: The load generator's records.
     """
     title = "Agentscaler demo" + ("" if report.operator_on else ", without the operator")
     parts = [note(report.outcome), *(note(each) for each in report.notes), heading("Phases"), _phases(report)]

@@ -1,4 +1,4 @@
-"""What happens when: the phases, and the numbers that fit them to a machine of two cores."""
+"""The phases of the demo, and the parameters that fit them to a machine with two cores."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from agentscaler.kube.read.live_state_parser import limits
 MANIFEST = Path(__file__).parents[2] / "examples" / "demo.yaml"
 NAMESPACE = "default"
 TIME_SCALE = 0.1
-"""As in the manifest: the upstream's own delays follow it."""
+"""The same as in the manifest. It also scales the provider's delays."""
 QUIET_RATE, RUN_SECONDS = 5.0, 0.9
-"""Runs per second, and how long one takes on average: about 4 to 5 run at a time."""
+"""Runs per second and mean run time, which give a concurrency of 4 to 5."""
 POD_START_UP_SECONDS = 8.0
 SCRAPE_SECONDS = 5
 CLIENT_PATIENCE_SECONDS = 20.0
@@ -29,7 +29,7 @@ POOL_SIZE = 3
 
 
 class Act(StrEnum):
-    """What the demo does to the world, beside the load."""
+    """An event that the demo injects. Its value is the message that announces it."""
 
     PROVIDER_FAILS = "Every call to the provider now fails or hangs."
     PROVIDER_THROTTLES = "The provider now returns 429 above one call per second."
@@ -45,9 +45,9 @@ class Act(StrEnum):
 
 @dataclass(frozen=True)
 class Phase:
-    """A part of the story.
+    """One phase of the demo.
 
-    `rate` is a multiple of the quiet rate; `acts` come so many seconds after its begin.
+    `rate` is a multiple of the quiet rate. Each of the `acts` has an offset in seconds from the start of the phase.
     """
 
     name: str
@@ -55,11 +55,11 @@ class Phase:
     rate: float
     acts: tuple[tuple[float, Act], ...] = ()
     blind: bool = False
-    """The operator sees nothing: no shrink may happen."""
+    """Whether the operator has no metrics, so that it must not reduce anything."""
     provider_ill: bool = False
-    """Errors are the provider's: counted apart."""
+    """Whether the provider has an outage. Its errors are counted separately."""
     curve: tuple[float, ...] = ()
-    """Of a trace: runs a second in equal steps of the phase, `rate` being their mean."""
+    """For a trace: the runs per second in equal steps of the phase. `rate` is then their mean."""
 
     @property
     def saturates(self) -> bool:
@@ -67,7 +67,7 @@ class Phase:
         return any(act is Act.POOL_STARTS for _, act in self.acts)
 
     def runs_per_second(self, elapsed_seconds: float) -> float:
-        """The load so long after the phase's begin."""
+        """Return the load at this time after the start of the phase."""
         if not self.curve:
             return self.rate * QUIET_RATE
         step = int(len(self.curve) * elapsed_seconds / self.seconds)
@@ -75,7 +75,7 @@ class Phase:
 
     @property
     def load(self) -> str:
-        """The load in words."""
+        """A description of the load."""
         if not self.curve:
             return f"{self.rate * QUIET_RATE:g} runs/s"
         return f"{min(self.curve):.1f} to {max(self.curve):.1f} runs/s"
@@ -102,13 +102,13 @@ PHASES = (
 
 @dataclass(frozen=True)
 class Script:
-    """What is played."""
+    """The sequence of phases to run."""
 
     phases: tuple[Phase, ...] = PHASES
     trace: str = ""
-    """Whose load it is; empty for the demo's own."""
+    """Name of the replayed trace, or empty for the built-in phases."""
     notes: tuple[str, ...] = ()
-    """How the trace was fitted to the machine."""
+    """Notes on how the trace was scaled to the machine."""
 
 
 THROTTLED_RATE = 1.0
@@ -123,21 +123,21 @@ class Manifest:
     spec: AgentDeploymentSpec
     policy: Policy
     memory_limit_bytes: int
-    """Of the agent's container."""
+    """Memory limit of the agent container."""
 
     @property
     def memory_allowed_bytes(self) -> float:
-        """What the memory objective leaves to a pod."""
+        """The memory that a pod may use under the memory objective."""
         ratio = self.policy.objectives.memory_ratio
         assert ratio is not None
         return ratio * self.memory_limit_bytes
 
 
 def manifest(*, gated: bool = False) -> Manifest:
-    """The manifest that is applied, and its policy with every default filled in.
+    """Return the manifest to apply, with its effective policy.
 
     Args:
-        gated: The agent knows nothing of Agentscaler, and stands behind a gate.
+        gated: Whether an unmodified agent runs behind a gate.
     """
     body = yaml.safe_load(MANIFEST.read_text(encoding="utf-8"))
     container = body["spec"]["template"]["spec"]["containers"][0]
@@ -145,7 +145,7 @@ def manifest(*, gated: bool = False) -> Manifest:
         container["command"] = ["python", "-m", "e2e.agents.reference.plain"]
         container["env"] = [{"name": "OPENAI_BASE_URL", "value": "$(UPSTREAM_URL)"}]
         body["spec"]["gate"] = {"line": ["openai"]}
-        del body["spec"]["tuning"]["cache"]  # a gate has none
+        del body["spec"]["tuning"]["cache"]  # a gate has no cache
     spec = parse_spec(body["spec"])
     limit = limits(container).memory_bytes
     assert limit is not None

@@ -1,4 +1,4 @@
-"""A recorded trace as the load of a demo: which stretch of it, how much faster, and how many runs for a request."""
+"""Conversion of a recorded trace into demo phases: the part to replay, the speed-up and the rate factor."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from e2e.demo.plan import PHASES, QUIET_RATE, SEED, TIME_SCALE, Phase, Script
 
 PARTS = 6
 LEAST_SECONDS, MOST_SECONDS = 120.0, 360.0
-"""Of a demo. Parts of less than 20 s have too few runs to be judged by a quantile."""
+"""Minimum and maximum duration of a replay. A part shorter than 20 s has too few runs for a quantile."""
 STEP_SECONDS = 5.0
-"""The load changes so often: as often as the operator decides, and seldom enough to be more than noise."""
+"""Interval between load changes. It matches the decision interval, and is long enough to average out noise."""
 LEAST_VALUES = 36
-"""A recording with long steps is played over so many of them: an hour of it would be a flat line."""
+"""Minimum number of steps to replay. One hour of a coarse recording would be a flat line."""
 PEAK_RATE = 25.0
-"""Runs per second, as in the scripted spike: what eight pods do on two cores."""
+"""Runs per second, as in the built-in spike. Eight pods can serve this on two cores."""
 LEAD_IN = PHASES[0]
-"""The operator has just started; the first part of a trace should not judge how it meets its first sample."""
+"""A quiet first phase, so that the trace is not judged while the operator waits for its first samples."""
 
 
 @dataclass(frozen=True, eq=False)
 class Curve:
-    """How many requests came in each step of a recording."""
+    """The number of requests in each step of a recording."""
 
     name: str
     step_seconds: float
@@ -38,19 +38,19 @@ class Curve:
 
     @property
     def seconds(self) -> float:
-        """How long the recording lasts."""
+        """The duration of the recording."""
         return self.step_seconds * len(self.requests)
 
 
 def load(file: str, column: str | None) -> Script:
-    """The script that a trace file gives.
+    """Return the script for a trace file.
 
     Args:
-        file: Of any format that `agentscaler simulate` reads.
-        column: Which rate, where the file has several.
+        file: A file in any format that `agentscaler simulate` reads.
+        column: The rate column to use, if the file has several.
 
     Raises:
-        CliError: The file cannot be played; the text has the row and the mend.
+        CliError: The file cannot be replayed. The message names the row and the fix.
     """
     try:
         return script(curve(read(Path(file)), column))
@@ -59,7 +59,7 @@ def load(file: str, column: str | None) -> Script:
 
 
 def curve(recording: Recording, column: str | None = None) -> Curve:
-    """The load of a recording, its whole length. Raises TraceError when it is not clear which rate is meant."""
+    """Return the load of a whole recording. Raise TraceError if the rate column is ambiguous."""
     if recording.requests is None:
         rates = _column(recording, column)
         counts = rates.values if rates.counted else rates.values * rates.step_seconds
@@ -73,8 +73,8 @@ def curve(recording: Recording, column: str | None = None) -> Curve:
 
 
 def script(found: Curve) -> Script:
-    """The busiest stretch of a load in six equal phases, after a short quiet one."""
-    # As far as it goes, trace and agents share one clock: agents' time runs ten times as fast, too.
+    """Return the busiest part of a load as six equal phases, after a short quiet phase."""
+    # Where possible, speed up the trace by the same factor as the agents, which is ten.
     window = min(found.seconds, max(MOST_SECONDS / TIME_SCALE, LEAST_VALUES * found.step_seconds))
     per_part = round(min(max(window * TIME_SCALE, LEAST_SECONDS), MOST_SECONDS) / PARTS / STEP_SECONDS)
     seconds = per_part * PARTS * STEP_SECONDS
@@ -105,9 +105,9 @@ def script(found: Curve) -> Script:
 
 
 def _busiest(found: Curve, window: float) -> float:
-    """Where the window of so many seconds with the most requests begins."""
+    """Return the start of the window of this length that has the most requests."""
     starts: Floats = np.arange(len(found.requests), dtype=np.float64) * found.step_seconds
-    # The whole recording as one window must not be lost to rounding.
+    # Rounding must not exclude a window that covers the whole recording.
     starts = starts[starts + window <= found.seconds * (1 + 1e-9)]
     until = _requests_until(found, starts + window)
     inside = until - _requests_until(found, starts)
@@ -115,7 +115,7 @@ def _busiest(found: Curve, window: float) -> float:
 
 
 def _requests_until(found: Curve, times: Floats) -> Floats:
-    """Requests from the beginning until these times, spread evenly over each step."""
+    """Return the cumulative requests at these times, assuming an even rate within each step."""
     edges = np.arange(len(found.requests) + 1) * found.step_seconds
     until: Floats = np.interp(times, edges, np.concatenate([[0.0], np.cumsum(found.requests)]))
     return until

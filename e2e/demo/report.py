@@ -1,4 +1,4 @@
-"""What is left at the end: a table of phases, the numbers with their bars, and both as JSON."""
+"""The results of the demo: a table of phases and a table of checks, printed and as JSON."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WORDS = {"circuitBreaker": "breaker"}
 
 @dataclass(frozen=True)
 class Report:
-    """A run of the demo, judged."""
+    """The judged results of a demo run."""
 
     operator_on: bool
     spans: tuple[Span, ...]
@@ -34,18 +34,18 @@ class Report:
     wasted_per_minute: float | None
     seconds: float
     trace: str = ""
-    """Whose load it was; empty: the demo's own."""
+    """Name of the replayed trace, or empty for the built-in phases."""
     notes: tuple[str, ...] = ()
-    """How the trace was fitted to the machine."""
+    """Notes on how the trace was scaled to the machine."""
 
     @property
     def ill(self) -> tuple[tuple[float, float], ...]:
-        """From when to when the provider was ill."""
+        """The start and end of each provider outage."""
         return _ill(self.spans)
 
     @property
     def held(self) -> bool:
-        """Whether the objectives of the manifest held in every phase."""
+        """Whether the objectives were met in every phase."""
         return not any(each.broken for each in self.verdicts)
 
     @property
@@ -57,7 +57,7 @@ class Report:
 
 @dataclass(frozen=True)
 class PhaseRow:
-    """What is said of one phase. The fields but the last are the columns of the table, in their order."""
+    """One row of the phase table. All fields except the last are its columns, in order."""
 
     name: str
     moves: str
@@ -95,7 +95,7 @@ def judged(
     seconds: float,
     script: Script,
 ) -> Report:
-    """Judge a run by its timelines and the load's records."""
+    """Judge a demo run from its timelines and the load generator's records."""
     ill = [span for span in spans if span.phase.provider_ill]
     verdicts = tuple(verdict(policy, span, records, world, limit_bytes, ill=_ill(spans)) for span in spans)
     return Report(
@@ -124,7 +124,7 @@ def show(report: Report, console: Console) -> None:
 
 
 def phase_rows(report: Report) -> list[PhaseRow]:
-    """What is said of each phase."""
+    """Return the rows of the phase table."""
     return [_row(*each) for each in zip(report.spans, report.verdicts, report.stories, strict=True)]
 
 
@@ -165,7 +165,7 @@ def _numbers(report: Report) -> Table:
 
 
 def as_json(report: Report) -> dict[str, Any]:
-    """The whole report."""
+    """Return the report as JSON data."""
     return {
         "operator": "on" if report.operator_on else "off",
         "trace": report.trace or None,
@@ -182,7 +182,7 @@ def as_json(report: Report) -> dict[str, Any]:
 
 
 def keep(report: Report, path: str | None) -> None:
-    """Write the JSON where the user wants it, and where the next run of the demo's own load looks for one."""
+    """Write the JSON report to `path`, and to the cache for comparison by later runs of the built-in phases."""
     text = json.dumps(as_json(report), indent=2) + "\n"
     own = [] if report.trace else [_kept("on" if report.operator_on else "off")]
     for target in [*own, *([Path(path)] if path else [])]:
@@ -191,7 +191,7 @@ def keep(report: Report, path: str | None) -> None:
 
 
 def wasted_without_operator() -> float | None:
-    """Wasted upstream calls a minute of the last run with OPERATOR=off on this machine; None: there was none."""
+    """Return the failed provider calls per minute of the last run with OPERATOR=off, or None if there was none."""
     try:
         value = json.loads(_kept("off").read_text(encoding="utf-8"))["wasted_upstream_calls_per_minute"]
     except (OSError, ValueError, KeyError):

@@ -1,4 +1,4 @@
-"""The real parts on loopback: control plane, provider, fleet, Prometheus, operator, load."""
+"""The demo's components on loopback: control plane, provider, fleet, Prometheus, operator and load generator."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ ROOT = Path(__file__).parents[2]
 PATIENCE_SECONDS = 90.0
 GONE_SECONDS = 30.0
 LONGEST_SECONDS = 12 * 3600.0
-"""After that the load of a kept demo stops by itself."""
+"""With KEEP=1, the load stops after this time."""
 
 
 @dataclass
 class Stage:
-    """The parts of one demo."""
+    """The running components of a demo."""
 
     cluster: ControlPlane
     upstream: Upstream
@@ -60,12 +60,12 @@ class Stage:
     processes: tuple[Process, ...]
 
     def check(self) -> None:
-        """Raise RuntimeError with the end of its log when a part ended by itself."""
+        """Raise RuntimeError with the end of the log if a component has exited."""
         for process in self.processes:
             process.check()
 
     def perform(self, act: Act) -> None:  # noqa: C901 - one flat case for each act
-        """Do something to the world."""
+        """Inject an event."""
         match act:
             case Act.PROVIDER_FAILS:
                 self.upstream.mode(mode="failing", error_share=1.0)
@@ -97,11 +97,11 @@ class Stage:
 
 @contextmanager
 def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
-    """Start everything, apply the manifest, wait until its pods serve; end everything on any exit.
+    """Start all components, apply the manifest and wait for ready pods. Stop everything on exit.
 
     Args:
-        manifest: What is applied.
-        operator_on: False: a plain Deployment with the start values of the manifest, and nobody moves anything.
+        manifest: The manifest to apply.
+        operator_on: If False, run a plain Deployment with the manifest's initial values instead.
     """
     with ExitStack() as stack:
         directory = stack.enter_context(Workspace(None, "demo")).path
@@ -113,7 +113,7 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
             Prometheus(
                 scrape_interval_seconds=SCRAPE_SECONDS,
                 http_sd_urls=[fleet.sd_url],
-                # Gates do not know the memory of their agents: it comes from the kubelet then, as in a cluster.
+                # A gate does not export its agent's memory, so it comes from the kubelet, as in a cluster.
                 static_targets=[(f"127.0.0.1:{fleet.port}", {"job": "cadvisor"})] if manifest.spec.gate else (),
             )
         )
@@ -148,7 +148,7 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
 
 
 def plain_objects(manifest: Manifest) -> list[dict[str, Any]]:
-    """What a person would write without an operator: the same pods and start values, rendered once."""
+    """Return a Deployment and a ConfigMap with the same pods and initial values, for a run without the operator."""
     policy, name = manifest.policy, manifest.name
     cache, ttl = policy.cache.max_bytes, policy.cache.ttl_seconds
     threshold = policy.breaker.failure_rate_threshold_percent

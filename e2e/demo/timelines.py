@@ -1,4 +1,4 @@
-"""Lines over time out of the load's records and the world's samples. Times are seconds since the first phase."""
+"""Time series from the load generator's records and the observed samples, in seconds since the first phase."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from e2e.harness.load_generator import Record, summarize
 
 STEP_SECONDS = 2.0
 WAIT_STEP_SECONDS = 5.0
-"""A quantile of the runs of a second or two says little."""
+"""Longer than `STEP_SECONDS`, because a quantile needs more runs than two seconds provide."""
 
 E = TypeVar("E", Size, Delivered, Ceiling)
 
 
 @dataclass(frozen=True)
 class Line:
-    """Values at times. None: nothing is known from there on."""
+    """A time series. A value of None is a gap."""
 
     x: tuple[float, ...]
     y: tuple[float | None, ...]
@@ -30,27 +30,27 @@ class Line:
 
 @dataclass(frozen=True)
 class Clock:
-    """The time of a demo."""
+    """The time span of a demo run."""
 
     began: float
     ended: float
 
     @property
     def seconds(self) -> float:
-        """How long it took."""
+        """The duration of the run."""
         return self.ended - self.began
 
     def since(self, at: float) -> float:
-        """Seconds since the begin, to a hundredth."""
+        """Return the seconds since the start, rounded to two decimals."""
         return round(at - self.began, 2)
 
     def steps(self, seconds: float) -> tuple[float, ...]:
-        """Begins of steps of this length."""
+        """Return the start of each step of this length."""
         return tuple(seconds * n for n in range(ceil(self.seconds / seconds)))
 
 
 def per_second(clock: Clock, times: Iterable[float]) -> Line:
-    """How many of these events there were a second."""
+    """Return the rate of these events per second."""
     steps = clock.steps(STEP_SECONDS)
     counts = [0] * len(steps)
     for at in times:
@@ -60,7 +60,7 @@ def per_second(clock: Clock, times: Iterable[float]) -> Line:
 
 
 def in_system(clock: Clock, records: Sequence[Record]) -> Line:
-    """Runs that were asked for and had no answer yet."""
+    """Return the number of runs that had been sent and had no response yet."""
     sent = sorted(record.sent_at for record in records)
     answered = sorted(record.finished_at for record in records)
     steps = clock.steps(STEP_SECONDS)
@@ -75,7 +75,7 @@ def waits(
     target_seconds: float,
     ill: Sequence[tuple[float, float]],
 ) -> tuple[Line, Line]:
-    """The quantile of the queue wait in seconds, and the late runs in percent, by when the runs were asked for."""
+    """Return the queue-wait quantile in seconds and the percentage of runs over the target, by send time."""
     steps = clock.steps(WAIT_STEP_SECONDS)
     within: list[list[Record]] = [[] for _ in steps]
     for record in records:
@@ -97,8 +97,8 @@ def latencies(clock: Clock, records: Sequence[Record]) -> tuple[Line, Line]:
 
 
 def held(clock: Clock, entries: Sequence[E], value: Callable[[E], float | None]) -> Line:
-    """What stood in the API server: each value holds until the next, the last to the end."""
-    first = max(0, sum(entry.at <= clock.began for entry in entries) - 1)  # which stood at the begin
+    """Return a step function of the values in the API server. The last value extends to the end."""
+    first = max(0, sum(entry.at <= clock.began for entry in entries) - 1)  # the value at the start
     until = sum(entry.at <= clock.ended for entry in entries)
     points = [(max(0.0, clock.since(entry.at)), value(entry)) for entry in entries[first:until]]
     if points:
@@ -107,7 +107,7 @@ def held(clock: Clock, entries: Sequence[E], value: Callable[[E], float | None])
 
 
 def among_agents(clock: Clock, agents: Iterable[AgentSample], value: Callable[[Sequence[AgentSample]], float]) -> Line:
-    """What the agents said of themselves in each step, made one number."""
+    """Aggregate the agents' samples of each step into one number."""
     steps = clock.steps(STEP_SECONDS)
     within: list[list[AgentSample]] = [[] for _ in steps]
     for sample in agents:
@@ -117,13 +117,13 @@ def among_agents(clock: Clock, agents: Iterable[AgentSample], value: Callable[[S
 
 
 def open_breakers(samples: Sequence[AgentSample]) -> float:
-    """Pods whose breaker was not closed at their last word."""
+    """Return the number of pods whose breaker was open or half-open in their last sample."""
     last = {sample.pod: sample.breaker_state for sample in samples}
     return float(sum(state > 0 for state in last.values()))
 
 
 def calls(clock: Clock, samples: Sequence[UpstreamSample]) -> tuple[Line, Line]:
-    """Calls to the provider a second, and those of them that ended in vain."""
+    """Return the rates of all provider calls and of failed ones."""
     pairs = [(a, b) for a, b in pairwise(samples) if b.at > a.at and clock.began <= a.at < clock.ended]
     x = tuple(clock.since(a.at) for a, _ in pairs)
     sent = tuple((b.calls - a.calls) / (b.at - a.at) for a, b in pairs)

@@ -1,4 +1,4 @@
-"""What a person sees while it runs: a live view on a terminal, a line for each event elsewhere."""
+"""The demo's output while it runs: a live view on a terminal, or one line per event otherwise."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ SHOWN_SIGNALS = (
 
 @dataclass
 class Progress:
-    """Where the story is."""
+    """The current position in the script."""
 
     phase: str = "starting"
     phase_left_seconds: float = 0.0
     done_share: float = 0.0
     left_seconds: float = 0.0
     load: Json = field(default_factory=dict)
-    """Statistics of the load over the last seconds."""
+    """Load statistics for the last few seconds."""
 
 
 class View:
-    """Shows a world."""
+    """Displays a `World`."""
 
     def __init__(self, world: World, console: Console, *, operator_on: bool) -> None:
         self.progress = Progress()
@@ -52,14 +52,14 @@ class View:
         world.listeners.append(self.say)
 
     def live(self) -> AbstractContextManager[Any]:
-        """The live view on a terminal; elsewhere events are lines."""
+        """Return the live view on a terminal, and a no-op context otherwise."""
         if not self._console.is_terminal:
             return nullcontext()
         self._live = Live(console=self._console, get_renderable=self._render, refresh_per_second=2, screen=False)
         return self._live
 
     def say(self, words: str) -> None:
-        """An event."""
+        """Display an event."""
         now = time.time()
         self._events.append((now, words))
         if self._live is None:
@@ -104,7 +104,7 @@ class View:
         )
 
     def _signals(self) -> RenderableType:
-        """The signals that matter here, as of the operator's newest tick."""
+        """Render the relevant signals from the operator's latest decision record."""
         if not self._world.records:
             return signal_table(self._world.body)
         newest = self._world.records[max(self._world.records)]["observation"]["signals"]

@@ -1,4 +1,4 @@
-"""Threads that follow the API server, the agents, the provider, the fleet and the operator's records."""
+"""Threads that observe the API server, the agents, the provider, the fleet and the operator's records."""
 
 from __future__ import annotations
 
@@ -38,19 +38,19 @@ _METRIC = re.compile(
 
 
 class Follower:
-    """Runs its parts in daemon threads until it is stopped; a part that fails for a moment goes on."""
+    """Runs tasks in daemon threads until it is stopped. A task continues after a transient error."""
 
     def __init__(self) -> None:
         self._stop = threading.Event()
         self._threads: list[threading.Thread] = []
 
     def every(self, seconds: float, part: Callable[[], None]) -> None:
-        """Call `part` again and again."""
+        """Call `part` at this interval."""
 
         def run() -> None:
             while not self._stop.is_set():
                 began = time.monotonic()
-                # What is away comes back, or the demo notices it elsewhere.
+                # Either the component recovers, or the demo detects its exit elsewhere.
                 with suppress(requests.RequestException, ValueError, KeyError):
                     part()
                 self._stop.wait(max(0.0, began + seconds - time.monotonic()))
@@ -73,7 +73,7 @@ class Follower:
         self._start(run)
 
     def stop(self) -> None:
-        """Let the threads end; those that wait for the API server end with it."""
+        """Stop the threads. Those that are blocked in a watch exit when the API server does."""
         self._stop.set()
 
     def _start(self, run: Callable[[], None]) -> None:
@@ -83,7 +83,7 @@ class Follower:
 
 
 def _changes(cluster: ControlPlane, path: str, name: str) -> Iterator[Json]:
-    """What a watch of one object yields, its present state first."""
+    """Watch one object, and yield its current state first."""
     with requests.get(
         f"{cluster.url}{path}",
         params={"watch": "true", "fieldSelector": f"metadata.name={name}", "timeoutSeconds": "3600"},
@@ -100,7 +100,7 @@ def _changes(cluster: ControlPlane, path: str, name: str) -> Iterator[Json]:
 
 
 def follow(world: World, cluster: ControlPlane, fleet: Fleet, upstream_url: str, name: str) -> Follower:
-    """Fill the world from the API server, the agents, the provider and the fleet."""
+    """Start recording from the API server, the agents, the provider and the fleet."""
     follower = Follower()
     follower.watch(cluster, f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments", name, _on_deployment(world))
     settings = f"{name}-settings"
@@ -112,7 +112,7 @@ def follow(world: World, cluster: ControlPlane, fleet: Fleet, upstream_url: str,
 
 
 def follow_operator(follower: Follower, world: World, cluster: ControlPlane, operator_url: str, name: str) -> None:
-    """Fill the world from the AgentDeployment and the operator's own records."""
+    """Start recording the AgentDeployment and the operator's decision records."""
     path = f"/apis/agentscaler.dev/v1alpha1/namespaces/{NAMESPACE}/agentdeployments"
     follower.watch(cluster, path, name, _on_object(world))
     session = _session()
@@ -173,7 +173,7 @@ def _agents(world: World, fleet: Fleet, name: str) -> Callable[[], None]:
         try:
             text = session.get(f"{endpoint['metrics_url']}/metrics", timeout=TIMEOUT_SECONDS).text
         except requests.RequestException:
-            return  # a pod that leaves
+            return  # the pod is terminating
         found = {metric: int(float(value)) for metric, value in _METRIC.findall(text)}
         world.agents.append(
             AgentSample(

@@ -1,4 +1,4 @@
-"""Everything that was seen, with the time at which the demo saw it (Unix seconds). Filled by watchers, read by all."""
+"""Everything that the demo observed, with the time of each observation in Unix seconds."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ Json = dict[str, Any]
 
 
 class Size(NamedTuple):
-    """The Deployment at one moment."""
+    """The replica counts of the Deployment at one time."""
 
     at: float
     replicas: int
@@ -26,7 +26,7 @@ class Delivered(NamedTuple):
 
 
 class AgentSample(NamedTuple):
-    """One agent's own /metrics at one moment."""
+    """One scrape of an agent's /metrics."""
 
     at: float
     pod: str
@@ -44,7 +44,7 @@ class UpstreamSample(NamedTuple):
 
 
 class PodsSample(NamedTuple):
-    """The fleet's view of the processes."""
+    """The fleet's statistics about the agent processes."""
 
     at: float
     running: int
@@ -78,28 +78,28 @@ class World:
     records: dict[float, Json] = field(default_factory=dict)
     """Full records of decisions by their time."""
     blind_since: float = 0.0
-    """When Prometheus had lost the last of the agents' series."""
+    """When the last of the agents' series disappeared from Prometheus."""
     listeners: list[Callable[[str], None]] = field(default_factory=list)
-    """Told of each change in words."""
+    """Callbacks that receive a message for each change."""
 
     @property
     def body(self) -> Json:
-        """The newest AgentDeployment; empty before the first."""
+        """The latest AgentDeployment, or an empty dict before the first."""
         return self.objects[-1][1] if self.objects else {}
 
     @property
     def status(self) -> Json:
-        """Its status."""
+        """The status of the latest AgentDeployment."""
         found: Json = self.body.get("status") or {}
         return found
 
     def tell(self, words: str) -> None:
-        """Tell all listeners."""
+        """Send a message to all listeners."""
         for listener in self.listeners:
             listener(words)
 
     def size_at(self, moment: float) -> Size | None:
-        """The Deployment as it was then."""
+        """Return the replica counts at that time."""
         return _last(self.sizes, moment)
 
     def ceiling_at(self, moment: float) -> int | None:
@@ -108,7 +108,7 @@ class World:
         return found.runs if found else None
 
     def settings_at(self, moment: float) -> Json:
-        """The settings that stood in the ConfigMap then."""
+        """Return the settings in the ConfigMap at that time."""
         found = _last(self.deliveries, moment)
         return found.settings if found else {}
 

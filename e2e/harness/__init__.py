@@ -1,5 +1,5 @@
-"""Real parts on loopback, for the demo, the component tests and the benchmarks alike.
+"""Real components on loopback, shared by the demo, the component tests and the benchmarks.
 
-``tools`` builds the pinned binaries, ``cluster`` runs a control plane with simulated nodes, ``prometheus`` runs
-Prometheus. Everything started here ends with the process that started it, however that one ends.
+``tools`` builds the pinned binaries, ``cluster`` runs a control plane with simulated nodes, and ``prometheus`` runs
+Prometheus. Every process started here exits with its parent, even if the parent is killed.
 """

@@ -1,4 +1,4 @@
-"""An administrator's access to a cluster: raw requests, kubectl, kubeconfigs."""
+"""Administrator access to a cluster: raw requests, kubectl and kubeconfigs."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ Manifest = str | dict[str, Any] | list[dict[str, Any]] | Path
 
 
 class Administrator:
-    """What a test asks of an API server; no model classes, dicts as they come.
+    """An API client for tests. It returns plain dicts.
 
     Attributes:
-        url: Of the API server.
+        url: URL of the API server.
         token: Bearer token of the administrator.
-        ca: Certificate that the API server's own is checked with.
-        directory: Where kubeconfigs and kubectl's cache are kept.
-        kubeconfig: Of the administrator; its only context is called ``agentscaler``.
+        ca: CA certificate that verifies the API server.
+        directory: Directory for kubeconfigs and kubectl's cache.
+        kubeconfig: The administrator's kubeconfig. Its only context is ``agentscaler``.
     """
 
     def __init__(self, url: str, token: str, ca: Path, directory: Path) -> None:
@@ -40,7 +40,7 @@ class Administrator:
         self.directory = directory
         self.kubeconfig = directory / "kubeconfig"
         self._http = requests.Session()
-        self._http.trust_env = False  # neither proxies nor foreign certificates for 127.0.0.1
+        self._http.trust_env = False  # ignore proxy and CA settings for 127.0.0.1
 
     def request(
         self,
@@ -50,10 +50,10 @@ class Administrator:
         content_type: str = "application/json",
         params: dict[str, str] | None = None,
     ) -> requests.Response:
-        """One request to the API as administrator; the answer is returned whatever its status.
+        """Send a request as the administrator, and return the response whatever its status.
 
         Raises:
-            requests.ConnectionError: The API server is away.
+            requests.ConnectionError: The API server is unavailable.
         """
         return self._http.request(
             method,
@@ -66,7 +66,7 @@ class Administrator:
         )
 
     def get(self, path: str) -> dict[str, Any]:
-        """The JSON behind an API path; requests.HTTPError on any status but success."""
+        """Return the JSON at an API path. Raise requests.HTTPError on an error status."""
         return checked(self.request("GET", path))
 
     def kubectl(
@@ -75,10 +75,10 @@ class Administrator:
         input: str | None = None,  # noqa: A002 - as in subprocess.run
         check: bool = True,
     ) -> subprocess.CompletedProcess[str]:
-        """Run kubectl as administrator.
+        """Run kubectl as the administrator.
 
         Raises:
-            subprocess.CalledProcessError: It failed and ``check`` is set; a note holds its standard error.
+            subprocess.CalledProcessError: It failed and ``check`` is set. A note contains its standard error.
         """
         finished = subprocess.run(
             [
@@ -99,7 +99,7 @@ class Administrator:
         return finished
 
     def apply(self, manifest: Manifest) -> None:
-        """``kubectl apply`` of YAML text, an object, a list of objects, or a file or directory."""
+        """Run ``kubectl apply`` on YAML text, an object, a list of objects, a file or a directory."""
         if isinstance(manifest, Path):
             self.kubectl("apply", "-f", str(manifest))
             return
@@ -118,7 +118,7 @@ class Administrator:
                 wait_until(partial(self._serves_all, document["spec"]), CRD_SECONDS, f"CRD {name} to be served")
 
     def user_kubeconfig(self, namespace: str, service_account: str) -> Path:
-        """A kubeconfig under a token of a ServiceAccount that exists, valid for an hour."""
+        """Return a kubeconfig with a one-hour token of an existing ServiceAccount."""
         answer = self.request(
             "POST",
             f"/api/v1/namespaces/{namespace}/serviceaccounts/{service_account}/token",
@@ -146,14 +146,14 @@ class Administrator:
         path.write_text(yaml.safe_dump(config))
 
     def _serves_all(self, crd: dict[str, Any]) -> bool:
-        """Whether objects of each version can be listed: "Established" comes before that."""
+        """Return whether every version can be listed. A CRD becomes Established before that."""
         versions = [each["name"] for each in crd["versions"] if each["served"]]
         paths = [f"/apis/{crd['group']}/{version}/{crd['names']['plural']}" for version in versions]
         return all(self.request("GET", path).ok for path in paths)
 
 
 def checked(answer: requests.Response) -> dict[str, Any]:
-    """The JSON of an answer; requests.HTTPError with the API's message on any status but success."""
+    """Return the JSON of a response. Raise requests.HTTPError with the API's message on an error status."""
     if not answer.ok:
         raise requests.HTTPError(f"{answer.status_code} {answer.request.path_url}: {answer.text}", response=answer)
     body: dict[str, Any] = answer.json()
@@ -161,6 +161,6 @@ def checked(answer: requests.Response) -> dict[str, Any]:
 
 
 def is_true(item: dict[str, Any], condition: str) -> bool:
-    """Whether a condition of an object is True."""
-    conditions = item.get("status", {}).get("conditions") or []  # a new CRD has null there
+    """Return whether a condition of an object is True."""
+    conditions = item.get("status", {}).get("conditions") or []  # null in a new CRD
     return any(each["type"] == condition and each["status"] == "True" for each in conditions)

@@ -1,8 +1,8 @@
-"""Programs that the user has already, named as controller-runtime's envtest wants it.
+"""Programs that the user provides, following the conventions of controller-runtime's envtest.
 
-``KUBEBUILDER_ASSETS`` is a directory with kube-apiserver, etcd and kubectl, as ``setup-envtest use -p path`` prints it;
-``TEST_ASSET_KUBE_APISERVER`` and the like name a single program and come first. Others of the harness are taken from
-the directory where it has them, and built where it has not.
+``KUBEBUILDER_ASSETS`` is a directory with kube-apiserver, etcd and kubectl, as printed by ``setup-envtest use -p
+path``. Variables such as ``TEST_ASSET_KUBE_APISERVER`` name one program and take precedence. Other programs are taken
+from the directory if it has them, and built otherwise.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ REMEDY = "Use the directory that `setup-envtest use -p path` prints, or unset th
 
 
 def provided() -> dict[str, Path]:
-    """Where the user's programs are, by name.
+    """Return the paths of the user's programs by name.
 
     Raises:
-        RuntimeError: A variable names what is not there, or cannot be run.
+        RuntimeError: A variable names a file that is missing or not executable.
     """
     found: dict[str, Path] = {}
     if directory := os.environ.get(DIRECTORY):
@@ -47,10 +47,10 @@ def _runs(path: Path) -> bool:
 
 @cache
 def version(program: Path) -> str:
-    """What a program says of its version.
+    """Return the version that a program reports.
 
     Raises:
-        RuntimeError: It cannot run on this machine: it may be another system's.
+        RuntimeError: The program cannot run, for example because it was built for another system.
     """
     arguments = ("version", "--client") if program.name == "kubectl" else ("--version",)
     try:

@@ -29,21 +29,21 @@ CONTROLLERS = (
     "serviceaccount",
     "serviceaccount-token",
 )
-"""Those whose objects something here has: the thirty others take half of the controller manager's CPU time at rest."""
+"""Only the controllers that the tests need. The other thirty use half of the controller manager's idle CPU time."""
 NODE = {"cpu": "32", "memory": "64Gi", "pods": "1000"}
 
 
 class ControlPlane(Startable, Administrator):
-    """etcd, kube-apiserver, kube-controller-manager, kube-scheduler and kwok; a context manager.
+    """A context manager that runs etcd, kube-apiserver, kube-controller-manager, kube-scheduler and kwok.
 
-    Each part is a ``Process``: ``kill()`` takes it away, ``start()`` brings it back on the same port with the same
-    data, and ``wait_ready()`` waits until the API answers again. Several control planes run side by side.
+    Each component is a ``Process``. ``kill()`` stops it, ``start()`` restarts it with the same port and data, and
+    ``wait_ready()`` waits until the API responds again. Several control planes can run at the same time.
 
     Args:
-        directory: Where data and logs are kept; None takes a temporary directory that goes at the end.
-        nodes: Simulated nodes, each with room for 1,000 pods.
-        pod_startup_seconds: Time from a pod's creation until it is Ready; the pod's annotation
-            ``agentscaler.dev/start-up-seconds`` comes first.
+        directory: Directory for data and logs. None uses a temporary directory.
+        nodes: Number of simulated nodes, each with capacity for 1,000 pods.
+        pod_startup_seconds: Time from a pod's creation until it is Ready. The pod annotation
+            ``agentscaler.dev/start-up-seconds`` overrides it.
         service_account_admission: Whether pods need a ServiceAccount and get its token mounted, as in a real cluster.
     """
 
@@ -56,10 +56,10 @@ class ControlPlane(Startable, Administrator):
     ) -> None:
         self._binaries = tools.ensure(*tools.CONTROL_PLANE)
         self._nodes = nodes
-        self._resources: dict[tuple[str, str], tuple[str, bool]] = {}  # by version and kind: plural, whether namespaced
+        self._resources: dict[tuple[str, str], tuple[str, bool]] = {}  # (version, kind) -> (plural, namespaced)
         self._workspace = Workspace(directory, "cluster")
         port = free_port()
-        pki = self._workspace.path / "pki"  # the API server makes its own certificate there
+        pki = self._workspace.path / "pki"  # the API server generates its certificate here
         super().__init__(
             f"https://127.0.0.1:{port}", secrets.token_hex(16), pki / "apiserver.crt", self._workspace.path
         )
@@ -77,14 +77,14 @@ class ControlPlane(Startable, Administrator):
             "--unsafe-no-fsync",
             "--log-level=warn",
         )
-        # The key that the API server makes for its own certificate signs the tokens of ServiceAccounts as well.
+        # The key of the API server's own certificate also signs ServiceAccount tokens.
         key = pki / "apiserver.key"
         self.apiserver = self._process(
             "kube-apiserver",
             f"--etcd-servers={etcd_url}",
             "--bind-address=127.0.0.1",
             f"--secure-port={port}",
-            "--advertise-address=10.99.0.1",  # loopback is refused here; nothing ever connects to it
+            "--advertise-address=10.99.0.1",  # loopback is not allowed here; nothing connects to this address
             "--endpoint-reconciler-type=none",
             f"--cert-dir={pki}",
             "--service-cluster-ip-range=10.96.0.0/16",
@@ -94,7 +94,7 @@ class ControlPlane(Startable, Administrator):
             f"--token-auth-file={self.directory / 'tokens.csv'}",
             "--authorization-mode=Node,RBAC",
             "--anonymous-auth=false",
-            # As OpenShift does: only who may delete an object may give it an owner.
+            # As on OpenShift, setting an ownerReference requires the delete permission.
             "--enable-admission-plugins=OwnerReferencesPermissionEnforcement",
             *([] if service_account_admission else ["--disable-admission-plugins=ServiceAccount"]),
         )
@@ -106,7 +106,7 @@ class ControlPlane(Startable, Administrator):
             f"--service-account-private-key-file={key}",
             f"--root-ca-file={self.ca}",
             f"--controllers={','.join(f'{name}-controller' for name in CONTROLLERS)}",
-            "--kube-api-qps=300",  # a thousand pods come and go in seconds, not in minutes
+            "--kube-api-qps=300",  # so that a thousand pods start and stop in seconds
             "--kube-api-burst=600",
         )
         self.scheduler = self._process(
@@ -133,11 +133,11 @@ class ControlPlane(Startable, Administrator):
 
     @property
     def processes(self) -> tuple[Process, ...]:
-        """All parts in the order in which they start."""
+        """All components, in start order."""
         return (self.etcd, self.apiserver, self.controller_manager, self.scheduler, self.kwok)
 
     def start(self) -> None:
-        """Start all parts; returns when the API answers and all nodes are Ready."""
+        """Start all components, and wait until the API responds and all nodes are Ready."""
         users = {"admin": self.token, **self._tokens}
         (self.directory / "tokens.csv").write_text(
             "".join(f'{token},{user},{user},"system:masters"\n' for user, token in users.items())
@@ -155,18 +155,18 @@ class ControlPlane(Startable, Administrator):
         self.kwok.wait_for(self._nodes_ready, START_SECONDS, "Ready nodes")
 
     def stop(self) -> None:
-        """End all parts and remove a temporary directory."""
+        """Stop all components and remove a temporary directory."""
         for process in reversed(self.processes):
-            process.kill()  # nothing here is kept that a graceful end would save
+            process.kill()  # there is no state that a graceful shutdown would save
         self._http.close()
         self._workspace.close()
 
     def wait_ready(self, timeout_seconds: float = START_SECONDS) -> None:
-        """Wait until the API server answers, for one after ``apiserver.start()``."""
+        """Wait until the API server responds, for example after ``apiserver.start()``."""
         self.apiserver.wait_for(self._answers, timeout_seconds, "the API server")
 
     def apply(self, manifest: Manifest) -> None:
-        """As ``kubectl apply``; objects by one request each, for a kubectl costs fifty times the CPU time of that."""
+        """Apply manifests. Objects are sent directly, because kubectl uses fifty times the CPU time of a request."""
         if isinstance(manifest, str | Path):
             super().apply(manifest)
             return
@@ -194,7 +194,7 @@ class ControlPlane(Startable, Administrator):
     def _add_node(self, name: str) -> None:
         node = {"metadata": {"name": name}, "status": {"allocatable": NODE, "capacity": NODE}}
         answer = self.request("POST", "/api/v1/nodes", {"apiVersion": "v1", "kind": "Node", **node})
-        if answer.status_code != requests.codes.conflict:  # a kept directory has its nodes already
+        if answer.status_code != requests.codes.conflict:  # a reused directory already has its nodes
             checked(answer)
 
     def _nodes_ready(self) -> bool:

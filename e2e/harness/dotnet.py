@@ -1,4 +1,4 @@
-"""Programs in C#, compiled by Debian's Mono once and cached outside the work tree."""
+"""C# programs, compiled once with Debian's Mono and cached outside the work tree."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from e2e.harness.families import cache_directory
 ROOT = Path(__file__).parents[2]
 LIBRARY = ROOT / "clients" / "dotnet"
 PACKAGES = ("mono-mcs", "mono-runtime", "libmono-posix4.0-cil")
-"""Of Debian: compiler, runtime, and the classes for signals and memory."""
+"""The Debian packages of the compiler, the runtime, and the classes for signals and memory."""
 FLAGS = ("-warnaserror", "-warn:4", "-r:Mono.Posix")
 
 
 def lacking() -> str:
-    """What a machine lacks for C#, and how to install it; empty where it has all."""
+    """Return what is missing for C# and how to install it, or an empty string if nothing is."""
     mono = shutil.which("mono")
-    # The classes stand beside the runtime: <prefix>/bin/mono and <prefix>/lib/mono.
+    # The class libraries share the runtime's prefix: <prefix>/bin/mono and <prefix>/lib/mono.
     classes = mono and Path(mono).resolve().parents[1] / "lib" / "mono" / "gac" / "Mono.Posix"
     if classes and classes.is_dir() and shutil.which("mcs"):
         return ""
@@ -29,17 +29,17 @@ def lacking() -> str:
 
 
 def ensure_tests() -> Path:
-    """The tests of the client library; they expect to run in its directory."""
+    """Return the test program of the client library. It must run in the library's directory."""
     return ensure("tests", LIBRARY, LIBRARY / "tests")
 
 
 def ensure(name: str, *directories: Path) -> Path:
-    """The program made of all sources in some directories, compiled first where it is missing.
+    """Return the program built from all sources in these directories, compiling it if necessary.
 
-    Several processes may ask at the same time: one compiles, the others wait.
+    If several processes call this at the same time, one compiles and the others wait.
 
     Raises:
-        RuntimeError: The compiler is missing, or refuses the sources; the message holds what it said.
+        RuntimeError: The compiler is missing or failed. The message contains its output.
     """
     sources = [source for directory in directories for source in sorted(directory.glob("*.cs"))]
     key = hashlib.sha256(" ".join((_compiler_version(), *FLAGS)).encode())
@@ -55,7 +55,7 @@ def ensure(name: str, *directories: Path) -> Path:
             done = subprocess.run(command, capture_output=True, text=True, check=False)
             if done.returncode != 0:
                 raise RuntimeError(f"{name} does not compile:\n{done.stdout}{done.stderr}")
-            unfinished.replace(program)  # last and atomic: a program that exists is whole
+            unfinished.replace(program)  # an atomic last step, so that an existing program is complete
     return program
 
 

@@ -1,4 +1,4 @@
-"""Python environments beside the project's own, made once and cached."""
+"""Additional Python environments, created once and cached."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from e2e.harness.families import cache_directory
 
 
 def ensure(name: str, *locks: Path) -> Path:
-    """The Python of an environment that holds what hashed locks name and nothing else, made first where it is missing.
+    """Return the Python of an environment with exactly the packages in the hashed locks, creating it if necessary.
 
-    Several processes may ask at the same time: one installs, the others wait.
+    If several processes call this at the same time, one installs and the others wait.
 
     Raises:
         subprocess.CalledProcessError: The installation failed.
@@ -24,7 +24,7 @@ def ensure(name: str, *locks: Path) -> Path:
     for lock in locks:
         key.update(lock.read_bytes())
     directory = cache_directory() / f"{name}-{key.hexdigest()[:16]}"
-    complete = directory / "complete"  # written last: an installation that was cut short is made anew
+    complete = directory / "complete"  # written last, so that an interrupted installation is repeated
     directory.parent.mkdir(parents=True, exist_ok=True)
     with directory.with_suffix(".lock").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)

@@ -1,4 +1,4 @@
-"""The pinned programs of the harness: which there are, and where each is kept."""
+"""The pinned programs of the harness and their cache locations."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ ROOT = Path(__file__).parents[2]
 
 @dataclass(frozen=True)
 class Family:
-    """Binaries that one go.mod pins, or one Cargo.lock.
+    """The binaries that one go.mod or Cargo.lock pins.
 
     Attributes:
-        name: Directory below ``tools/``.
-        packages: Go package by name of the binary; of a crate the name again.
-        flags: Extra arguments of ``go build``.
-        for_kind: Whether only kind and tests of single agents need them, and `make tools` leaves them out.
-        home: Directory of the go.mod; default: that name below ``tools/``.
-        crate: Whether it is written in Rust.
+        name: Directory under ``tools/``.
+        packages: Go package by binary name. For a crate, the value is the binary name too.
+        flags: Extra arguments for ``go build``.
+        for_kind: Whether only kind and the example agents need them, so that `make tools` skips them.
+        home: Directory of the go.mod. Default: ``name`` under ``tools/``.
+        crate: Whether the family is a Rust crate.
     """
 
     name: str
@@ -40,7 +40,7 @@ class Family:
         return self.home or MODULES / self.name
 
     def directory(self) -> Path:
-        """Where the binaries are kept; another pin, source or flag means another directory."""
+        """Return the cache directory of the binaries. It changes with the pins, the sources and the flags."""
         key = hashlib.sha256()
         for path in _sources(self.module, "Cargo" if self.crate else "go"):
             key.update(path.read_bytes())
@@ -56,7 +56,7 @@ def _sources(module: Path, language: str) -> list[Path]:
 
 
 def _pinned(family: str, module: str) -> str:
-    """The version of a module that the family's go.mod requires."""
+    """Return the version of a module that the family's go.mod requires."""
     found = re.search(rf"^\s*(?:require )?{re.escape(module)} (v\S+)", _go_mod(family), re.MULTILINE)
     if found is None:
         raise RuntimeError(f"tools/{family}/go.mod does not pin {module}")
@@ -64,7 +64,7 @@ def _pinned(family: str, module: str) -> str:
 
 
 def pinned_version(binary: str) -> str:
-    """The version of the module that a binary is built from; empty for this tree's own."""
+    """Return the version of the module that a binary is built from, or an empty string for this repository's own."""
     family = FAMILY_OF[binary]
     if family.crate:
         return ""
@@ -75,7 +75,7 @@ def pinned_version(binary: str) -> str:
 
 
 def _kubernetes_version() -> str:
-    """Linker flags: clients see v0.0.0 unless the version is stamped into the binaries."""
+    """Return the linker flags that set the version. Without them, clients see v0.0.0."""
     version = kubernetes_version()
     major, minor = version[1:].split(".")[:2]
     return " ".join(
@@ -86,7 +86,7 @@ def _kubernetes_version() -> str:
 
 
 def kubernetes_version() -> str:
-    """The pinned Kubernetes, ``v1.36.3`` for one."""
+    """Return the pinned Kubernetes version, such as ``v1.36.3``."""
     return _pinned("kubernetes", "k8s.io/kubernetes")
 
 
@@ -122,7 +122,7 @@ FAMILIES = (
     Family(
         "prometheus-kubernetes",
         {"prometheus-kubernetes": "github.com/prometheus/prometheus/cmd/prometheus"},
-        ("-tags", "remove_all_sd,enable_kubernetes_sd", "-ldflags", STRIP),  # it finds pods by itself
+        ("-tags", "remove_all_sd,enable_kubernetes_sd", "-ldflags", STRIP),  # with Kubernetes service discovery
         for_kind=True,
         home=MODULES / "prometheus",
     ),
@@ -153,11 +153,11 @@ FAMILIES = (
 FAMILY_OF = {binary: family for family in FAMILIES for binary in family.packages}
 ALL = tuple(binary for binary, family in FAMILY_OF.items() if not family.for_kind)
 CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd", "kwok")
-"""What `ControlPlane` runs."""
+"""The programs that `ControlPlane` runs."""
 
 
 def cache_directory() -> Path:
-    """``AGENTSCALER_CACHE``, or ``agentscaler`` in the user's cache directory."""
+    """Return ``AGENTSCALER_CACHE``, or ``agentscaler`` in the user's cache directory."""
     configured = os.environ.get("AGENTSCALER_CACHE")
     if configured:
         return Path(configured).resolve()

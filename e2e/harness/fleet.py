@@ -1,8 +1,8 @@
-"""The fleet: plays kubelet for real agent processes, one for each pod labelled `agentscaler.dev/process: "true"`.
+"""The fleet: a stand-in for the kubelet that runs pods labeled `agentscaler.dev/process: "true"` as processes.
 
-`Fleet` is the harness' handle; `python -m e2e.harness.fleet` is the process behind it. A pod's first container (or
-the one that `kubectl.kubernetes.io/default-container` names) runs as one process on a loopback port. ConfigMap
-volumes are refreshed when the pod's annotations change and every 60 s, never otherwise. See fleet_runner.py.
+`Fleet` is the handle, and `python -m e2e.harness.fleet` is the process behind it. A pod's first container, or the one
+that `kubectl.kubernetes.io/default-container` names, runs as one process on a loopback port. ConfigMap volumes are
+refreshed only when the pod's annotations change, and every 60 s. See fleet_runner.py.
 """
 
 import argparse
@@ -28,22 +28,22 @@ _ROOT = Path(__file__).parents[2]
 
 
 class Endpoint(NamedTuple):
-    """A pod that takes requests."""
+    """A pod that accepts requests."""
 
     pod: str
     url: str
 
 
 class Fleet(Part):
-    """A fleet process with its HTTP face.
+    """A fleet process and its HTTP API.
 
     Args:
-        kubeconfig: Admin's kubeconfig of the control plane.
-        upstream_url: Given to every agent as `$(UPSTREAM_URL)`.
-        directory: Where mounts and logs (`logs/<namespace>_<pod>.log`) go; None makes a temporary one.
-        port: Where it listens; None takes a free one, known before the start.
-        refresh_seconds: How often mounts are refreshed without a touch.
-        namespace: The only one whose pods it runs; None runs those of all. Two fleets must not share a pod.
+        kubeconfig: Administrator kubeconfig of the control plane.
+        upstream_url: Passed to every agent as `$(UPSTREAM_URL)`.
+        directory: Directory for mounts and logs (`logs/<namespace>_<pod>.log`). None uses a temporary one.
+        port: Port to listen on. None picks a free one, which is known before the start.
+        refresh_seconds: Interval at which mounts are refreshed if the pod's annotations do not change.
+        namespace: Run only the pods of this namespace, or of all if None. Two fleets must not share a pod.
     """
 
     def __init__(
@@ -67,26 +67,26 @@ class Fleet(Part):
         self.process = Process(argv, self.directory / "fleet.log", cwd=_ROOT)
 
     def endpoints(self, namespace: str, name: str) -> list[Endpoint]:
-        """The ready pods of the Deployment `name`."""
+        """Return the ready pods of the Deployment `name`."""
         found = self.ask("endpoints", {"namespace": namespace, "name": name})
         return [Endpoint(entry["pod"], entry["url"]) for entry in found]
 
     def targets(self) -> list[dict[str, Any]]:
-        """What Prometheus is told to scrape."""
+        """Return the scrape targets that Prometheus discovers."""
         found: list[dict[str, Any]] = self.ask("sd")
         return found
 
     def stats(self) -> dict[str, Any]:
-        """`pods` by `namespace/name`, `totals`, and `refused` pods with the reason."""
+        """Return `pods` by `namespace/name`, `totals`, and the `refused` pods with their reasons."""
         found: dict[str, Any] = self.ask("stats")
         return found
 
     def hide(self, namespace: str, pod_prefix: str = "") -> None:
-        """Takes the targets of these pods away from Prometheus: their series go stale. One call replaces another."""
+        """Hide these pods from Prometheus, so that their series go stale. Each call replaces the previous one."""
         self._scrape({"namespace": namespace, "pod_prefix": pod_prefix})
 
     def show(self) -> None:
-        """Gives all targets back."""
+        """Make all targets visible again."""
         self._scrape(None)
 
     def _scrape(self, hide: dict[str, str] | None) -> None:
@@ -94,7 +94,7 @@ class Fleet(Part):
 
 
 async def serve(api: KubeApi, port: int, upstream_url: str, directory: Path, refresh_seconds: float) -> None:
-    """Runs a fleet until SIGTERM or SIGINT; its agents end with it."""
+    """Run a fleet until SIGTERM or SIGINT, then stop its agents."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -114,7 +114,7 @@ async def serve(api: KubeApi, port: int, upstream_url: str, directory: Path, ref
 
 
 class _StopError(Exception):
-    """Ends the task group: all runners are cancelled, and each takes its process along."""
+    """Ends the task group, which cancels all runners and kills their processes."""
 
 
 async def _end_when(stop: asyncio.Event, server: web.AppRunner) -> None:
@@ -124,7 +124,7 @@ async def _end_when(stop: asyncio.Event, server: web.AppRunner) -> None:
 
 
 def main() -> None:
-    """Command line of the fleet process."""
+    """Run the fleet process."""
     parser = argparse.ArgumentParser(prog="python -m e2e.harness.fleet", description="Run pods as local processes.")
     parser.add_argument("--kubeconfig", type=Path, required=True)
     parser.add_argument("--port", type=int, required=True)

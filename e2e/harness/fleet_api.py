@@ -1,4 +1,4 @@
-"""The fleet's raw view of the API server: pods watched, ConfigMaps read, drained pods marked."""
+"""The fleet's API client. It watches pods, reads ConfigMaps and marks drained pods."""
 
 import asyncio
 import base64
@@ -22,14 +22,14 @@ _log = logging.getLogger(__name__)
 
 
 class Event(NamedTuple):
-    """`LISTED` carries every pod there is in `pods`; `ADDED`, `MODIFIED` and `DELETED` carry one."""
+    """A pod event. `LISTED` has all pods in `pods`. `ADDED`, `MODIFIED` and `DELETED` have one."""
 
     type: str
     pods: list[dict[str, Any]]
 
 
 class KubeApi:
-    """An admin's session with one API server, taken from a kubeconfig; `namespace` None means all of them."""
+    """An administrator session from a kubeconfig. A `namespace` of None means all namespaces."""
 
     def __init__(self, kubeconfig: Path, namespace: str | None = None) -> None:
         config = yaml.safe_load(kubeconfig.read_text())
@@ -52,7 +52,7 @@ class KubeApi:
         await self._session.close()
 
     async def pods(self) -> AsyncIterator[Event]:
-        """Every change of the pods that the fleet runs, for ever; the API server may come and go."""
+        """Yield every change to the fleet's pods, and reconnect after an API server outage."""
         while True:
             try:
                 listed = await self._get(self._pods_path, {"labelSelector": f"{PROCESS_LABEL}=true"}) or {}
@@ -68,7 +68,7 @@ class KubeApi:
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def config_map(self, namespace: str, name: str) -> dict[str, Any] | None:
-        """The ConfigMap, None where there is none; waits while the API server is away."""
+        """Return a ConfigMap, or None if it does not exist. Wait while the API server is unavailable."""
         while True:
             try:
                 return await self._get(f"/api/v1/namespaces/{namespace}/configmaps/{name}", {})
@@ -76,13 +76,13 @@ class KubeApi:
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def mark_drained(self, namespace: str, name: str, uid: str) -> None:
-        """Tells kwok that the pod's process has ended, so that it removes the pod; waits for the API server."""
-        # The uid makes the patch miss (409) a later pod of the same name.
+        """Mark a pod as drained, so that kwok removes it. Wait while the API server is unavailable."""
+        # With the UID, the patch fails (409) on a later pod of the same name.
         patch = {"metadata": {"uid": uid, "annotations": {DRAINED_ANNOTATION: "true"}}}
         await self._patch(f"/api/v1/namespaces/{namespace}/pods/{name}", patch, "application/merge-patch+json")
 
     async def report(self, namespace: str, name: str, patch: Mapping[str, Any]) -> None:
-        """Patches the pod's status (see fleet_status); waits for the API server."""
+        """Patch the pod's status (see fleet_status). Wait while the API server is unavailable."""
         path = f"/api/v1/namespaces/{namespace}/pods/{name}/status"
         await self._patch(path, patch, "application/strategic-merge-patch+json")
 

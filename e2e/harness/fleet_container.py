@@ -1,4 +1,4 @@
-"""One container of a pod as the kubelet leads it: process, probes, memory limit, hook."""
+"""One container of a pod, managed as the kubelet does: process, probes, memory limit and preStop hook."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass
 class Host:
-    """What the runners of one fleet share: the machine that they run on."""
+    """The machine that all runners of a fleet share."""
 
     api: KubeApi
     directory: Path
@@ -36,12 +36,12 @@ class Host:
     agents: aiohttp.ClientSession
     refresh_seconds: float = REFRESH_SECONDS
     totals: Counter[str] = field(default_factory=Counter)
-    # Python starts cost CPU: a few at a time come up sooner than all at once.
+    # Starting Python is CPU-bound, so a few processes at a time become ready sooner than all at once.
     starting: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(3))
 
 
 class ContainerRunner:
-    """Runs the process of one container, again and again until its pod is deleted."""
+    """Runs the process of one container, and restarts it until the pod is deleted."""
 
     def __init__(self, container: Container, places: Places, process: Process, host: Host) -> None:
         self.container = container
@@ -51,23 +51,23 @@ class ContainerRunner:
         self.oom_kills = 0
         self.last_exit: Exit | None = None
         self.started = asyncio.Event()
-        """What comes after it in the pod may start."""
+        """Set when the next container of the pod may start."""
         self._passes = asyncio.Event()
         self._host = host
 
     @property
     def pid(self) -> int | None:
-        """The process id while the process runs."""
+        """The PID, while the process is running."""
         return self.process.pid if self.process.alive else None
 
     @property
     def ready(self) -> bool:
-        """Whether its process runs and says so."""
+        """Whether the process is running and reports that it is ready."""
         return self._passes.is_set() and self.pid is not None
 
     @property
     def rss_bytes(self) -> int:
-        """Resident memory of the process, 0 without one."""
+        """The resident memory of the process, or 0 if there is none."""
         if self.pid is None:
             return 0
         try:
@@ -76,7 +76,7 @@ class ContainerRunner:
             return 0
 
     def enforce_memory(self) -> None:
-        """Kills the process when it is above the container's limit, as a kernel does."""
+        """Kill the process if it exceeds the container's memory limit, as the kernel would."""
         limit = self.container.memory_limit_bytes
         if limit is not None and self.rss_bytes > limit:
             self.oom_kills += 1
@@ -85,7 +85,7 @@ class ContainerRunner:
             self.process.signal(signal.SIGKILL)
 
     async def keep_running(self, deleted: asyncio.Event) -> None:
-        """Starts the process, and starts it again after each end."""
+        """Start the process, and restart it whenever it exits."""
         while True:
             async with self._host.starting:
                 if deleted.is_set():
@@ -106,7 +106,7 @@ class ContainerRunner:
             await first(BACK_OFF_SECONDS, deleted.wait())
 
     async def probe_forever(self) -> None:
-        """Asks the process how it is: by its startup probe until that has passed once."""
+        """Probe the process periodically. Use the startup probe until it has passed once."""
         failures = 0
         while True:
             asked = self.container.readiness if self.started.is_set() else self.container.startup
@@ -121,7 +121,7 @@ class ContainerRunner:
             await asyncio.sleep(1.0 if self._passes.is_set() else 0.2)
 
     async def pre_stop(self) -> None:
-        """Its hook; one that fails is over."""
+        """Run the preStop hook. A failed hook counts as finished."""
         hook = self.container.pre_stop
         await asyncio.sleep(hook.sleep_seconds)
         if hook.get is not None:
@@ -138,7 +138,7 @@ class ContainerRunner:
             await _exit(command)
 
     async def end(self) -> None:
-        """Waits for the end of the process."""
+        """Wait for the process to exit."""
         await _exit(self.process)
 
     async def _get_status(self, get: Get) -> int:
@@ -150,7 +150,7 @@ class ContainerRunner:
 
 
 async def _exit(process: Process) -> None:
-    """Waits for the end of the process; a pidfd tells it without polling."""
+    """Wait for the process to exit, using a pidfd instead of polling."""
     if not process.alive:
         return
     loop = asyncio.get_running_loop()
@@ -165,7 +165,7 @@ async def _exit(process: Process) -> None:
 
 
 async def first(timeout_seconds: float | None, *awaitables: Awaitable[Any]) -> None:
-    """Waits until one of them is done or the time is over; ends the others."""
+    """Wait for the first of these to finish or for the timeout, and cancel the rest."""
     tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
         await asyncio.wait(tasks, timeout=timeout_seconds, return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""A ConfigMap volume as the kubelet lays it out: `..data` is a symlink that is swapped as a whole."""
+"""A ConfigMap volume in the kubelet's layout, in which the symlink `..data` is swapped atomically."""
 
 import base64
 import itertools
@@ -11,14 +11,14 @@ from e2e.harness.fleet_pod import ConfigMapMount
 
 
 class MissingConfigMapError(LookupError):
-    """A ConfigMap, or a key of it, that the pod cannot start without is not there."""
+    """A ConfigMap or key that the pod requires is missing."""
 
 
 def files_of(mount: ConfigMapMount, config_map: Mapping[str, Any] | None) -> dict[str, bytes]:
-    """The files that `mount` shows; `config_map` is None where it does not exist.
+    """Return the files of a mount. `config_map` is None if the ConfigMap does not exist.
 
     Raises:
-        MissingConfigMapError: It, or a key that is asked for, is missing and not optional.
+        MissingConfigMapError: The ConfigMap or a requested key is missing and not optional.
     """
     if config_map is None:
         if mount.optional:
@@ -35,7 +35,7 @@ def files_of(mount: ConfigMapMount, config_map: Mapping[str, Any] | None) -> dic
 
 
 class Volume:
-    """One directory; `show` replaces all of its files in one step."""
+    """A directory whose files `show` replaces atomically."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -44,7 +44,7 @@ class Volume:
         directory.mkdir(parents=True)
 
     def show(self, files: dict[str, bytes]) -> bool:
-        """Swaps the directory to `files`; False where they are shown already, and then nothing is touched."""
+        """Replace the directory's content with `files`. Return False and do nothing if it is unchanged."""
         if files == self._shown:
             return False
         data = self.directory / "..data"
@@ -57,7 +57,7 @@ class Volume:
         link = self.directory / "..data_tmp"
         link.symlink_to(version.name)
         link.replace(data)
-        # A file of an item "a/b" is reached through the link of its first part, as the kubelet does it.
+        # As with the kubelet, the file of an item "a/b" is reached through a link for "a".
         names = {Path(name).parts[0] for name in files}
         for name in names:
             if not (self.directory / name).is_symlink():

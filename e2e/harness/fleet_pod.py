@@ -1,4 +1,4 @@
-"""What the fleet reads of a pod: one frozen value, parsed from the API's JSON."""
+"""The parts of a pod that the fleet uses, parsed from the API's JSON into frozen values."""
 
 import re
 from collections.abc import Mapping
@@ -20,15 +20,15 @@ _REFERENCE = re.compile(r"\$\$|\$\(([A-Za-z_][A-Za-z0-9_]*)\)")
 _OPERATOR_IMAGE = "agentscaler.dev/operator"
 _METRICS_PORT = "agentscaler"
 ADDRESS = re.compile(r"(?<![\w.)-])(?P<scheme>\w+://)?(?:127\.0\.0\.1|localhost|0\.0\.0\.0)?:(?P<port>\d+)(?=[/,]|$)")
-"""An address within the pod. With a scheme it is one that is called, without one a container listens there."""
+"""An address inside the pod. With a scheme, a container calls it. Without one, a container listens on it."""
 
 
 class UnsupportedPodError(ValueError):
-    """The pod asks for something that the fleet cannot play; the text says what."""
+    """The pod uses a feature that the fleet does not support. The message names it."""
 
 
 def bytes_of(quantity: str) -> int:
-    """The bytes that a Kubernetes quantity stands for."""
+    """Convert a Kubernetes quantity to bytes."""
     match = _QUANTITY.fullmatch(quantity)
     if match is None:
         raise UnsupportedPodError(f"quantity {quantity!r} is not valid")
@@ -37,7 +37,7 @@ def bytes_of(quantity: str) -> int:
 
 
 def expand(text: str, variables: Mapping[str, str]) -> str:
-    """`text` with `$(NAME)` replaced as the kubelet does: unknown names stay, `$$` is a dollar."""
+    """Expand `$(NAME)` as the kubelet does: unknown names are kept, and `$$` is a dollar sign."""
 
     def one(match: re.Match[str]) -> str:
         return "$" if match[1] is None else variables.get(match[1], match[0])
@@ -47,20 +47,20 @@ def expand(text: str, variables: Mapping[str, str]) -> str:
 
 @dataclass(frozen=True)
 class Places:
-    """Where on this machine is what a container knows by its own names: all pods share its files and its network."""
+    """Maps a container's paths and ports to this machine, whose file system and network all pods share."""
 
     directories: Mapping[str, str]
-    """By the paths at which the manifest mounts them."""
+    """Local directories by mount path."""
     ports: Mapping[int | str, int]
     agent_port: int
-    """Stands for each port that is not among them: the agent has but one here."""
+    """The local port for every other port of the pod. The agent has only one here."""
 
     def url(self, port: int | str) -> str:
-        """Where a port of the pod is."""
+        """Return the local URL for a port of the pod."""
         return f"http://127.0.0.1:{self.ports.get(port, self.agent_port)}"
 
     def relocate(self, text: str) -> str:
-        """`text` with the pod's paths and addresses replaced by the real ones."""
+        """Replace the pod's paths and addresses in `text` with the local ones."""
         for path, directory in self.directories.items():
             text = re.sub(rf"(?<![\w./-]){re.escape(path)}(?=[/:,]|$)", directory, text)
         return ADDRESS.sub(self._address, text)
@@ -72,27 +72,27 @@ class Places:
 
 @dataclass(frozen=True)
 class ConfigMapMount:
-    """A volume of the pod that shows a ConfigMap as a directory."""
+    """A ConfigMap volume of the pod."""
 
     volume: str
     config_map: str
     optional: bool
     items: tuple[tuple[str, str], ...] = ()
-    """Pairs of key and file name; empty: every key under its own name."""
+    """Pairs of key and file name. If empty, every key is a file of the same name."""
 
 
 @dataclass(frozen=True)
 class Get:
-    """A request of the kubelet."""
+    """An httpGet action of a probe or hook."""
 
     path: str
     port: int | str
-    """As the manifest has it."""
+    """The port as written in the manifest."""
 
 
 @dataclass(frozen=True)
 class Hook:
-    """What happens before a container gets SIGTERM."""
+    """A preStop hook."""
 
     sleep_seconds: float = 0.0
     get: Get | None = None
@@ -116,14 +116,14 @@ class Container:
     pre_stop: Hook
 
     def variables(self, given: Mapping[str, str], places: Places) -> dict[str, str]:
-        """The environment: what is given, then the container's own, which may refer to what comes before."""
+        """Return the given variables followed by the container's own, which may refer to earlier ones."""
         found = dict(given)
         for name, value in self.env:
             found[name] = expand(places.relocate(value), found)
         return found
 
     def argv(self, variables: Mapping[str, str], places: Places) -> tuple[str, ...]:
-        """The command line; a container without a command runs the operator's program or the reference agent."""
+        """Return the command line. A container without a command runs `agentscaler` or the reference agent."""
         command = self.command
         if not command and self.image.startswith(_OPERATOR_IMAGE):
             command = ("agentscaler",)
@@ -148,11 +148,11 @@ class Pod:
     deleting: bool
     grace_seconds: float
     container: Container
-    """The agent's."""
+    """The agent container."""
     sidecars: tuple[Container, ...]
-    """Native ones: they start before the agent, in their order, and end after it."""
+    """Native sidecars. They start in order before the agent, and stop after it."""
     port: int
-    """Where callers come in."""
+    """The port that receives client requests."""
     metrics_port: int
     mounts: tuple[ConfigMapMount, ...]
 
@@ -162,15 +162,15 @@ class Pod:
         return f"{self.namespace}/{self.name}"
 
     def belongs_to(self, name: str) -> bool:
-        """Whether the pod's name says that it is of the Deployment `name`."""
+        """Return whether the pod's name indicates that it belongs to the Deployment `name`."""
         return re.fullmatch(re.escape(name) + r"-[4-9bcdf]+-[b-df-hj-np-tv-xz24-9]{5}", self.name) is not None
 
 
 def parse_pod(raw: Mapping[str, Any]) -> Pod:
-    """The pod in `raw`.
+    """Parse a pod.
 
     Raises:
-        UnsupportedPodError: A part of it cannot be played here.
+        UnsupportedPodError: The pod uses a feature that the fleet does not support.
     """
     metadata, spec, status = raw["metadata"], raw["spec"], raw.get("status", {})
     annotations = metadata.get("annotations") or {}

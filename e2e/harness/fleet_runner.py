@@ -1,4 +1,4 @@
-"""One pod's life as the kubelet leads it: mounts, containers in their order, drain."""
+"""The lifecycle of one pod, as the kubelet manages it: mounts, container startup and termination."""
 
 import asyncio
 import logging
@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 class Runner:
-    """Runs the processes of one pod until the pod goes."""
+    """Runs the processes of one pod until the pod is deleted."""
 
     def __init__(self, pod: Pod, host: Host) -> None:
         self.pod = pod
@@ -40,23 +40,24 @@ class Runner:
         }
         self.agent = self._runner_of(pod.container)
         self.containers = [*(self._runner_of(each) for each in pod.sidecars), self.agent]
-        """In the order of their start."""
+        """In start order."""
         if pod.deleting:
             self._deleted.set()
 
     @property
     def url(self) -> str:
-        """Where callers come in."""
+        """The URL that receives client requests."""
         return self.agent.places.url(self.pod.port)
 
     @property
     def metrics_url(self) -> str:
-        """Where Prometheus asks, without the path."""
+        """The base URL that Prometheus scrapes."""
         return self.agent.places.url(self.pod.metrics_port)
 
     @property
     def ready(self) -> bool:
-        """Whether it may be routed to: the API says Ready, the processes say ready, and the pod stays."""
+        """Whether the pod may receive traffic: it is Ready in the API, its processes are ready, and it is not
+        terminating."""
         return self.pod.ready and not self._deleted.is_set() and self._serves
 
     @property
@@ -64,7 +65,7 @@ class Runner:
         return all(each.ready for each in self.containers)
 
     def update(self, pod: Pod) -> None:
-        """Takes a newer version of the pod."""
+        """Accept a newer version of the pod."""
         if pod.annotations != self.pod.annotations:
             self._touched.set()
         if pod.deleting:
@@ -74,12 +75,12 @@ class Runner:
             each.container = container
 
     def remove(self) -> None:
-        """The pod is no longer in the API: its processes end at once."""
+        """Kill the processes, because the pod no longer exists in the API."""
         self._deleted.set()
         self._gone.set()
 
     async def run(self) -> None:
-        """From the first mount to the mark that lets the pod go; a cancelled run takes its process along."""
+        """Run the pod from its first mount until it is marked as drained. Cancellation kills its processes."""
         helpers = [asyncio.create_task(self._report_forever())]
         try:
             if await self._mount():
@@ -97,7 +98,7 @@ class Runner:
             await self.host.api.mark_drained(self.pod.namespace, self.pod.name, self.pod.uid)
 
     async def _report_forever(self) -> None:
-        """Mends the status that kwok set where the process is not ready, or was restarted."""
+        """Correct the status that kwok set if the process is not ready or was restarted."""
         restarts_reported = 0
         while not self._deleted.is_set():
             now = Condition(
@@ -112,7 +113,7 @@ class Runner:
             await first(_REPORT_SECONDS, self._deleted.wait())
 
     async def _mount(self) -> bool:
-        """Lays out the volumes; False when the pod was deleted before that was possible."""
+        """Create the volumes. Return False if the pod was deleted first."""
         self._volumes = [(mount, Volume(self._directory / mount.volume)) for mount in self.pod.mounts]
         while not self._deleted.is_set():
             try:
@@ -139,7 +140,7 @@ class Runner:
                     _log.info("Cannot refresh the mounts of %s: %s", self.pod.key, error)
 
     async def _keep_running(self) -> None:
-        """Starts one container after the other; returns when the pod is deleted."""
+        """Start the containers in order, and return when the pod is deleted."""
         async with asyncio.TaskGroup() as running:
             for each in self.containers:
                 running.create_task(each.keep_running(self._deleted))
@@ -171,9 +172,9 @@ class Runner:
         return given
 
     async def _drain(self) -> None:
-        """All hooks at once, then SIGTERM to the agent and, after its end, to the sidecars, the first one last.
+        """Run all preStop hooks, send SIGTERM to the agent, and after its exit to the sidecars in reverse order.
 
-        SIGKILL comes when the grace period is over; what was still running then is lost.
+        SIGKILL follows at the end of the grace period. Runs that are still in flight are then lost.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self.pod.grace_seconds

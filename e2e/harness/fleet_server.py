@@ -1,4 +1,4 @@
-"""The fleet's supervisor, which keeps one runner for each pod, and its HTTP face."""
+"""The fleet's supervisor, which keeps one runner per pod, and its HTTP API."""
 
 import asyncio
 import logging
@@ -20,18 +20,18 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Hidden:
-    """The pods whose targets are kept from Prometheus."""
+    """The pods that are hidden from Prometheus."""
 
     namespace: str
     pod_prefix: str
 
     def covers(self, runner: Runner) -> bool:
-        """Whether the runner's pod is one of them."""
+        """Return whether the runner's pod is hidden."""
         return runner.pod.namespace == self.namespace and runner.pod.name.startswith(self.pod_prefix)
 
 
 class Supervisor:
-    """Runs what the API server says should run."""
+    """Runs the pods that exist in the API server."""
 
     def __init__(self, host: Host, tasks: asyncio.TaskGroup) -> None:
         self.host = host
@@ -42,17 +42,17 @@ class Supervisor:
 
     @property
     def runners(self) -> list[Runner]:
-        """The runners, by the name of their pod."""
+        """The runners by pod name."""
         return sorted(self._runners.values(), key=lambda runner: runner.pod.key)
 
     @property
     def shown(self) -> list[Runner]:
-        """Those that Prometheus gets to see."""
+        """The runners that Prometheus discovers."""
         hidden = self.hidden
         return [each for each in self.runners if each.agent.pid is not None and not (hidden and hidden.covers(each))]
 
     async def follow(self) -> None:
-        """Follows the pods for ever."""
+        """Watch the pods indefinitely."""
         async for event in self.host.api.pods():
             if event.type == "LISTED":
                 present = {pod["metadata"]["uid"] for pod in event.pods}
@@ -62,7 +62,7 @@ class Supervisor:
                 self._take(event, pod)
 
     async def enforce_memory(self) -> None:
-        """Holds every process to its limit, for ever."""
+        """Enforce the memory limits of all processes indefinitely."""
         while True:
             for runner in self._runners.values():
                 for each in runner.containers:
@@ -91,7 +91,7 @@ class Supervisor:
 
 
 def application(supervisor: Supervisor) -> web.Application:
-    """The HTTP face: `/sd`, `/endpoints`, `/stats`, `/scrape`, and `/metrics` as cAdvisor in a kubelet has them."""
+    """Return the HTTP API: `/sd`, `/endpoints`, `/stats`, `/scrape`, and `/metrics` in cAdvisor's format."""
 
     async def targets(_request: web.Request) -> web.Response:
         return web.json_response(

@@ -1,4 +1,4 @@
-"""The pod status that the fleet reports where the process tells another story than kwok."""
+"""The pod status that the fleet reports when the process's state differs from what kwok assumes."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -9,32 +9,32 @@ from e2e.harness.fleet_pod import Pod
 
 @dataclass(frozen=True)
 class Exit:
-    """How a process ended by itself."""
+    """How a process exited on its own."""
 
     code: int
     out_of_memory: bool
     at: str
-    """As in a status."""
+    """A Kubernetes timestamp."""
 
 
 @dataclass(frozen=True)
 class Condition:
-    """What a kubelet would say of the container."""
+    """The container state that a kubelet would report."""
 
     ready: bool
     restarts: int = 0
     waiting: str = ""
-    """Why no process runs; empty while one does."""
+    """Why no process is running, or empty if one is."""
     last_exit: Exit | None = None
 
 
 def timestamp() -> str:
-    """Now, as Kubernetes writes it."""
+    """Return the current time as a Kubernetes timestamp."""
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def status_patch(pod: Pod, condition: Condition) -> dict[str, Any]:
-    """A strategic merge patch of the pod's status."""
+    """Return a strategic merge patch for the pod's status."""
     now = timestamp()
     status = "True" if condition.ready else "False"
     container: dict[str, Any] = {
@@ -54,7 +54,7 @@ def status_patch(pod: Pod, condition: Condition) -> dict[str, Any]:
         }
     reasons = {} if condition.ready else {"reason": "ContainersNotReady"}
     return {
-        "metadata": {"uid": pod.uid},  # makes the patch miss (409) a later pod of the same name
+        "metadata": {"uid": pod.uid},  # makes the patch fail (409) on a later pod of the same name
         "status": {
             "conditions": [
                 {"type": kind, "status": status, "lastTransitionTime": now, **reasons}

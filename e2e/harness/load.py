@@ -1,7 +1,7 @@
-"""The load on a fleet: `Load` is the harness' handle, `python -m e2e.harness.load` the process behind it.
+"""The load generator process (`python -m e2e.harness.load`) and `Load`, the handle on it.
 
-Open loop: requests come at random times (Poisson, seeded) whether or not earlier ones were answered, as those of
-many independent users do. Bounded: 200 requests a second, 2,000 outstanding, a duration that must be given.
+The load is an open loop: requests arrive at random times (seeded Poisson) whether or not earlier ones have finished, as
+with many independent users. It is limited to 200 requests per second, 2,000 outstanding requests and a given duration.
 """
 
 import argparse
@@ -26,18 +26,18 @@ _ROOT = Path(__file__).parents[2]
 
 
 class LoadHandle(ABC):
-    """What a test asks of a load generator, wherever that one runs."""
+    """Controls a load generator, wherever it runs."""
 
     def set_rate(self, rate_per_second: float) -> None:
-        """Changes the mean arrivals at once; ValueError outside 0..200."""
+        """Change the mean arrival rate immediately. Raise ValueError outside 0..200."""
         self._put({"rate": rate_per_second})
 
     def set_body(self, memory_factor: float | None, keys: int) -> None:
-        """What requests ask for from now on.
+        """Change the body of future requests.
 
         Args:
-            memory_factor: How many times the usual memory each run holds; None leaves it to the agent.
-            keys: Size of the key space (Zipf); 0 leaves the key to the agent.
+            memory_factor: Multiple of the usual memory that each run holds. None leaves it to the agent.
+            keys: Size of the key space (Zipf distribution). 0 leaves the key to the agent.
         """
         self._put({"memory_factor": memory_factor, "keys": keys})
 
@@ -52,39 +52,40 @@ class LoadHandle(ABC):
         late_seconds: float = 5.0,
         latency_target_seconds: float = 30.0,
     ) -> dict[str, Any]:
-        """The requests due in [since, until) (Unix seconds): `load_generator.Stats`, and `rate`, `in_flight` now."""
+        """Return `load_generator.Stats` for the requests due in [since, until), with the current `rate` and
+        `in_flight`."""
         found: dict[str, Any] = self._get(
             "stats", since=since, until=until, late_seconds=late_seconds, latency_target_seconds=latency_target_seconds
         )
         return found
 
     def records(self, since: float = 0.0, until: float = math.inf) -> list[Record]:
-        """The answered requests that were due in [since, until), in the order of their ends."""
+        """Return the finished requests that were due in [since, until), in the order in which they finished."""
         return [Record(*entry) for entry in self._get("records", since=since, until=until)]
 
     @abstractmethod
     def _put(self, change: dict[str, Any]) -> None:
-        """Send `PUT /load`; ValueError with the generator's words when it refuses."""
+        """Send `PUT /load`. Raise ValueError with the generator's message if it rejects the change."""
 
     @abstractmethod
     def _get(self, path: str, **params: float) -> Any:
-        """The JSON of a path."""
+        """Return the JSON at a path."""
 
 
 class Load(LoadHandle, Part):
-    """A load process with its HTTP face; sending starts with the context and ends with it or with the duration.
+    """A load generator process. It sends requests from the start of the context until its end or the duration.
 
     Args:
-        fleet_url: The fleet whose ready pods take the requests.
-        namespace: Of the Deployment.
-        name: Of the Deployment.
-        rate_per_second: Mean arrivals at the start, 0..200; 0 is silence until `set_rate`.
-        max_duration_seconds: After that nothing more is sent; the numbers stay readable.
-        timeout_seconds: Of one request.
-        seed: The same seed, rates and bodies draw the same arrivals.
+        fleet_url: URL of the fleet whose ready pods receive the requests.
+        namespace: Namespace of the Deployment.
+        name: Name of the Deployment.
+        rate_per_second: Initial mean arrival rate, 0..200.
+        max_duration_seconds: Sending stops after this time. The statistics stay available.
+        timeout_seconds: Timeout of one request.
+        seed: The same seed, rates and bodies give the same arrivals.
         memory_factor: See `set_body`.
         keys: See `set_body`.
-        directory: For the log; None makes a temporary one.
+        directory: Directory for the log. None uses a temporary one.
     """
 
     def __init__(
@@ -122,7 +123,7 @@ class Load(LoadHandle, Part):
 
 
 def application(generator: Generator) -> web.Application:
-    """The HTTP face: `PUT /load`, `GET /stats`, `GET /records`."""
+    """Return the HTTP API: `PUT /load`, `GET /stats` and `GET /records`."""
 
     def moment(request: web.Request, name: str, default: float) -> float:
         try:
@@ -165,7 +166,7 @@ def application(generator: Generator) -> web.Application:
 
 
 async def serve(generator: Generator, host: str, port: int, *, stay: bool) -> None:
-    """Sends and serves the numbers until SIGTERM or SIGINT, or, unless it is to stay, until all is answered."""
+    """Send requests and serve statistics until SIGTERM or SIGINT. Without `stay`, stop after the last response."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -186,7 +187,7 @@ async def serve(generator: Generator, host: str, port: int, *, stay: bool) -> No
 
 
 def main() -> None:
-    """Command line of the load process; prints the numbers of the whole run at its end."""
+    """Run the load generator, and print the statistics of the whole run at the end."""
     parser = argparse.ArgumentParser(
         prog="python -m e2e.harness.load", description="Send requests to a fleet or a Service."
     )

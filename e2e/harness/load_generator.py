@@ -1,4 +1,4 @@
-"""An open-loop Poisson generator of requests, and what it measured."""
+"""An open-loop Poisson request generator and its statistics."""
 
 import asyncio
 import json
@@ -18,9 +18,9 @@ MAX_OUTSTANDING = 2_000
 MAX_KEYS = 100_000
 ENDPOINT_REFRESH_SECONDS = 0.5
 QUEUE_WAIT_HEADER = "X-Queue-Wait-Seconds"
-SERVICE = "service"  # stands for the pod where a Service picked it
+SERVICE = "service"  # the pod name in records of requests that a Service routed
 _SERVICE_RETRY_SECONDS = 0.3
-_CONNECT_ATTEMPTS, _SERVICE_ATTEMPTS = 3, 30  # a Service may lack a ready pod, or a name server CPU, for a moment
+_CONNECT_ATTEMPTS, _SERVICE_ATTEMPTS = 3, 30  # a Service can briefly have no ready pod, and DNS can be slow
 _LATENCY_STATUSES = ("ok", "timeout")
 
 Status = Literal["ok", "error", "rejected", "lost", "timeout"]
@@ -28,22 +28,22 @@ STATUSES: tuple[Status, ...] = ("ok", "error", "rejected", "lost", "timeout")
 
 
 class Record(NamedTuple):
-    """One request. Times are Unix seconds; `sent_at` is when it was due, so that a busy generator hides no wait."""
+    """One request. Times are Unix seconds. `sent_at` is the due time, so that a busy generator hides no delay."""
 
     sent_at: float
     finished_at: float
     status: Status
     latency_seconds: float
-    pod: str  # empty: no pod was ready, or none of those asked took the connection
-    queue_wait_seconds: float | None  # as the agent reported it; None where it did not
+    pod: str  # empty if no pod was ready or none accepted the connection
+    queue_wait_seconds: float | None  # as reported by the agent, or None
 
 
 @dataclass(frozen=True)
 class Body:
-    """What each request asks for."""
+    """The parameters of each request."""
 
     memory_factor: float | None = None
-    keys: int = 0  # size of the key space, drawn by Zipf's law (exponent 1); 0 leaves the key to the agent
+    keys: int = 0  # size of the key space (Zipf, exponent 1); 0 leaves the key to the agent
     pool_size: int = 0  # each run holds a connection from a pool of this size in its pod; 0: no pool
 
     def __post_init__(self) -> None:
@@ -62,11 +62,11 @@ class Generator:
     request goes to another pod. Nothing else is retried.
 
     Args:
-        endpoints_url: The fleet's `/endpoints` with namespace and name; None: a Service picks the pods.
-        service_url: Of that Service. What it refuses is sent again a moment later; no pod's name is known.
-        rate_per_second: Mean arrivals; 0 is silence.
-        max_duration_seconds: After that nothing more is sent.
-        timeout_seconds: Of one request.
+        endpoints_url: The fleet's `/endpoints` URL with namespace and name, or None if a Service picks the pods.
+        service_url: URL of that Service. A refused connection is retried shortly after. Pod names are then unknown.
+        rate_per_second: Mean arrival rate.
+        max_duration_seconds: Sending stops after this time.
+        timeout_seconds: Timeout of one request.
         seed: Seed for arrival times, routing and keys.
         body: See `set_body`.
         keep_connections: Whether connections are reused. It needs `service_url`. A request on a stale connection is
@@ -93,12 +93,12 @@ class Generator:
             raise ValueError("keep_connections needs a Service: without one, each request opens its own connection")
         self.records: list[Record] = []
         self.dropped: list[float] = []
-        """When requests were due that were not sent, because too many were outstanding."""
+        """Due times of the requests that were not sent because too many were outstanding."""
         self._endpoints_url = endpoints_url
         self._max_duration_seconds = max_duration_seconds
         self._timeout_seconds = timeout_seconds
         self._keep_connections = keep_connections
-        # Three streams: neither answers nor keys may change when the next request comes.
+        # Separate random streams, so that routing and keys do not affect the arrival times.
         self._arrivals, self._routing, self._keys = (
             random.Random(f"{seed} {use}") for use in ("arrivals", "routing", "keys")
         )
@@ -110,14 +110,14 @@ class Generator:
 
     @property
     def in_flight(self) -> int:
-        """Requests without an answer yet."""
+        """The number of requests without a response."""
         return self._in_flight
 
     def set_rate(self, rate_per_second: float) -> None:
-        """Takes effect at once: the wait for the next arrival is drawn anew.
+        """Change the rate immediately, and draw the time of the next arrival again.
 
         Raises:
-            ValueError: Not within 0..200.
+            ValueError: The rate is outside 0..200.
         """
         if not 0 <= rate_per_second <= MAX_RATE_PER_SECOND:
             raise ValueError(f"the rate must be 0..{MAX_RATE_PER_SECOND:g} per second, not {rate_per_second}")
@@ -125,12 +125,12 @@ class Generator:
         self._changed.set()
 
     def set_body(self, body: Body) -> None:
-        """What the requests ask for from now on."""
+        """Change the body of future requests."""
         self.body = body
         self._key_weights = list(accumulate(1 / rank for rank in range(1, body.keys + 1)))
 
     async def run(self) -> None:
-        """Sends until the duration is over, then waits for the answers."""
+        """Send requests until the duration is over, then wait for the responses."""
         connector = aiohttp.TCPConnector(limit=0, force_close=not self._keep_connections)
         timeout = aiohttp.ClientTimeout(total=self._timeout_seconds)
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
@@ -150,7 +150,7 @@ class Generator:
             due += self._arrivals.expovariate(self.rate_per_second) if self.rate_per_second else math.inf
             over = start + self._max_duration_seconds
             if await self._changes_before(min(due, over)):
-                due = time.monotonic()  # arrivals have no memory: a new draw from now is as random as the old one
+                due = time.monotonic()  # Poisson arrivals are memoryless, so a new draw from now is valid
             elif due > over:
                 return
             elif self._in_flight >= MAX_OUTSTANDING:
@@ -216,7 +216,7 @@ class Generator:
                 response.raise_for_status()
                 self._endpoints = {entry["pod"]: entry["url"] for entry in await response.json()}
         except (aiohttp.ClientError, TimeoutError):
-            return  # what was known last is the best guess
+            return  # keep the last known endpoints
 
 
 async def _post(session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> tuple[Status, float | None]:
@@ -238,7 +238,7 @@ async def _post(session: aiohttp.ClientSession, url: str, body: dict[str, Any]) 
 
 @dataclass(frozen=True)
 class Quantiles:
-    """Seconds; None without a sample."""
+    """Quantiles in seconds, or None without samples."""
 
     p50: float | None
     p95: float | None
@@ -247,7 +247,7 @@ class Quantiles:
 
 @dataclass(frozen=True)
 class Stats:
-    """A phase in numbers: the requests that were due within it and have an answer."""
+    """Statistics of the finished requests that were due within a period."""
 
     since: float
     until: float
@@ -255,15 +255,15 @@ class Stats:
     counts: dict[str, int]
     dropped: int
     no_endpoint: int
-    latency_seconds: Quantiles  # of requests that ended ok or ran into the timeout
+    latency_seconds: Quantiles  # of successful and timed-out requests
     queue_wait_seconds: Quantiles
     reported_queue_waits: int
-    late_share: float | None  # of the reported queue waits, above `late_seconds`
-    over_latency_share: float | None  # of the ok and timed-out requests, above `latency_target_seconds`
+    late_share: float | None  # share of the reported queue waits above `late_seconds`
+    over_latency_share: float | None  # share of those latencies above `latency_target_seconds`
     by_pod: dict[str, int]
 
     def as_dict(self) -> dict[str, Any]:
-        """As JSON carries it."""
+        """Return the statistics as JSON data."""
         return asdict(self)
 
 
@@ -276,7 +276,7 @@ def summarize(
     late_seconds: float = 5.0,
     latency_target_seconds: float = 30.0,
 ) -> Stats:
-    """The requests due in [since, until), in numbers."""
+    """Return the statistics of the requests that were due in [since, until)."""
     phase = [record for record in records if since <= record.sent_at < until]
     counts = Counter(record.status for record in phase)
     latencies = sorted(record.latency_seconds for record in phase if record.status in _LATENCY_STATUSES)
@@ -298,7 +298,7 @@ def summarize(
 
 
 def _quantiles(ordered: Sequence[float]) -> Quantiles:
-    """Nearest rank: a value that was measured."""
+    """Return nearest-rank quantiles, which are always measured values."""
     if not ordered:
         return Quantiles(None, None, None)
     p50, p95, p99 = (ordered[math.ceil(share * len(ordered)) - 1] for share in (0.5, 0.95, 0.99))

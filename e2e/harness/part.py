@@ -1,4 +1,4 @@
-"""What the parts of the harness have in common: they are started, asked over HTTP, and leave nothing behind."""
+"""Base classes for harness components, which are started, queried over HTTP and cleaned up."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
 
 class Startable(ABC):
-    """Something that runs between `start` and `stop`; as a context manager it is stopped on any exit."""
+    """A component that runs between `start` and `stop`. As a context manager, it is stopped on any exit."""
 
     @abstractmethod
     def start(self) -> None:
-        """Start it; returns when it can be used."""
+        """Start the component and wait until it is usable."""
 
     @abstractmethod
     def stop(self) -> None:
-        """End it, also when it was started by half."""
+        """Stop the component, even if it started only partially."""
 
     def __enter__(self) -> Self:
         try:
@@ -39,24 +39,24 @@ class Startable(ABC):
 
 
 class Part(Startable):
-    """A process of this repository that serves its numbers at `/stats`; the subclass makes `process`.
+    """A process of this repository that serves statistics at `/stats`. The subclass sets `process`.
 
     Attributes:
-        process: The process; it can be killed and started again on the same port.
-        port: Where it listens, known before the start.
-        url: Of the port.
-        directory: For its log and what else it writes.
+        process: The process. It can be killed and restarted on the same port.
+        port: Its port, which is known before it starts.
+        url: Its base URL.
+        directory: Directory for its log and other output.
     """
 
     process: Process
 
     def __init__(self, name: str, directory: Path | None, port: int | None = None) -> None:
-        """Start nothing yet.
+        """Prepare the component without starting it.
 
         Args:
-            name: For errors, and part of a temporary directory's name.
-            directory: None makes a temporary one, which goes at the end.
-            port: None takes a free one.
+            name: Name for error messages and the temporary directory.
+            directory: Working directory. None uses a temporary one.
+            port: Port to listen on. None picks a free one.
         """
         self._name = name
         self._workspace = Workspace(directory, name)
@@ -67,21 +67,21 @@ class Part(Startable):
         self._http.trust_env = False  # no proxy for 127.0.0.1
 
     def start(self) -> None:
-        """Start it (again), on the same port; returns when it answers."""
+        """Start or restart the process on the same port, and wait until it responds."""
         self.process.start_serving(f"{self.url}/stats", f"the {self._name}")
 
     def stop(self) -> None:
-        """End it and remove a temporary directory."""
+        """Stop the process and remove a temporary directory."""
         self.process.stop()
         self._http.close()
         self._workspace.close()
 
     def ask(self, path: str, params: Mapping[str, Any] | None = None) -> Any:
-        """The JSON of a path.
+        """Return the JSON at a path.
 
         Raises:
-            RuntimeError: The process has ended; the message holds the end of its log.
-            requests.RequestException: No answer, or one that says no.
+            RuntimeError: The process has exited. The message contains the end of its log.
+            requests.RequestException: There was no response, or an error status.
         """
         try:
             answer = self._http.get(f"{self.url}/{path}", params=params, timeout=REQUEST_SECONDS)

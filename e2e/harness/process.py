@@ -1,4 +1,4 @@
-"""A child process that never outlives its parent, free ports, and how to wait for either."""
+"""Child processes that never outlive their parent, free ports, and polling."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ T = TypeVar("T")
 
 POLL_SECONDS = 0.05
 SLOWER, SLOWEST_POLL_SECONDS = 1.2, 0.25
-"""Each pause is so many times the one before it, up to this."""
+"""The backoff factor between polls, and the maximum interval."""
 PATIENCE_SECONDS = 90.0
-"""Of a test that waits for what takes seconds on an idle machine: only a failure has to wait for so long."""
+"""Timeout for things that take seconds on an idle machine. Only a failing test waits this long."""
 START_SECONDS = 60.0
-"""From the start of a process until it serves, on a machine that has much else to do."""
+"""Timeout for a process to start serving on a busy machine."""
 REQUEST_SECONDS = 30.0
-"""Of one request to a part of the harness: what is busy or swapped out answers late."""
+"""Timeout for one request to a harness component, which may be busy or swapped out."""
 _ASK_SECONDS = 5.0
-# Below the kernel's range for outgoing connections: nothing takes a port while the server that owns it is away.
+# Below the kernel's ephemeral range, so that no outgoing connection takes the port of a stopped server.
 PORTS = range(12_000, 32_000)
 
-# Run in the child before the program: asks the kernel for SIGKILL when the parent dies, and ends at once when the
-# parent died before it could ask. A shim rather than preexec_fn, which is not safe in a process with threads.
+# Runs in the child before the program. It requests SIGKILL on the parent's death, and exits if the parent has died
+# already. A shim is used because preexec_fn is not safe in a process with threads.
 _SHIM = """
 import ctypes, os, signal, sys
 ctypes.CDLL(None).prctl(1, signal.SIGKILL)
@@ -44,22 +44,22 @@ signal.pthread_sigmask(signal.SIG_SETMASK, ())
 os.execvp(sys.argv[2], sys.argv[2:])
 """
 
-# The kernel sends the death signal when the *thread* that forked ends, so one thread that never ends forks them all.
+# The kernel sends the death signal when the forking *thread* exits, so one permanent thread forks all children.
 _spawner = ThreadPoolExecutor(max_workers=1, thread_name_prefix="spawner")
-# Not the module's own generator: what seeds that (a property test) would give two processes the same ports.
+# A private generator, because a property test that seeds the global one would give two processes the same ports.
 _random = random.SystemRandom()
 
 
 class Process:
-    """A program with its output in a log file, started in a session of its own.
+    """A program that runs in its own session and writes its output to a log file.
 
-    It can be stopped or killed and started again with the same arguments. If the Python process that started it
-    ends in any way, also by SIGKILL, the kernel kills it.
+    It can be stopped or killed, and restarted with the same arguments. The kernel kills it when the Python process that
+    started it exits, even by SIGKILL.
 
     Args:
-        argv: Program and arguments; the program is looked up on PATH.
-        log: File to which standard output and error are appended.
-        env: Variables added to the environment of this process.
+        argv: Program and arguments. The program is looked up on PATH.
+        log: File to which standard output and standard error are appended.
+        env: Variables to add to the current environment.
         cwd: Working directory.
     """
 
@@ -79,23 +79,23 @@ class Process:
 
     @property
     def pid(self) -> int:
-        """Process id of the last start; RuntimeError when it was never started."""
+        """The PID of the last start. Raises RuntimeError if the process was never started."""
         if self._popen is None:
             raise RuntimeError(f"{self.argv[0]} was not started")
         return self._popen.pid
 
     @property
     def alive(self) -> bool:
-        """Whether the process runs."""
+        """Whether the process is running."""
         return self._popen is not None and self._popen.poll() is None
 
     @property
     def returncode(self) -> int | None:
-        """Exit code of the last run, negative for a signal; None while it runs or before the first start."""
+        """The last exit code, negative for a signal. None while the process runs or before its first start."""
         return None if self._popen is None else self._popen.poll()
 
     def start(self) -> None:
-        """Start the program; nothing happens when it runs already."""
+        """Start the program, unless it is running."""
         if not self.alive:
             self._popen = _spawner.submit(self._spawn).result()
 
@@ -109,11 +109,11 @@ class Process:
                 stderr=subprocess.STDOUT,
                 cwd=self.cwd,
                 env={**os.environ, **self.env},
-                start_new_session=True,  # Ctrl-C goes to the parent, which ends its children in order
+                start_new_session=True,  # only the parent gets Ctrl-C, and stops its children in order
             )
 
     def stop(self, timeout: float = 10.0) -> None:
-        """End the process by SIGTERM, after ``timeout`` seconds by SIGKILL, and wait for its end."""
+        """Send SIGTERM, then SIGKILL after ``timeout`` seconds, and wait for the exit."""
         if self._popen is None:
             return
         if self.alive:
@@ -124,33 +124,33 @@ class Process:
             self.kill()
 
     def kill(self) -> None:
-        """End the process by SIGKILL and wait for its end."""
+        """Send SIGKILL and wait for the exit."""
         if self._popen is not None:
             if self.alive:
                 self._popen.kill()
             self._popen.wait()
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal, SIGSTOP for one; nothing happens when the process does not run."""
+        """Send a signal, such as SIGSTOP, if the process is running."""
         if self._popen is not None and self.alive:
             self._popen.send_signal(number)
 
     def check(self) -> None:
-        """Raise RuntimeError with the end of the log when the process does not run."""
+        """Raise RuntimeError with the end of the log if the process is not running."""
         if not self.alive:
             raise RuntimeError(f"{self.argv[0]} exited with code {self.returncode}:\n{self.tail()}")
 
     def wait_for(self, condition: Callable[[], object], timeout_seconds: float, what: str) -> None:
-        """Wait until a condition is true; an answer that does not come counts as false.
+        """Wait until a condition is true. A request without a response counts as false.
 
         Args:
-            condition: Asks the process, or somebody about it.
+            condition: Queries the process, directly or indirectly.
             timeout_seconds: How long to wait.
-            what: What is awaited, for the error.
+            what: Description of the condition, for the error message.
 
         Raises:
-            RuntimeError: The process ended; the message holds the end of its log.
-            TimeoutError: The time is over; a note holds the end of its log.
+            RuntimeError: The process exited. The message contains the end of its log.
+            TimeoutError: The timeout expired. A note contains the end of the log.
         """
 
         def holds() -> bool:
@@ -167,12 +167,12 @@ class Process:
             raise
 
     def start_serving(self, url: str, what: str, timeout_seconds: float = START_SECONDS) -> None:
-        """Start the program and wait until a GET of the URL succeeds; raises as `wait_for` does."""
+        """Start the program and wait until a GET of the URL succeeds. Raises the same errors as `wait_for`."""
         self.start()
         self.wait_for(lambda: serves(url), timeout_seconds, what)
 
     def tail(self, lines: int = 20) -> str:
-        """The last lines of the log."""
+        """Return the last lines of the log."""
         try:
             return "\n".join(self.log.read_text(errors="replace").splitlines()[-lines:])
         except FileNotFoundError:
@@ -180,10 +180,10 @@ class Process:
 
 
 def free_port() -> int:
-    """A TCP port on 127.0.0.1 that nobody listens on; no process that asks here gets it again while this one lives."""
+    """Return an unused TCP port on 127.0.0.1, and reserve it among all callers until this process exits."""
     for _ in range(1000):
         port = _random.choice(PORTS)
-        # A name that the kernel gives once, and takes back at the end of the process, however that comes.
+        # The kernel grants an abstract socket name only once, and releases it when the process exits.
         claim = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             try:
@@ -198,10 +198,10 @@ def free_port() -> int:
 
 
 def serves(url: str) -> bool:
-    """Whether a GET of the URL succeeds.
+    """Return whether a GET of the URL succeeds.
 
     Raises:
-        requests.RequestException: There is no answer.
+        requests.RequestException: There was no response.
     """
     with requests.Session() as http:
         http.trust_env = False  # no proxy for 127.0.0.1
@@ -215,16 +215,16 @@ def wait_until(
     *,
     every_seconds: float = POLL_SECONDS,
 ) -> T:
-    """Poll until a condition is true and return its value.
+    """Poll until a condition is true, and return its value.
 
     Args:
-        condition: Anything false means "not yet".
-        timeout_seconds: How long to try; the condition is asked at least once.
-        what: What is awaited, for the error.
-        every_seconds: How long to wait between the first two questions; what lets wait for long is asked more rarely.
+        condition: Returns a false value until the wait is over.
+        timeout_seconds: How long to poll. The condition is called at least once.
+        what: Description of the condition, for the error message.
+        every_seconds: The first poll interval. Later intervals grow.
 
     Raises:
-        TimeoutError: The time is over.
+        TimeoutError: The timeout expired.
     """
     deadline, pause = time.monotonic() + timeout_seconds, every_seconds
     while True:

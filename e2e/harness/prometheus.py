@@ -1,4 +1,4 @@
-"""A Prometheus on loopback, with samples of the past where a test wants them."""
+"""A Prometheus on loopback, with backfilling for tests."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ if TYPE_CHECKING:
 
 
 class Prometheus(Startable):
-    """One Prometheus server; a context manager.
+    """A context manager that runs one Prometheus server.
 
-    ``process.kill()`` takes it away, ``process.start()`` brings it back on the same port with the same data, and
-    ``wait_ready()`` waits until it answers again.
+    ``process.kill()`` stops it, ``process.start()`` restarts it with the same port and data, and ``wait_ready()`` waits
+    until it responds again.
 
     Args:
-        directory: Where data and log are kept; None takes a temporary directory that goes at the end.
-        scrape_interval_seconds: Of every job; time-outs are as long.
-        http_sd_urls: HTTP service discoveries, asked every second. Labels that they give stand, ``job`` among them.
-        static_targets: Address and labels of targets known beforehand. The labels of their own samples come first,
-            so that one exporter can speak for many pods.
-        native_histograms: Store classic histograms as native ones with custom buckets as well, and native ones as such.
+        directory: Directory for data and the log. None uses a temporary directory.
+        scrape_interval_seconds: Scrape interval and scrape timeout of every job.
+        http_sd_urls: HTTP service discovery endpoints, polled every second. Their labels are kept, including ``job``.
+        static_targets: Address and labels of each static target. The labels of its samples take precedence, so that one
+            exporter can represent many pods.
+        native_histograms: Whether to store native histograms, and also convert classic ones to custom buckets.
         rules: Content of a rules file.
-        extra_flags: Added to the command line.
+        extra_flags: Additional command-line flags.
 
     Attributes:
-        url: Of the server.
-        process: The server.
-        config: The configuration file; after a change ``reload()``.
+        url: URL of the server.
+        process: The server process.
+        config: The configuration file. Call ``reload()`` after changing it.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class Prometheus(Startable):
                 f"--web.listen-address={address}",
                 "--web.enable-lifecycle",
                 "--query.timeout=10s",
-                "--scrape.discovery-reload-interval=1s",  # new targets are held back for 5 s otherwise
+                "--scrape.discovery-reload-interval=1s",  # otherwise new targets are delayed by 5 s
                 *extra_flags,
             ],
             self.directory / "logs" / "prometheus.log",
@@ -80,40 +80,40 @@ class Prometheus(Startable):
         self.config.write_text(yaml.safe_dump(configuration, sort_keys=False))
 
     def start(self) -> None:
-        """Start the server; returns when it answers queries."""
+        """Start the server and wait until it serves queries."""
         self.process.start()
         self.wait_ready()
 
     def stop(self) -> None:
-        """End the server and remove a temporary directory."""
+        """Stop the server and remove a temporary directory."""
         self.process.stop()
         self._http.close()
         self._workspace.close()
 
     def ready(self) -> bool:
-        """Whether the server answers queries now."""
+        """Return whether the server is serving queries."""
         try:
             return serves(f"{self.url}/-/ready")
         except requests.RequestException:
             return False
 
     def wait_ready(self, timeout_seconds: float = START_SECONDS) -> None:
-        """Wait until the server answers; raises as `Process.wait_for` does."""
+        """Wait until the server is ready. Raises the same errors as `Process.wait_for`."""
         self.process.wait_for(self.ready, timeout_seconds, "Prometheus")
 
     def reload(self) -> None:
-        """Read the configuration file again; requests.HTTPError when the server refuses it."""
+        """Reload the configuration file. Raise requests.HTTPError if the server rejects it."""
         self._http.post(f"{self.url}/-/reload", timeout=REQUEST_SECONDS).raise_for_status()
 
     def query(self, promql: str, time: float | None = None) -> list[Any]:
-        """The raw result of an instant query.
+        """Return the raw result of an instant query.
 
         Args:
             promql: The expression.
-            time: Evaluation time in seconds since the epoch; None is now.
+            time: Evaluation time in Unix seconds. None means now.
 
         Raises:
-            requests.HTTPError: The server refused; the message is its own.
+            requests.HTTPError: The server rejected the query. The message is the server's.
         """
         form = {"query": promql} if time is None else {"query": promql, "time": repr(time)}
         answer = self._http.post(f"{self.url}/api/v1/query", data=form, timeout=REQUEST_SECONDS)
@@ -123,13 +123,13 @@ class Prometheus(Startable):
         return result
 
     def backfill(self, openmetrics: str) -> None:
-        """Put samples of the past into the data; a running server is started anew to see them at once.
+        """Add historical samples. A running server is restarted, so that it sees them immediately.
 
         Args:
-            openmetrics: OpenMetrics text in which every sample has a timestamp in seconds, ``# EOF`` at its end.
+            openmetrics: OpenMetrics text that ends with ``# EOF``. Every sample needs a timestamp in seconds.
 
         Raises:
-            subprocess.CalledProcessError: promtool refused the text; a note holds what it said.
+            subprocess.CalledProcessError: promtool rejected the text. A note contains its output.
         """
         running = self.process.alive
         self.process.stop()

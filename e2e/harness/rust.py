@@ -1,4 +1,4 @@
-"""The Rust that builds agents, and where its builds are kept."""
+"""The Rust toolchain for the example agent, and its build cache."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 OLDEST = (1, 85)
-"""What the crates need; their Cargo.toml say so, too."""
+"""The minimum Rust version, as in the crates' Cargo.toml."""
 REMEDY = (
     "On Debian 12, run `apt-get install cargo-web rustfmt-web rust-web-clippy libc6-dev`. "
     "Elsewhere, install gcc, the static C library and Rust from https://rustup.rs (which does not need root)."
@@ -23,10 +23,10 @@ REMEDY = (
 
 
 def cargo() -> str:
-    """A cargo that is new enough: the one on PATH, or rustup's in the home directory.
+    """Return a sufficiently recent cargo, from PATH or from rustup in the home directory.
 
     Raises:
-        RuntimeError: There is none; the message says how to install it.
+        RuntimeError: There is none. The message says how to install it.
     """
     found = shutil.which("cargo", path=f"{os.environ.get('PATH', os.defpath)}:{Path.home() / '.cargo/bin'}")
     if found is None:
@@ -39,7 +39,7 @@ def cargo() -> str:
 
 
 def lacking() -> str:
-    """What a machine lacks for the crates and their tests, and how to install it; empty where it has all."""
+    """Return what is missing for the crates and their tests and how to install it, or an empty string."""
     try:
         path = f"{Path(cargo()).parent}:{os.environ.get('PATH', os.defpath)}"
     except RuntimeError as error:
@@ -52,20 +52,20 @@ def lacking() -> str:
 
 def _has_static_library() -> bool:
     asked = subprocess.run(["cc", "-print-file-name=libc.a"], capture_output=True, text=True, check=True)
-    return Path(asked.stdout.strip()).is_absolute()  # the name alone where the linker would not find it
+    return Path(asked.stdout.strip()).is_absolute()  # cc prints only the name if it cannot find the file
 
 
 def environment(cache: Path) -> dict[str, str]:
-    """Variables of every build and test: what the crates have in common is compiled once, outside of the work tree."""
-    # Beside cargo stand the programs that it calls.
+    """Return the environment for builds and tests. Shared dependencies are compiled once, outside the work tree."""
+    # The programs that cargo calls are in its directory.
     path = f"{Path(cargo()).parent}:{os.environ.get('PATH', os.defpath)}"
     return {"CARGO_TARGET_DIR": str(cache / "rust"), "CARGO_TERM_COLOR": "never", "PATH": path}
 
 
 def sources(root: Path, parts: Iterable[str], cache: Path) -> Path:
-    """A copy of files and directories of the work tree; the same content has the same path and the same times.
+    """Return a copy of these files and directories, with a path and timestamps that depend only on the content.
 
-    Cargo compiles a crate anew where it lies elsewhere or is newer, as in each clone.
+    Cargo recompiles a crate whose path or timestamps changed, which would happen in every clone.
     """
     key = hashlib.sha256()
     files = [root / part for part in parts]
@@ -88,5 +88,5 @@ def sources(root: Path, parts: Iterable[str], cache: Path) -> Path:
 
 
 def static_build(binary: str) -> list[str]:
-    """The command that builds a binary which needs no file beside itself, not even the C library."""
+    """Return the command that builds a fully static binary."""
     return [cargo(), "rustc", "--release", "--locked", "--bin", binary, "--", "-C", "target-feature=+crt-static"]

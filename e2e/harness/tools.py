@@ -1,4 +1,4 @@
-"""The programs of the harness: pinned ones, built once and cached outside the work tree, or those of the user."""
+"""The programs of the harness: pinned builds that are cached outside the work tree, or the user's own."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ __all__ = [
 
 
 def ensure(*names: str, pinned: bool = False) -> dict[str, Path]:
-    """Binaries by name, built first where they are missing.
+    """Return the paths of binaries by name, building those that are missing.
 
-    Several processes may ask at the same time: one builds, the others wait.
+    If several processes call this at the same time, one builds and the others wait.
 
     Args:
-        names: Of ``FAMILY_OF``; none means ``ALL``, which is what runs without containers.
-        pinned: Take none that the user provides: see `assets`.
+        names: Keys of ``FAMILY_OF``. The default is ``ALL``, the programs that run without containers.
+        pinned: Whether to ignore programs that the user provides (see `assets`).
 
     Raises:
-        KeyError: No such binary.
-        RuntimeError: A build failed, what the user provides is incomplete, or the cache cannot be written.
+        KeyError: A name is unknown.
+        RuntimeError: A build failed, the user's programs are incomplete, or the cache is not writable.
     """
     binaries = {name: FAMILY_OF[name].directory() / name for name in names or ALL}
     if not pinned:
@@ -60,7 +60,7 @@ def ensure(*names: str, pinned: bool = False) -> dict[str, Path]:
 
 
 def version(name: str, binary: Path) -> str:
-    """Of one of the binaries that `ensure` found; empty for those of this tree."""
+    """Return the version of a binary from `ensure`, or an empty string for this repository's own."""
     if binary.parent == FAMILY_OF[name].directory():
         return pinned_version(name)
     return assets.version(binary)

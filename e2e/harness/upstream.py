@@ -1,4 +1,4 @@
-"""A model provider on loopback whose health is changed while it runs: the handle on `e2e.agents.upstream`."""
+"""A handle on the mock model provider (`e2e.agents.upstream`), whose failure mode can change while it runs."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ _ROOT = Path(__file__).parents[2]
 
 
 class Upstream(Part):
-    """One provider process; a context manager.
+    """A context manager that runs one mock provider.
 
     Args:
-        directory: For the log; None makes a temporary one.
-        time_scale: Of its own delays, not of the callers'.
+        directory: Directory for the log. None uses a temporary one.
+        time_scale: Factor on the provider's own delays. It does not affect the delays that clients request.
         seed: The same seed fails the same calls.
     """
 
@@ -30,22 +30,22 @@ class Upstream(Part):
         self.process = Process(argv, self.directory / "upstream.log", cwd=_ROOT)
 
     def mode(self, **mode: Any) -> None:
-        """Change its health.
+        """Change the failure mode.
 
         Args:
-            mode: As `PUT /mode` takes it: `mode` and what belongs to that.
+            mode: The body of `PUT /mode`: `mode` and its parameters.
 
         Raises:
-            requests.HTTPError: It refused.
+            requests.HTTPError: The provider rejected the mode.
         """
         self._http.put(f"{self.url}/mode", json=mode, timeout=REQUEST_SECONDS).raise_for_status()
 
     def stats(self) -> dict[str, Any]:
-        """Calls and failures since its start or its last reset."""
+        """Return the calls and failures since the start or the last reset."""
         found: dict[str, Any] = self.ask("stats")
         return found
 
     def reset(self) -> None:
-        """Make it what it was at its start, once the calls of its callers have ended; quicker than another process."""
+        """Wait for all calls to finish, then restore the initial state. This is faster than a restart."""
         wait_until(lambda: self.stats()["in_flight"] == 0, PATIENCE_SECONDS, "all calls to finish")
         self._http.post(f"{self.url}/reset", timeout=REQUEST_SECONDS).raise_for_status()

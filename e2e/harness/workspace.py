@@ -1,4 +1,4 @@
-"""A directory that disappears with the process that made it."""
+"""A directory that is removed when the process that created it exits."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import tempfile
 from pathlib import Path
 from typing import Self
 
-# It tries again for a while: processes that the kernel is ending may still write.
+# Retry for a while, because processes that are being killed may still write.
 _REMOVAL = """
 for attempt in 1 2 3 4 5 6 7 8 9 10; do
   rm -rf -- "$1" 2>/dev/null && exit 0
@@ -17,31 +17,31 @@ done
 
 
 def janitor(script: str, *args: str) -> subprocess.Popen[bytes]:
-    """A shell script that runs when its standard input ends: when this process closes it, or dies in any way.
+    """Start a shell that runs a script when its standard input closes, even if this process is killed.
 
     Args:
-        script: What to do then, in sh.
+        script: The cleanup script, in sh.
         args: Its ``$1``, ``$2`` and so on.
 
     Returns:
-        The waiting process; ``communicate()`` lets it do its work and waits for its end.
+        The waiting process. ``communicate()`` runs the script and waits for it.
     """
     return subprocess.Popen(
         ["sh", "-c", f"trap '' INT TERM HUP\ncat >/dev/null\n{script}", "janitor", *args],
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
-        start_new_session=True,  # a signal to the parent's group must not end it
+        start_new_session=True,  # it must survive a signal to the parent's process group
         cwd="/",
     )
 
 
 class Workspace:
-    """A working directory: the caller's own, which stays, or a temporary one, which goes after any exit.
+    """A working directory: either the caller's, which is kept, or a temporary one, which is removed on any exit.
 
     Args:
-        directory: The caller's directory, made if missing and never removed; None makes a temporary one.
-        name: What it is for; part of the temporary directory's name.
+        directory: The caller's directory, which is created if it is missing. None creates a temporary one.
+        name: Part of the temporary directory's name.
     """
 
     def __init__(self, directory: Path | None, name: str) -> None:
@@ -54,7 +54,7 @@ class Workspace:
         self._janitor = janitor(_REMOVAL, str(self.path))
 
     def close(self) -> None:
-        """Remove the directory if it is a temporary one; further calls do nothing."""
+        """Remove the directory if it is temporary. Further calls do nothing."""
         if self._janitor is not None:
             self._janitor.communicate()
             self._janitor = None

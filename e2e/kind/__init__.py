@@ -1,6 +1,6 @@
-"""A real cluster: kind, with containers, a kubelet and cgroups.
+"""A real cluster on kind, with containers, a kubelet and cgroups.
 
-``images`` builds this repository's images with Docker, ``lifecycle`` brings a cluster up with them, and ``cluster`` is
-what a scenario asks. ``python -m e2e.kind up`` leaves one up. Only hosts without Docker or without a registry need
-``bare_host``, which ``host`` takes then.
+``images`` builds this repository's images with Docker, ``lifecycle`` creates a cluster with them, and ``cluster`` is
+the interface for scenarios. ``python -m e2e.kind up`` keeps a cluster running. ``host`` falls back to ``bare_host`` on
+machines without Docker or without access to a registry.
 """

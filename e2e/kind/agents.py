@@ -1,4 +1,4 @@
-"""Images of agents that know nothing of Agentscaler, for the scenarios that put a gate in front of them."""
+"""Images of agents without Agentscaler code, for the scenarios that put a gate in front of them."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ PORTS = {
     "openai-node": 3000,
     "rust": 8080,
 }
-"""Where each of them listens. Its directory below ``e2e/agents`` has that name."""
+"""The port of each agent, by the name of its directory under ``e2e/agents``."""
 
 
 def build(engine: Engine, registry: Registry, name: str) -> str:
-    """The image of an agent; its name.
+    """Build the image of an agent and return its name.
 
     Args:
-        engine: Where to build.
-        registry: What the image is built upon comes from there.
-        name: One of ``PORTS``.
+        engine: The engine that builds it.
+        registry: The source of the base image.
+        name: A key of ``PORTS``.
     """
     home = ROOT / "e2e/agents" / name
     dockerfile = home / "Dockerfile"
@@ -44,7 +44,7 @@ def build(engine: Engine, registry: Registry, name: str) -> str:
 
 
 def _context(name: str, home: Path) -> Path:
-    """Its sources, or the directory of the program that was made of them here."""
+    """Return the build context: the agent's sources, or the directory of its compiled program."""
     program = f"{name}-agent"
     if program in tools.FAMILY_OF:
         return tools.ensure(program)[program].parent

@@ -1,4 +1,4 @@
-"""What is kept of a scenario that failed."""
+"""Collection of logs and cluster state after a scenario."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ OBJECTS = "agentdeployments,deployments,replicasets,pods,configmaps,services,hor
 
 
 def collect(cluster: KindCluster, name: str, namespaces: list[str]) -> Path:
-    """Write logs, events, objects, decisions and targets of some namespaces; what cannot be had is said in its file.
+    """Save the logs, events, objects, decisions and scrape targets of some namespaces. Errors go into the files.
 
     Args:
-        cluster: Where.
-        name: Of the scenario.
-        namespaces: Its own, and the operator's.
+        cluster: The cluster.
+        name: Name of the scenario.
+        namespaces: The namespaces of the scenario and the operator.
 
     Returns:
-        The directory.
+        The directory with the files.
     """
     directory = DIRECTORY / f"{name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
     directory.mkdir(parents=True, exist_ok=True)

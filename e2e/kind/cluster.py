@@ -1,4 +1,4 @@
-"""A kind cluster with this repository's images and a Prometheus in it, and what a scenario asks of it."""
+"""A kind cluster with this repository's images and a Prometheus, and the operations that scenarios need."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ _ON_THE_WAY = re.compile(
 
 
 class KindCluster(Administrator):
-    """A running cluster; ``e2e.kind.lifecycle`` makes one.
+    """A running cluster, created by ``e2e.kind.lifecycle``.
 
     Attributes:
-        name: Of the kind cluster.
-        engine: Where its node runs.
-        registry: Where images come from that are not of this repository.
-        images: What was built for it and loaded.
+        name: Name of the kind cluster.
+        engine: The engine that runs its node.
+        registry: The source of third-party images.
+        images: The images that were built and loaded.
         node: Name of the node's container.
     """
 
@@ -67,13 +67,13 @@ class KindCluster(Administrator):
         self._numbers = itertools.count(1)
 
     def _token(self) -> str:
-        """A token of an administrator's ServiceAccount: kind's own kubeconfig has a certificate instead."""
+        """Return a token of an administrator ServiceAccount. kind's own kubeconfig has only a certificate."""
         kubectl: list[str | Path] = [
             tools.ensure("kubectl")["kubectl"],
             f"--kubeconfig={self._kind_kubeconfig}",
             "--namespace=kube-system",
         ]
-        run([*kubectl, "create", "serviceaccount", "e2e-admin"], {}, check=False)  # there when attached
+        run([*kubectl, "create", "serviceaccount", "e2e-admin"], {}, check=False)  # it exists in a reused cluster
         binding = ("e2e-admin", "--clusterrole=cluster-admin", "--serviceaccount=kube-system:e2e-admin")
         run([*kubectl, "create", "clusterrolebinding", *binding], {}, check=False)
         return run([*kubectl, "create", "token", "e2e-admin", "--duration=24h"], {}).stdout.strip()
@@ -86,9 +86,9 @@ class KindCluster(Administrator):
         content_type: str = "application/json",
         params: dict[str, str] | None = None,
     ) -> requests.Response:
-        """As an administrator asks; what fails on the way to an API server short of CPU is asked a few times more.
+        """Send a request as the administrator, and retry transient failures of an overloaded API server.
 
-        A POST that may have arrived is not sent again.
+        A POST that may have arrived is not retried.
         """
         for _ in range(ATTEMPTS - 1):
             try:
@@ -108,7 +108,7 @@ class KindCluster(Administrator):
         input: str | None = None,  # noqa: A002 - as in subprocess.run
         check: bool = True,
     ) -> subprocess.CompletedProcess[str]:
-        """As an administrator runs it; again a few times when it did not get through to the API server."""
+        """Run kubectl as the administrator, and retry if it did not reach the API server."""
         for _ in range(ATTEMPTS - 1):
             done = super().kubectl(*args, input=input, check=False)
             if done.returncode == 0 or not failed_on_the_way(done.stderr):
@@ -123,13 +123,13 @@ class KindCluster(Administrator):
         return done
 
     def load_images(self, *names: str) -> None:
-        """Put images of the engine into the node; those it has are skipped."""
+        """Load images into the node, skipping those that it has."""
         with stage("load images into the node"):
             kind(self.engine, "load", "docker-image", "--name", self.name, *names)
 
     @contextmanager
     def namespace(self, prefix: str = "e2e") -> Iterator[str]:
-        """A namespace of its own; its deletion is asked for at the end, not awaited."""
+        """Create a namespace. Request its deletion on exit, without waiting for it."""
         name = f"{prefix}-{os.getpid()}-{next(self._numbers)}"
         checked(self.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}}))
         try:
@@ -140,7 +140,7 @@ class KindCluster(Administrator):
     def wait_rolled_out(
         self, namespace: str, name: str, timeout_seconds: float = READY_SECONDS, *, of_kind: str = "deployment"
     ) -> None:
-        """Wait until a workload has only pods of its present template, all of them ready."""
+        """Wait until all pods of a workload have its current template and are ready."""
         argument = f"--timeout={timeout_seconds:.0f}s"
         self.kubectl("rollout", "status", f"{of_kind}/{name}", f"--namespace={namespace}", argument)
 
@@ -160,15 +160,15 @@ class KindCluster(Administrator):
         self.wait_rolled_out("monitoring", "prometheus")
 
     def agent_deployment(self, namespace: str, name: str) -> dict[str, Any]:
-        """An AgentDeployment as it is now."""
+        """Return an AgentDeployment."""
         return self.get(f"/apis/agentscaler.dev/v1alpha1/namespaces/{namespace}/agentdeployments/{name}")
 
     def deployment(self, namespace: str, name: str) -> dict[str, Any]:
-        """A Deployment as it is now."""
+        """Return a Deployment."""
         return self.get(f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}")
 
     def pods(self, namespace: str, selector: str) -> list[dict[str, Any]]:
-        """Pods by label selector, those that are ending left out, in the order of their names."""
+        """Return the pods that match a label selector and are not terminating, sorted by name."""
         answer = checked(
             self.request("GET", f"/api/v1/namespaces/{namespace}/pods", params={"labelSelector": selector})
         )
@@ -176,15 +176,15 @@ class KindCluster(Administrator):
         return sorted(living, key=lambda pod: str(pod["metadata"]["name"]))
 
     def pods_of(self, namespace: str, name: str) -> list[dict[str, Any]]:
-        """The pods of an AgentDeployment that has a template."""
+        """Return the pods of an AgentDeployment that has a template."""
         return self.pods(namespace, f"{NAME_LABEL}={name}")
 
     def ready_pods_of(self, namespace: str, name: str) -> list[dict[str, Any]]:
-        """Those of ``pods_of`` that are Ready."""
+        """Return the Ready pods among ``pods_of``."""
         return [pod for pod in self.pods_of(namespace, name) if is_true(pod, "Ready")]
 
     def exec(self, namespace: str, pod: str, *command: str, container: str | None = None) -> str:
-        """Run a command in a pod; what it printed."""
+        """Run a command in a pod and return its output."""
         where = [] if container is None else [f"--container={container}"]
         return self.kubectl("exec", f"--namespace={namespace}", pod, *where, "--", *command).stdout
 
@@ -202,26 +202,26 @@ class KindCluster(Administrator):
         body: dict[str, Any] | None = None,
         params: dict[str, str] | None = None,
     ) -> requests.Response:
-        """A request to a pod or service through the API server; the answer is returned whatever its status.
+        """Send a request to a pod or Service through the API server, and return the response whatever its status.
 
         Args:
-            namespace: Of the target.
+            namespace: Namespace of the target.
             target: ``pods/NAME:PORT`` or ``services/NAME:PORT``.
-            path: Below the target, without a leading slash.
+            path: Path without a leading slash.
             method: HTTP method.
             body: Sent as JSON.
-            params: Query.
+            params: Query parameters.
         """
         return self.request(method, f"/api/v1/namespaces/{namespace}/{target}/proxy/{path}", body, params=params)
 
     def metric(self, namespace: str, pod: str, name: str, port: int = 8080) -> float:
-        """One value out of a pod's own /metrics; KeyError when the series is not there.
+        """Return one value from a pod's /metrics. Raise KeyError if the series is missing.
 
         Args:
-            namespace: Of the pod.
-            pod: Its name.
-            name: The series as exposed, labels included.
-            port: Of the metrics.
+            namespace: Namespace of the pod.
+            pod: Name of the pod.
+            name: The series as exposed, including labels.
+            port: The metrics port.
         """
         answer = self.http(namespace, f"pods/{pod}:{port}", "metrics")
         answer.raise_for_status()
@@ -232,10 +232,10 @@ class KindCluster(Administrator):
         raise KeyError(f"{pod} exposes no {name}")
 
     def query(self, promql: str, at: float | None = None) -> list[Any]:
-        """The raw result of an instant query to the cluster's Prometheus.
+        """Return the raw result of an instant query to the cluster's Prometheus.
 
         Raises:
-            requests.HTTPError: Prometheus is away or refuses; the message is its own.
+            requests.HTTPError: Prometheus is unavailable or rejected the query.
         """
         params = {"query": promql} if at is None else {"query": promql, "time": repr(at)}
         answer = checked(self.http("monitoring", "services/prometheus:http", "api/v1/query", params=params))
@@ -243,13 +243,14 @@ class KindCluster(Administrator):
         return result
 
     def value(self, promql: str) -> float | None:
-        """The value of a query whose result is one series; None when there is none."""
+        """Return the value of a query with one result series, or None if the result is empty."""
         result = self.query(promql)
         return float(result[0]["value"][1]) if result else None
 
     @contextmanager
     def port_forward(self, namespace: str, target: str, port: int) -> Iterator[str]:
-        """``kubectl port-forward``; the URL on loopback. For what must not go through the API server's HTTP proxy."""
+        """Run ``kubectl port-forward`` and yield the local URL, for traffic that must bypass the API server's HTTP
+        proxy."""
         local = free_port()
         process = Process(
             [
@@ -267,12 +268,12 @@ class KindCluster(Administrator):
 
 
 def failed_on_the_way(said: str) -> bool:
-    """Whether what kubectl says tells of the way to the API server, or from there to etcd, and not of its answer."""
+    """Return whether kubectl's output shows a transient connection failure to the API server or to etcd."""
     return _ON_THE_WAY.search(said) is not None
 
 
 def _failed_on_the_way(answer: requests.Response, method: str) -> bool:
-    """Likewise for an answer: one of the API server's own, also as a proxy of a pod, that says to come again."""
+    """Return whether a response is a retryable error of the API server itself, including its pod proxy."""
     if answer.status_code == requests.codes.too_many_requests:
         return True
     own = answer.status_code >= requests.codes.server_error and '"kind":"Status"' in answer.text
@@ -285,6 +286,6 @@ def _forwards(process: Process) -> bool:
 
 
 def kind(engine: Engine, *args: str) -> str:
-    """Run kind on an engine; what it printed."""
+    """Run kind on an engine and return its output."""
     environment = {**engine.environment, "KIND_EXPERIMENTAL_DOCKER_NETWORK": NETWORK}
     return run([tools.ensure("kind")["kind"], *args], environment).stdout

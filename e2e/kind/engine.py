@@ -1,4 +1,4 @@
-"""The Docker engine that a cluster's node runs in, and the registry that it pulls from."""
+"""The Docker engine that runs a cluster's node, and the registry that it pulls from."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ NODE = "kindest/node:v1.36.1@sha256:3489c7674813ba5d8b1a9977baea8a6e553784dab7b8
 
 
 class Engine:
-    """A Docker engine, by its command line client.
+    """A Docker engine, accessed through its command-line client.
 
     Attributes:
-        environment: Variables with which ``docker`` and ``kind`` reach it.
-        owned: Whether it serves these clusters alone, so that nobody else clears up in it.
-        network_options: For ``docker network create``.
+        environment: Variables that point ``docker`` and ``kind`` to the engine.
+        owned: Whether only these clusters use the engine, so that the harness has to prune it.
+        network_options: Options for ``docker network create``.
     """
 
     owned = False
@@ -30,7 +30,7 @@ class Engine:
         self.environment = dict(environment or {})
 
     def answers(self) -> bool:
-        """Whether there is such an engine."""
+        """Return whether the engine is reachable."""
         if shutil.which("docker") is None:
             return False
         return self.docker("version", "--format", "{{.Server.Version}}", check=False).returncode == 0
@@ -44,35 +44,35 @@ class Engine:
         """Run the Docker client.
 
         Raises:
-            RuntimeError: It failed and ``check`` is set; the message ends with what it said.
+            RuntimeError: It failed and ``check`` is set. The message ends with its output.
         """
         return run(["docker", *args], self.environment, input=input, check=check)
 
     def image_id(self, name: str) -> str | None:
-        """The id of an image in the engine; None when it is not there."""
+        """Return the ID of an image, or None if the engine does not have it."""
         answer = self.docker("image", "inspect", "--format", "{{.Id}}", name, check=False)
         return answer.stdout.strip() if answer.returncode == 0 else None
 
     def has_image(self, name: str) -> bool:
-        """Whether an image of that name is in the engine."""
+        """Return whether the engine has this image."""
         return self.image_id(name) is not None
 
 
 class Registry:
-    """A container registry: Docker pulls what Dockerfiles build upon, and kind its node, by themselves.
+    """A container registry, from which Docker pulls base images and kind pulls its node image.
 
     Attributes:
-        kind_options: For ``kind create cluster``.
+        kind_options: Options for ``kind create cluster``.
     """
 
     kind_options: tuple[str, ...] = ()
 
     def node_image(self) -> str:
-        """The image of a cluster's node."""
+        """Return the name of the node image."""
         return NODE
 
     def supply(self, *dockerfiles: Path) -> None:
-        """Have ready what these build upon."""
+        """Make the base images of these Dockerfiles available."""
 
 
 def run(
@@ -82,7 +82,7 @@ def run(
     input: str | bytes | None = None,  # noqa: A002 - as in subprocess.run
     check: bool = True,
 ) -> subprocess.CompletedProcess[str]:
-    """Run a program to its end with variables added; RuntimeError with its output when it fails."""
+    """Run a program with additional variables. Raise RuntimeError with its output if it fails."""
     given = input.encode() if isinstance(input, str) else input
     done = subprocess.run(argv, input=given, capture_output=True, check=False, env={**os.environ, **environment})
     answer = subprocess.CompletedProcess(

@@ -1,6 +1,6 @@
-"""Which Docker engine and which registry a cluster gets on this host.
+"""Selection of the Docker engine and the registry for this host.
 
-Most hosts have both. Where one is missing, ``bare_host`` stands in for it; nothing else here knows of that package.
+Most hosts have both. If one is missing, ``bare_host`` replaces it. No other module imports that package.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ REGISTRY_SECONDS = 5.0
 
 @contextmanager
 def docker_engine() -> Iterator[Engine]:
-    """The host's own engine where one answers, else one that is started here and ends with the context.
+    """Use the host's engine if it is reachable. Otherwise start one for the duration of the context.
 
-    ``AGENTSCALER_ENGINE`` = ``host`` or ``own`` decides instead.
+    Set ``AGENTSCALER_ENGINE`` to ``host`` or ``own`` to override the choice.
 
     Raises:
-        RuntimeError: There is none, and none can be started; the message says what is missing.
+        RuntimeError: No engine is reachable and none can be started. The message says what is missing.
     """
     choice = os.environ.get("AGENTSCALER_ENGINE", "auto")
     if choice not in ("auto", "host", "own"):
@@ -47,9 +47,9 @@ def docker_engine() -> Iterator[Engine]:
 
 
 def registry(engine: Engine) -> Registry:
-    """Docker Hub where it can be reached, else images that are made here.
+    """Use Docker Hub if it is reachable. Otherwise build the base images locally.
 
-    ``AGENTSCALER_REGISTRY`` = ``yes`` or ``no`` decides instead.
+    Set ``AGENTSCALER_REGISTRY`` to ``yes`` or ``no`` to override the choice.
     """
     choice = os.environ.get("AGENTSCALER_REGISTRY", "auto")
     answers = choice == "yes" if choice in ("yes", "no") else _hub_answers()

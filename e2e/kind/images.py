@@ -1,4 +1,4 @@
-"""The images that run in the cluster, built from this tree; the engine's build cache knows what has not changed."""
+"""The images that run in the cluster, built from this work tree with the engine's build cache."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).parents[2]
 VERSION = version("agentscaler")
 BASE = "python:3.11-slim-bookworm"
-"""Upon which the images of Python programs are built."""
+"""The base image of Python programs."""
 OPERATOR = "agentscaler.dev/operator"
 AGENT = f"agentscaler.dev/reference-agent:{VERSION}"
 FASTAPI = f"agentscaler.dev/fastapi-agent:{VERSION}"
 
-# The user is a number: the kubelet cannot tell a name from root.
+# The user is numeric, because the kubelet cannot verify that a named user is not root.
 _PROMETHEUS_DOCKERFILE = """
 FROM scratch
 COPY prometheus /bin/prometheus
@@ -34,12 +34,12 @@ ENTRYPOINT ["/bin/prometheus"]
 
 @dataclass(frozen=True)
 class Images:
-    """Names of images in the engine.
+    """Names of the images in the engine.
 
     Attributes:
-        operator: The tag names the content, so that an upgrade to another build rolls the operator.
-        agent: The reference agent under the name that the examples use; upstream and load run from it as well.
-        fastapi: A FastAPI service that knows nothing of Agentscaler.
+        operator: The operator. Its tag depends on the content, so that an upgrade to another build causes a rollout.
+        agent: The reference agent, named as in the examples. The mock provider and the load generator use it too.
+        fastapi: A FastAPI service without Agentscaler code.
         prometheus: The pinned Prometheus.
     """
 
@@ -50,22 +50,22 @@ class Images:
 
     @property
     def operator_tag(self) -> str:
-        """Of the operator's image."""
+        """The tag of the operator image."""
         return self.operator.rpartition(":")[2]
 
 
 def build(engine: Engine, registry: Registry) -> Images:
-    """Build what has changed.
+    """Build the images that have changed.
 
     Args:
-        engine: Where to build.
-        registry: What the images are built upon comes from there.
+        engine: The engine that builds them.
+        registry: The source of the base images.
     """
     agents = ROOT / "e2e/agents"
     registry.supply(ROOT / "Dockerfile", agents / "reference/Dockerfile", agents / "fastapi/Dockerfile")
     with stage("build the operator image"):
         operator = build_operator(engine, ROOT)
-        engine.docker("tag", operator, f"{OPERATOR}:{VERSION}")  # what the chart takes unless told otherwise
+        engine.docker("tag", operator, f"{OPERATOR}:{VERSION}")  # the chart's default tag
     with stage("build the reference agent image"):
         arguments = ("--file", agents / "reference/Dockerfile", "--tag", AGENT)
         engine.docker("build", "--quiet", "--network=host", *arguments, ROOT)
@@ -78,7 +78,7 @@ def build(engine: Engine, registry: Registry) -> Images:
 
 
 def build_operator(engine: Engine, tree: Path) -> str:
-    """The operator's image of a work tree, this one or an older one; its name, with the content in its tag."""
+    """Build the operator image of this or an older work tree. Return its name, with a content-based tag."""
     answer = engine.docker("build", "--quiet", "--network=host", "--file", tree / "Dockerfile", tree)
     identity = answer.stdout.strip().splitlines()[-1]
     name = f"{OPERATOR}:{VERSION}-{identity.rpartition(':')[2][:12]}"
@@ -88,7 +88,7 @@ def build_operator(engine: Engine, tree: Path) -> str:
 
 def _prometheus(engine: Engine) -> str:
     binary = tools.ensure("prometheus-kubernetes")["prometheus-kubernetes"]
-    name = f"agentscaler.dev/{binary.parent.name.replace('-', ':', 1)}"  # as the cache keys it
+    name = f"agentscaler.dev/{binary.parent.name.replace('-', ':', 1)}"  # the tag is the cache key
     if not engine.has_image(name):
         with tempfile.TemporaryDirectory(prefix="agentscaler-prometheus-") as scratch:
             context = Path(scratch)

@@ -1,4 +1,4 @@
-"""From an empty host to a cluster with Prometheus in it, and back."""
+"""Creation and deletion of a kind cluster with Prometheus."""
 
 from __future__ import annotations
 
@@ -28,20 +28,21 @@ READY = "ready"
 
 @contextmanager
 def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
-    """A cluster with images and Prometheus; no operator yet.
+    """Create a cluster with the images and Prometheus, but without the operator.
 
-    A cluster of that name which another process holds (``python -m e2e.kind up``) is used and left up. A leftover of
-    a process that was killed is removed first. Everything made here goes at the end, also when this process dies.
+    If another process holds a cluster of this name (``python -m e2e.kind up``), it is reused and left running. A
+    cluster left by a killed process is deleted first. Everything created here is removed on exit, even if this process
+    is killed.
 
     Args:
-        name: Of the cluster; default: ``AGENTSCALER_CLUSTER``, else ``agentscaler``.
+        name: Name of the cluster. Default: ``AGENTSCALER_CLUSTER``, or ``agentscaler``.
     """
     name = name or os.environ.get("AGENTSCALER_CLUSTER") or "agentscaler"
     with ExitStack() as stack:
         engine = stack.enter_context(host.docker_engine())
         directory = stack.enter_context(Workspace(None, "kind")).path
         registry = host.registry(engine)
-        # Images of this tree are built while the cluster comes up.
+        # Build this repository's images while the cluster starts.
         builder = stack.enter_context(ThreadPoolExecutor(1))
         building = builder.submit(images.build, engine, registry)
         node = registry.node_image()
@@ -58,8 +59,8 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
             stack.enter_context(_created(engine, name, node, registry.kind_options))
         built = building.result()
         cluster = KindCluster(name, engine, registry, built, directory)
-        # kind's kube-proxy asks for no CPU and gets next to none on a busy node. Services then lead to pods that left
-        # ten seconds ago, and a scenario loses runs through no fault of the product.
+        # kind's kube-proxy requests no CPU and starves on a busy node. Services then route to pods that terminated ten
+        # seconds ago, and a scenario loses runs for reasons unrelated to the product.
         cluster.kubectl("set", "resources", "--namespace=kube-system", "daemonset/kube-proxy", "--requests=cpu=50m")
         cluster.load_images(
             built.operator, f"{images.OPERATOR}:{images.VERSION}", built.agent, built.fastapi, built.prometheus
@@ -97,7 +98,7 @@ def _created(engine: Engine, name: str, image: str, options: tuple[str, ...]) ->
         watcher = janitor(f"export {variables or 'A=b'}\n{removal}", name)
         with stage("kind create cluster"):
             bridge = ("--driver", "bridge", *engine.network_options)
-            engine.docker("network", "create", *bridge, NETWORK, check=False)  # another cluster of ours may have it
+            engine.docker("network", "create", *bridge, NETWORK, check=False)  # it may exist for another cluster
             kind(
                 engine,
                 "create",
@@ -124,5 +125,5 @@ def _remove(engine: Engine, name: str) -> None:
     kind(engine, "delete", "cluster", "--name", name, "--kubeconfig", "/dev/null")
     engine.docker("network", "rm", NETWORK, check=False)
     if engine.owned:
-        # What is younger is the cache of the next build.
+        # Newer images are the cache for the next build.
         engine.docker("image", "prune", "--force", "--filter=until=48h", check=False)

@@ -1,4 +1,4 @@
-"""Load from a pod in the cluster: the generator of the harness, sent to a Service, its numbers read from outside."""
+"""The harness's load generator in a pod. It sends requests to a Service, and is queried through the API server."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ START_SECONDS = 180.0
 
 
 class PodLoad(LoadHandle):
-    """A load pod; sending starts with the context and ends with it or with the duration.
+    """A load generator pod. It sends requests from the start of the context until its end or the duration.
 
     Args:
-        cluster: Where.
-        namespace: Of the pod and of the Service.
-        service: Name of the Service that takes the requests.
-        rate_per_second: Mean arrivals at the start, 0..200; stay at tens, the cluster has one core.
-        max_duration_seconds: After that nothing more is sent; the numbers stay readable.
-        timeout_seconds: Of one request.
-        seed: The same seed, rates and bodies draw the same arrivals.
+        cluster: The cluster.
+        namespace: Namespace of the pod and the Service.
+        service: Name of the Service that receives the requests.
+        rate_per_second: Initial mean arrival rate, 0..200. Keep it in the tens, because the cluster has one core.
+        max_duration_seconds: Sending stops after this time. The statistics stay available.
+        timeout_seconds: Timeout of one request.
+        seed: The same seed, rates and bodies give the same arrivals.
         memory_factor: See ``set_body``.
         keys: See ``set_body``.
         keep_connections: See ``load_generator.Generator``.
-        name: Of the pod, where a namespace has several loads.
+        name: Name of the pod, for a namespace with several loads.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class PodLoad(LoadHandle):
         }
 
     def __enter__(self) -> Self:
-        # An agent is ready without its provider, and its first runs would fail.
+        # An agent becomes ready without its provider, and its first runs would then fail.
         wait_until(self._has_provider, START_SECONDS, "the model provider")
         checked(self._cluster.request("POST", f"/api/v1/namespaces/{self._namespace}/pods", self._pod))
         try:

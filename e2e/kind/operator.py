@@ -1,4 +1,4 @@
-"""The operator in the cluster, installed by Helm as a user would."""
+"""Installation of the operator with Helm, as a user would do it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def values(cluster: KindCluster, *, fast: bool = True) -> dict[str, Any]:
 
 
 def merged(low: Mapping[str, Any], high: Mapping[str, Any]) -> dict[str, Any]:
-    """Both, the second over the first, mappings merged as Helm does."""
+    """Merge the second mapping over the first, recursively, as Helm does."""
     both = {**low, **high}
     for key, over in high.items():
         under = low.get(key)
@@ -61,7 +61,7 @@ def helm(
     name = "helm" if version == 4 else "helm3"
     home = cluster.directory / "helm"
     variables = {f"HELM_{kind}_HOME": str(home / kind.lower()) for kind in ("CACHE", "CONFIG", "DATA")}
-    variables["HOME"] = str(home)  # where client-go keeps what it discovered
+    variables["HOME"] = str(home)  # for client-go's discovery cache
     argv = [str(tools.ensure(name)[name]), "--kubeconfig", str(cluster.kubeconfig), *map(str, args)]
     done = subprocess.run(argv, input=input, capture_output=True, text=True, check=False, env=variables)
     if check and done.returncode != 0:
@@ -81,14 +81,14 @@ def install(
     wait: bool = True,
     fast: bool = True,
 ) -> None:
-    """``helm upgrade --install``; returns when the operator is ready.
+    """Run ``helm upgrade --install`` and wait until the operator is ready.
 
     Args:
-        cluster: Where.
+        cluster: The cluster.
         release: Name of the release.
-        namespace: Made if it is missing.
+        namespace: Namespace of the release, which is created if it is missing.
         chart: Directory of the chart.
-        over: Values over those of ``values``.
+        over: Values that override those of ``values``.
         wait: Whether to wait for readiness.
         fast: See ``values``.
     """
@@ -100,18 +100,18 @@ def install(
 
 
 def uninstall(cluster: KindCluster, *, release: str = RELEASE, namespace: str = NAMESPACE) -> None:
-    """``helm uninstall``; the CRD and all workloads stay."""
+    """Run ``helm uninstall``. The CRD and all workloads are kept."""
     helm(cluster, "uninstall", release, "--namespace", namespace, "--wait")
 
 
 def operator_pods(cluster: KindCluster, namespace: str = NAMESPACE, release: str = RELEASE) -> list[str]:
-    """Names of the operator's pods."""
+    """Return the names of the operator's pods."""
     selector = f"app.kubernetes.io/name=agentscaler,app.kubernetes.io/instance={release}"
     return [pod["metadata"]["name"] for pod in cluster.pods(namespace, selector)]
 
 
 def records(cluster: KindCluster, namespace: str, name: str, *, operator: str = NAMESPACE) -> list[dict[str, Any]]:
-    """Full decision records of an object from the pod that leads, oldest first; empty when none tells any."""
+    """Return the leader's decision records for an object, oldest first, or an empty list if no pod has any."""
     for pod in operator_pods(cluster, operator):
         answer = cluster.http(operator, f"pods/{pod}:8080", "records", params={"namespace": namespace, "name": name})
         if answer.ok:

@@ -1,4 +1,4 @@
-"""How long each stage took, said as it happens and once more at the end."""
+"""Timing of stages, printed as they finish and again as a summary."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ _taken: list[tuple[str, float]] = []
 
 
 def say(text: str) -> None:
-    """A line for the person at the terminal, past pytest's capture."""
+    """Print a line to the terminal, bypassing pytest's capture."""
     print(f"kind: {text}", file=sys.__stderr__, flush=True)
 
 
 @contextmanager
 def stage(name: str) -> Iterator[None]:
-    """Run a stage; stages may contain others."""
+    """Time a stage. Stages can be nested."""
     say(f"{name} ...")
     began = time.monotonic()
     try:
@@ -32,5 +32,5 @@ def stage(name: str) -> Iterator[None]:
 
 
 def summary() -> str:
-    """All stages so far, a line each."""
+    """Return one line for each finished stage."""
     return "\n".join(f"{seconds:7.1f} s  {name}" for name, seconds in _taken)

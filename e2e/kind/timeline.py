@@ -1,6 +1,6 @@
-"""What happened to one target, seen from outside: its size and settings as the API server tells, its agents' own words.
+"""The history of one target: its replicas and settings from the API server, and the metrics of its agents.
 
-Times are Unix seconds at which this process saw it.
+Times are the Unix seconds at which this process observed a value.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from e2e.kind.cluster import KindCluster
 
 WATCH_SECONDS = 600
-IDLE_SECONDS = 30.0  # a watch that says nothing for so long is begun anew
+IDLE_SECONDS = 30.0  # a watch that is silent for this long is restarted
 AGENT_POLL_SECONDS = 0.5
-AGENT_AGE_SECONDS = 10.0  # an agent that was read so long ago still serves: on a busy machine a round takes seconds
+AGENT_AGE_SECONDS = 10.0  # an agent scraped this recently counts as serving; a round can take seconds
 _METRIC = re.compile(
     r"^(agent_worker_limit|agent_inflight_requests|agent_tuning_applied_generation|agent_breaker_state)"
     r"(?:\{[^}]*\})? (\S+)$",
@@ -43,22 +43,22 @@ class Size(NamedTuple):
 
 
 class Written(NamedTuple):
-    """A content of the settings."""
+    """One version of the settings ConfigMap."""
 
     at: float
     settings: dict[str, Any]
-    """Of tuning.json."""
+    """The content of tuning.json."""
     files: dict[str, str]
-    """All of them, the framework's own beside tuning.json."""
+    """All files, including the framework's own."""
 
     @property
     def workers(self) -> int:
-        """The worker limit that stands in it."""
+        """The worker limit in these settings."""
         return int(self.settings["workers"]["maxConcurrent"])
 
 
 class Agent(NamedTuple):
-    """One agent's own /metrics."""
+    """One scrape of an agent's /metrics."""
 
     at: float
     pod: str
@@ -66,18 +66,18 @@ class Agent(NamedTuple):
     generation: int
     in_flight: int
     breaker_state: int | None
-    """None: it has no breaker."""
+    """None if the agent has no circuit breaker."""
 
 
 class Timeline:
-    """Follows one target as a context manager; what it saw stays readable afterwards.
+    """A context manager that records one target. The records stay available after it exits.
 
     Args:
-        cluster: Where.
-        namespace: Of the target.
-        name: Of the Deployment; the settings are those of ``<name>-settings``.
-        agents: Whether each pod's own metrics are read twice a second.
-        port: Of these metrics.
+        cluster: The cluster.
+        namespace: Namespace of the target.
+        name: Name of the Deployment. The settings are read from ``<name>-settings``.
+        agents: Whether to scrape each pod twice a second.
+        port: The pods' metrics port.
     """
 
     def __init__(
@@ -105,27 +105,27 @@ class Timeline:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._stop.set()  # the threads end with their next line, or with the process
+        self._stop.set()  # the threads exit at their next event, or with the process
 
     @property
     def replicas(self) -> int:
-        """What the target's spec asks for now; 0 before it was seen."""
+        """The target's current spec.replicas, or 0 before it was first observed."""
         return self.sizes[-1].replicas if self.sizes else 0
 
     def replicas_between(self, since: float, until: float) -> list[int]:
-        """Each size that the target's spec asked for in [since, until), the one it began with first."""
+        """Return the successive values of spec.replicas in [since, until), starting with the initial one."""
         before = [size.replicas for size in self.sizes if size.at < since][-1:]
         steps = before + [size.replicas for size in self.sizes if since <= size.at < until]
         return steps[:1] + [after for before_it, after in pairwise(steps) if after != before_it]
 
     def workers_between(self, since: float, until: float) -> list[int]:
-        """Likewise, each worker limit that was written."""
+        """Return the successive worker limits in [since, until), starting with the initial one."""
         before = [each.workers for each in self.written if each.at < since][-1:]
         steps = before + [each.workers for each in self.written if since <= each.at < until]
         return steps[:1] + [after for before_it, after in pairwise(steps) if after != before_it]
 
     def in_force_after(self, write: Written) -> dict[str, float]:
-        """Seconds from a write until the agents that served at that time report its generation; inf: never did."""
+        """Return the seconds until each serving agent reported a write's generation, or inf if it never did."""
         serving = {seen.pod for seen in self.agents if write.at - AGENT_AGE_SECONDS <= seen.at <= write.at}
         return {
             pod: next(
@@ -160,7 +160,7 @@ class Timeline:
             self._stop.wait(0.5)
 
     def _changes(self, path: str, name: str) -> Iterator[dict[str, Any]]:
-        """What a watch of one object yields, its present state first."""
+        """Watch one object, and yield its current state first."""
         params = {"watch": "true", "fieldSelector": f"metadata.name={name}", "timeoutSeconds": str(WATCH_SECONDS)}
         cluster = self._cluster
         with requests.Session() as session:
@@ -188,7 +188,7 @@ class Timeline:
     def _read_agent(self, pod: str) -> None:
         answer = self._cluster.http(self._namespace, f"pods/{pod}:{self._port}", "metrics")
         if not answer.ok:
-            return  # it leaves
+            return  # the pod is terminating
         found = {metric: int(float(value)) for metric, value in _METRIC.findall(answer.text)}
         seen = Agent(
             time.time(),

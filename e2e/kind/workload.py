@@ -1,4 +1,4 @@
-"""Manifests of scenarios: agents, the Service in front of them, and the model provider behind them."""
+"""Manifests for scenarios: agents, their Service and the mock model provider."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 PORT = 8080
 UPSTREAM = "model-provider"
 LEAVE_SECONDS = 8
-"""Until kube-proxy has heard that a pod leaves, also on a busy node."""
+"""Time for kube-proxy to learn that a pod is terminating, even on a busy node."""
 HARDENED = {
     "allowPrivilegeEscalation": False,
     "readOnlyRootFilesystem": True,
@@ -30,14 +30,14 @@ def agent_pod(
     arguments: tuple[str, ...] = (),
     grace_seconds: int = 60,
 ) -> dict[str, Any]:
-    """A pod template of the reference agent, as ``spec.template`` of an AgentDeployment takes it.
+    """Return a pod template of the reference agent, for ``spec.template`` of an AgentDeployment.
 
     Args:
-        time_scale: How long runs take: at 0.1 a tenth of real life.
-        memory_scale: How much memory runs hold.
-        memory_limit: Of the container.
-        arguments: More of ``python -m e2e.agents.reference``.
-        grace_seconds: What a leaving pod gets to finish its runs.
+        time_scale: Factor on run times. At 0.1, runs take a tenth of their real duration.
+        memory_scale: Factor on the memory per run.
+        memory_limit: Memory limit of the container.
+        arguments: Additional arguments for ``python -m e2e.agents.reference``.
+        grace_seconds: The termination grace period.
     """
     scales = [f"--time-scale={time_scale:g}", f"--memory-scale={memory_scale:g}"]
     container = {
@@ -46,7 +46,7 @@ def agent_pod(
         "args": ["--host=0.0.0.0", f"--port={PORT}", f"--upstream=http://{UPSTREAM}", *scales, *arguments],
         "ports": [{"name": "http", "containerPort": PORT}],
         "readinessProbe": {"httpGet": {"path": "/readyz", "port": "http"}, "periodSeconds": 1, "timeoutSeconds": 5},
-        # A pod that leaves is sent requests until every kube-proxy has heard of it.
+        # A terminating pod receives requests until every kube-proxy has been updated.
         "lifecycle": {"preStop": {"sleep": {"seconds": LEAVE_SECONDS}}},
         "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": memory_limit}},
         "securityContext": HARDENED,
@@ -55,7 +55,7 @@ def agent_pod(
 
 
 def agent_deployment(name: str, template: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    """An AgentDeployment that decides every 5 s over windows of a minute, unless ``spec`` says otherwise."""
+    """Return an AgentDeployment with a 5 s interval and a 60 s signal window, unless ``spec`` overrides them."""
     tuning = {"intervalSeconds": 5, **spec.pop("tuning", {})}
     whole = {"template": template, "signals": {"windowSeconds": 60}, "tuning": tuning, **spec}
     return {
@@ -67,7 +67,7 @@ def agent_deployment(name: str, template: dict[str, Any], **spec: Any) -> dict[s
 
 
 def service(name: str, selector: dict[str, str] | None = None) -> dict[str, Any]:
-    """A Service on port 80 in front of the pods of an AgentDeployment of that name, or of those selected."""
+    """Return a Service on port 80 for the pods of the AgentDeployment with this name, or for a selector."""
     ports = [{"name": "http", "port": 80, "targetPort": PORT}]
     return {
         "apiVersion": "v1",
@@ -78,11 +78,11 @@ def service(name: str, selector: dict[str, str] | None = None) -> dict[str, Any]
 
 
 def upstream(time_scale: float = 0.1, answer_seconds: float = 1.0) -> list[dict[str, Any]]:
-    """The model provider that the agents call: a Deployment of one pod and its Service.
+    """Return a Deployment with one pod and a Service for the mock model provider.
 
     Args:
-        time_scale: Of its own delays.
-        answer_seconds: How long a chat completion takes.
+        time_scale: Factor on the provider's own delays.
+        answer_seconds: Duration of a chat completion.
     """
     labels = {"app": UPSTREAM}
     container = {
@@ -114,18 +114,18 @@ def upstream(time_scale: float = 0.1, answer_seconds: float = 1.0) -> list[dict[
 
 
 def in_namespace(namespace: str, *manifests: dict[str, Any]) -> list[dict[str, Any]]:
-    """The manifests with their namespace, for ``KindCluster.apply``."""
+    """Return the manifests with this namespace, for ``KindCluster.apply``."""
     return [{**each, "metadata": {**each["metadata"], "namespace": namespace}} for each in manifests]
 
 
 def set_mode(cluster: KindCluster, namespace: str, mode: str, **numbers: float) -> None:
-    """How the model provider feels from now on: see ``e2e.agents.upstream.Mode``."""
+    """Set the failure mode of the model provider. See ``e2e.agents.upstream.Mode``."""
     body = {"mode": mode, **numbers}
     cluster.http(namespace, f"services/{UPSTREAM}:http", "mode", method="PUT", body=body).raise_for_status()
 
 
 def upstream_stats(cluster: KindCluster, namespace: str) -> dict[str, Any]:
-    """What the model provider was asked since its start: calls, failed, in_flight, by_mode, failed_by_kind."""
+    """Return the model provider's statistics: calls, failed, in_flight, by_mode and failed_by_kind."""
     answer = cluster.http(namespace, f"services/{UPSTREAM}:http", "stats")
     answer.raise_for_status()
     found: dict[str, Any] = answer.json()

@@ -12,7 +12,7 @@ from e2e.agents.reference.agent import TunedAgent
 from e2e.agents.reference.server import Server
 from e2e.agents.reference.shape import Shape
 
-# Before the time scale; above the longest call of a healthy upstream.
+# Before the time scale. It exceeds the longest call to a healthy upstream.
 CALL_TIMEOUT_SECONDS = 120.0
 CACHE_BYTES = 256 * 2**20  # before the memory scale
 
@@ -64,12 +64,12 @@ async def serve(arguments: argparse.Namespace) -> None:
     session = ClientSession(
         base_url=arguments.upstream,
         timeout=ClientTimeout(total=call_timeout_seconds),
-        connector=TCPConnector(limit=0),  # workers are the limit
+        connector=TCPConnector(limit=0),  # the worker limit bounds the connections
     )
     async with runtime, session:
         asyncio.get_running_loop().add_signal_handler(signal.SIGINT, runtime.drain)
         server = Server(runtime, TunedAgent(runtime, session), shape)
-        # handler_cancellation: a run whose caller is gone must give its worker back.
+        # handler_cancellation: a run must release its worker when its client disconnects.
         runner = web.AppRunner(server.application(), access_log=None, handler_cancellation=True, shutdown_timeout=1.0)
         await runner.setup()
         await web.TCPSite(runner, arguments.host, arguments.port, backlog=1024).start()

@@ -1,4 +1,4 @@
-"""What the reference agent does for one run: plain, and with a runtime's cache and breaker."""
+"""The work of one run of the reference agent, with and without the runtime's cache and circuit breaker."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from agentscaler_runtime import Runtime
     from e2e.agents.reference.shape import Job
 
-EXCURSION_SHARE = 0.4  # of the time of the answer: memory peaks while results are put together, not all the time
+EXCURSION_SHARE = 0.4  # share of the response time during which memory is at its peak
 
 
 class Agent:
-    """Looks up the context of a prompt, then asks the upstream for the answer.
+    """Looks up the context of a prompt, then requests the answer from the upstream.
 
     Args:
-        session: HTTP client whose base URL is the upstream and whose time-out is that of one call.
+        session: HTTP client with the upstream as its base URL and the timeout of one call.
     """
 
     def __init__(self, session: ClientSession) -> None:
@@ -32,15 +32,15 @@ class Agent:
         self._pools: dict[int, asyncio.Semaphore] = {}
 
     async def work(self, job: Job) -> int:
-        """Does a job.
+        """Perform a job.
 
         Returns:
-            The bytes of context that the answer was made from.
+            The size in bytes of the context that the answer used.
 
         Raises:
-            CircuitOpenError: The breaker refused a call.
-            aiohttp.ClientError: The upstream failed, or cannot be reached.
-            TimeoutError: The upstream did not answer in time.
+            CircuitOpenError: The breaker rejected a call.
+            aiohttp.ClientError: The upstream failed or is unreachable.
+            TimeoutError: The upstream did not respond in time.
         """
         async with self._connection(job.pool_size):
             return await self._answer(job)

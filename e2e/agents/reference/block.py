@@ -1,4 +1,4 @@
-"""Memory that is really there, and really gone afterwards."""
+"""Memory that is resident while it is held, and leaves the process when it is freed."""
 
 import mmap
 
@@ -6,10 +6,10 @@ HUGE_PAGE_BYTES = 2 * 2**20
 
 
 class Block:
-    """Resident memory straight from the kernel: freed bytes leave the process at once, past the allocator's pools.
+    """Resident memory from an anonymous mapping, which bypasses the allocator's pools.
 
     Attributes:
-        size_bytes: What it holds, in whole pages.
+        size_bytes: The size, rounded up to whole pages.
     """
 
     def __init__(self, size_bytes: int) -> None:
@@ -18,8 +18,8 @@ class Block:
         self._map = mmap.mmap(-1, self.size_bytes, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
         if self.size_bytes >= HUGE_PAGE_BYTES:
             self._map.madvise(mmap.MADV_HUGEPAGE)  # a quarter of the CPU time; many agents share a small machine
-        self._map[:: mmap.PAGESIZE] = b"\x01" * pages  # the kernel gives a page when it is written to, not before
+        self._map[:: mmap.PAGESIZE] = b"\x01" * pages  # the kernel allocates a page on its first write
 
     def free(self) -> None:
-        """Gives the memory back; more than once is fine. Without it the memory goes with the last reference."""
+        """Free the memory now instead of when the last reference is dropped. Repeated calls do nothing."""
         self._map.close()

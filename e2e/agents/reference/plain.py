@@ -1,6 +1,6 @@
-"""An agent that knows nothing of Agentscaler: the reference agent's work, and no limit, queue, metric or drain.
+"""The reference agent without Agentscaler code: it has no concurrency limit, queue, metrics or drain.
 
-`PORT=N OPENAI_BASE_URL=URL python -m e2e.agents.reference.plain` reads the address of its provider as SDKs do.
+`PORT=N OPENAI_BASE_URL=URL python -m e2e.agents.reference.plain` reads its provider's URL as the SDKs do.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ CALL_TIMEOUT_SECONDS = 120.0  # before the time scale
 
 
 async def application(upstream: str, shape: Shape, call_timeout_seconds: float) -> web.Application:
-    """Serves `POST /run` and `GET /readyz`."""
+    """Return an application that serves `POST /run` and `GET /readyz`."""
     session = ClientSession(
         f"{upstream}/",
         timeout=ClientTimeout(total=call_timeout_seconds),
-        headers={"x-stainless-read-timeout": str(call_timeout_seconds)},  # as OpenAI's SDK tells it
+        headers={"x-stainless-read-timeout": str(call_timeout_seconds)},  # as OpenAI's SDK sends it
         connector=TCPConnector(limit=0),
     )
     agent = Agent(session)

@@ -1,4 +1,4 @@
-"""The reference agent's HTTP side."""
+"""The HTTP API of the reference agent."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 
 class Server:
-    """`POST /run`, `/metrics`, `/readyz`, `/livez`.
+    """Serves `POST /run`, `/metrics`, `/readyz` and `/livez`.
 
     Args:
         runtime: Admits runs.
-        agent: Does the work.
-        shape: Draws it.
+        agent: Performs the jobs.
+        shape: Draws the jobs.
     """
 
     def __init__(self, runtime: Runtime, agent: TunedAgent, shape: Shape) -> None:

@@ -27,7 +27,7 @@ NEW_TOKENS = 710
 CACHED_TOKENS = 98_752
 OUTPUT_TOKENS_MEDIAN = 218
 OUTPUT_TOKENS_SIGMA = 1.19
-# Measured calls reach 233 s; what is longer than this is cut, so that a healthy provider never breaks a time-out.
+# Measured calls reach 233 s. Durations are capped, so that a healthy provider never causes a timeout.
 LONGEST_SECONDS = 100.0
 
 # Memory of one busy agent: p50 210 MB; its maximum p50 291, p90 441, p99 2,050, max 4,060 MB.
@@ -35,7 +35,7 @@ MEMORY_MEDIAN_BYTES = 210 * MEGABYTE
 MEMORY_SIGMA = 0.15
 PEAK_BYTES_AT = ((0.0, 210), (0.5, 291), (0.9, 441), (0.99, 2_050), (1.0, 4_060))
 
-# What is cached: prompt results, popular ones far more often than others.
+# The cache holds prompt results, whose popularity follows Zipf's law.
 KEYS = 20_000
 ZIPF_EXPONENT = 0.9
 RESULT_MEDIAN_BYTES = 1_048_576
@@ -46,15 +46,15 @@ CACHEABLE_SHARE = 0.3
 
 @dataclass(frozen=True)
 class Job:
-    """One run's work, scaled.
+    """The work of one run, after scaling.
 
     Attributes:
-        key: What the cacheable part depends on.
+        key: The cache key.
         context_seconds: Upstream time of the cacheable part.
-        result_bytes: Size of what is cached.
-        answer_seconds: Upstream time of each call that makes the answer.
+        result_bytes: Size of the cached result.
+        answer_seconds: Upstream time of each call that produces the answer.
         held_bytes: Memory held during the whole run.
-        excursion_bytes: Memory held on top of it for a part of the run.
+        excursion_bytes: Additional memory held during a part of the run.
         pool_size: Size of the connection pool from which the run holds one connection, or 0 for no pool.
     """
 
@@ -73,11 +73,10 @@ class Shape:
     Args:
         time_scale: Factor on every duration.
         memory_scale: Factor on every size.
-        tail_quantile: Peaks of memory above this quantile are cut to it. The measured tail has a run in a hundred
-            with ten times the memory, which no limit fit for the others survives.
-        run_seconds: Every run takes so long, before the time scale, instead of a measured time; a cached result still
-            saves its part.
-        seed: For the same jobs in the same order.
+        tail_quantile: Memory peaks are capped at this quantile. In the measurements, one run in a hundred uses ten
+            times the usual memory, which would exceed any limit that suits the others.
+        run_seconds: A fixed duration for every run, before the time scale. A cache hit still saves its part.
+        seed: The same seed gives the same jobs in the same order.
     """
 
     def __init__(
@@ -115,7 +114,7 @@ class Shape:
         )
 
     def seconds(self) -> float:
-        """Duration of one run without a cached result, before the time scale."""
+        """Draw the duration of one run without a cache hit, before the time scale."""
         if self._run_seconds is not None:
             return self._run_seconds
         output_tokens = OUTPUT_TOKENS_MEDIAN * self._random.lognormvariate(0, OUTPUT_TOKENS_SIGMA)
@@ -133,7 +132,7 @@ class Shape:
 
 
 def _peak_bytes(quantile: float) -> float:
-    """The maximum of memory at a quantile, log-linear between the measured ones."""
+    """Return the peak memory at a quantile, interpolated log-linearly between the measured ones."""
     for (low, low_megabytes), (high, high_megabytes) in pairwise(PEAK_BYTES_AT):
         if quantile <= high:
             share = (quantile - low) / (high - low)

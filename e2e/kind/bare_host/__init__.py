@@ -1,5 +1,5 @@
-"""For hosts that lack a Docker engine or a container registry: what stands in their place. Others need nothing of it.
+"""Substitutes for machines without a Docker engine or a container registry. Other machines do not use them.
 
-``own_engine`` starts dockerd, with ``bounded_runc`` where the host itself is short of capabilities. ``base_images`` and
-``node_image`` make, out of Debian packages and built binaries, what Docker and kind would pull.
+``own_engine`` starts dockerd, with ``bounded_runc`` for hosts that lack some capabilities. ``base_images`` and
+``node_image`` use Debian packages and built binaries to create the images that Docker and kind would pull.
 """

@@ -1,4 +1,4 @@
-"""The images that Dockerfiles build upon, made of Debian packages under the published names."""
+"""The Dockerfiles' base images, built from Debian packages under their published names."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ INCLUDE = "ca-certificates"
 CLUTTER = ("var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale")
 MIRROR = "http://deb.debian.org/debian"
 RECIPE = "dev.agentscaler.recipe"
-"""Label of the images made here, with a digest of what they were made of; those of a registry have none."""
+"""Label of a locally built image, with a digest of its inputs. Images from a registry do not have it."""
 BUNDLE = Path("/etc/ssl/certs/ca-certificates.crt")
 
-# Debian's python3 is 3.11 in bookworm. `python` as in the published image; the bundle and pip.conf are the host's,
-# so that pip in a build trusts what this host trusts. They are in this local image only.
+# Debian's python3 is 3.11 in bookworm, and `python` is linked as in the published image. The CA bundle and pip.conf
+# come from the host, so that pip trusts what the host trusts. They exist only in this local image.
 _PYTHON_DOCKERFILE = f"""
 FROM {DEBIAN}
 RUN apt-get update -qq \
@@ -42,7 +42,7 @@ RUN apt-get update -qq \
 COPY host/ /
 """
 
-# PyPI has the official Node.js with its npm. That is told of the host's registry and certificates in the same way.
+# PyPI has the official Node.js with npm. npm gets the host's registry and certificates in the same way.
 _NODEJS_DOCKERFILE = f"""
 FROM {PYTHON} AS wheel
 COPY nodejs.lock /
@@ -57,7 +57,7 @@ COPY host/ /
 
 
 def make_debian(engine: Engine) -> None:
-    """``debian:bookworm-slim`` by debootstrap, unless the engine has it."""
+    """Build ``debian:bookworm-slim`` with debootstrap, unless the engine has it."""
     recipe = _digest(SUITE, INCLUDE, *CLUTTER)
     if _is_current(engine, DEBIAN, recipe):
         return
@@ -65,7 +65,7 @@ def make_debian(engine: Engine) -> None:
         raise RuntimeError(f"Building {DEBIAN} without a registry requires: apt-get install debootstrap")
     with stage(f"base image {DEBIAN}"), tempfile.TemporaryDirectory(prefix="agentscaler-debian-") as scratch:
         root = Path(scratch) / "root"
-        # In a mount namespace, so that nothing which debootstrap mounts outlives it.
+        # Use a mount namespace, so that debootstrap's mounts do not outlive it.
         bootstrap = ["debootstrap", "--variant=minbase", f"--include={INCLUDE}", SUITE, str(root), _mirror()]
         done = subprocess.run(["unshare", "--mount", *bootstrap], capture_output=True, text=True, check=False)
         if done.returncode != 0:
@@ -82,7 +82,7 @@ def make_debian(engine: Engine) -> None:
 
 
 def make_python(engine: Engine) -> None:
-    """``python:3.11-slim-bookworm`` with Debian's Python, unless the engine has it."""
+    """Build ``python:3.11-slim-bookworm`` with Debian's Python, unless the engine has it."""
     make_debian(engine)
     bundle = BUNDLE.read_bytes() if BUNDLE.exists() else b""
     recipe = _digest(_PYTHON_DOCKERFILE, engine.image_id(DEBIAN) or "", pip_configuration(), bundle)
@@ -93,7 +93,7 @@ def make_python(engine: Engine) -> None:
 
 
 def make_nodejs(engine: Engine) -> None:
-    """``node:24-bookworm-slim`` with PyPI's Node.js, unless the engine has it."""
+    """Build ``node:24-bookworm-slim`` with Node.js from PyPI, unless the engine has it."""
     make_python(engine)
     bundle = BUNDLE.read_bytes() if BUNDLE.exists() else b""
     lock = (MODULES / "nodejs.lock").read_bytes()
@@ -105,7 +105,7 @@ def make_nodejs(engine: Engine) -> None:
 
 
 def make_for(engine: Engine, dockerfile: str) -> None:
-    """The base images that a Dockerfile names."""
+    """Build the base images that a Dockerfile names."""
     for name, make in ((DEBIAN, make_debian), (PYTHON, make_python), (NODEJS, make_nodejs)):
         if re.search(rf"^(FROM |ARG BASE=){re.escape(name)}$", dockerfile, re.MULTILINE):
             make(engine)
@@ -116,7 +116,7 @@ def _trusted(bundle: bytes) -> dict[str, bytes]:
 
 
 def _build(engine: Engine, name: str, recipe: str, files: Mapping[str, bytes]) -> None:
-    """Build a base image out of a Dockerfile and what stands beside it."""
+    """Build a base image from a Dockerfile and its context files."""
     with stage(f"base image {name}"), tempfile.TemporaryDirectory(prefix="agentscaler-base-") as scratch:
         for path, content in files.items():
             file = Path(scratch) / path
@@ -134,14 +134,14 @@ def _digest(*parts: str | bytes) -> str:
 
 
 def _is_current(engine: Engine, name: str, recipe: str) -> bool:
-    """Whether the engine has an image of that name that was not made here, or was made in the same way."""
+    """Return whether the engine has this image, either from elsewhere or built from the same inputs."""
     label = f'{{{{index .Config.Labels "{RECIPE}"}}}}'
     answer = engine.docker("image", "inspect", "--format", label, name, check=False)
     return answer.returncode == 0 and answer.stdout.strip() in ("", recipe)
 
 
 def _mirror() -> str:
-    """The first Debian archive in the host's own APT sources, or the public one."""
+    """Return the first Debian archive in the host's APT sources, or the public one."""
     for file in (Path("/etc/apt/sources.list"), *sorted(Path("/etc/apt/sources.list.d").glob("*"))):
         if file.is_file() and (found := re.search(r"\bhttp://\S+/debian/?(?=\s|$)", file.read_text(errors="replace"))):
             return found.group()
@@ -149,14 +149,14 @@ def _mirror() -> str:
 
 
 def pip_configuration() -> str:
-    """pip's index and certificates as this host has them, for builds."""
+    """Return a pip.conf with this host's index and certificates."""
     wanted = {key: value for key in ("index-url", "extra-index-url", "cert") if (value := _pip_setting(key))}
     lines = [f"{key} = {BUNDLE if key == 'cert' else value}" for key, value in wanted.items()]
     return "\n".join(["[global]", "disable-pip-version-check = true", *lines, ""])
 
 
 def npm_configuration() -> str:
-    """npm's registry as this host has it, and the certificates that the image has."""
+    """Return an npmrc with this host's registry and the image's certificates."""
     npm = shutil.which("npm")
     asked = npm and subprocess.run([npm, "config", "get", "registry"], capture_output=True, text=True, check=False)
     registry = f"registry={asked.stdout.strip()}\n" if asked and asked.returncode == 0 else ""

@@ -1,8 +1,8 @@
 #!/usr/bin/env -S python3 -IS
-"""OCI runtime for dockerd: runc, asking for no capability that this host's bounding set lacks.
+"""An OCI runtime for dockerd that wraps runc and drops the capabilities that this host's bounding set lacks.
 
-A privileged container asks for all capabilities, and runc refuses to start it where the host itself lacks one.
-Without CAP_SYS_RESOURCE no process may lower its OOM score either.
+A privileged container requests all capabilities, and runc refuses to start it if the host lacks one. Without
+CAP_SYS_RESOURCE, a process also cannot lower its OOM score.
 """
 
 import json
@@ -26,14 +26,14 @@ Spec = dict[str, Any]
 
 
 def allowed() -> set[str]:
-    """The bounding set of this process."""
+    """Return the bounding set of this process."""
     lines = Path("/proc/self/status").read_text().splitlines()
     mask = int(next(line for line in lines if line.startswith("CapBnd")).split()[1], 16)
     return {f"CAP_{name}" for bit, name in enumerate(CAPABILITIES) if mask >> bit & 1}
 
 
 def bound(process: Spec, within: set[str]) -> None:
-    """Take out of an OCI process what is not within the bounding set."""
+    """Remove from an OCI process everything that the bounding set does not allow."""
     capabilities = process.get("capabilities") or {}
     for kind, names in capabilities.items():
         capabilities[kind] = [name for name in names if name in within]
@@ -42,7 +42,7 @@ def bound(process: Spec, within: set[str]) -> None:
 
 
 def option(arguments: Sequence[str], *names: str) -> str | None:
-    """The value of an option, given as ``--name value`` or ``--name=value``."""
+    """Return the value of an option given as ``--name value`` or ``--name=value``."""
     for position, argument in enumerate(arguments):
         name, equals, value = argument.partition("=")
         if name in names:
@@ -51,14 +51,14 @@ def option(arguments: Sequence[str], *names: str) -> str | None:
 
 
 def rewrite(path: Path, process_of: Callable[[Spec], Spec]) -> None:
-    """Bound the process in an OCI file."""
+    """Apply `bound` to the process in an OCI file."""
     spec = json.loads(path.read_text())
     bound(process_of(spec), allowed())
     path.write_text(json.dumps(spec))
 
 
 def main(arguments: list[str]) -> None:
-    """Mend the specification that is given, then become runc."""
+    """Adjust the given specification, then execute runc."""
     if "create" in arguments or "run" in arguments:
         bundle = option(arguments, "--bundle", "-b") or "."
         rewrite(Path(bundle) / "config.json", lambda spec: spec["process"])

@@ -1,4 +1,4 @@
-"""Images that are made here under the names by which a registry has them."""
+"""Images that are built locally under the names that they have in a registry."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ if TYPE_CHECKING:
 
 
 class MadeImages(Registry):
-    """Stands in the place of a registry."""
+    """A substitute for a registry."""
 
     kind_options = ("--config", str(node_image.FILES / "cluster.yaml"))
 
     def __init__(self, engine: Engine) -> None:
-        """Make Debian's image: those of nodes and agents, which are made side by side, both stand on it."""
+        """Build the Debian image first, because the node and agent images need it and are built concurrently."""
         self._engine = engine
         base_images.make_debian(engine)
 
     def node_image(self) -> str:
-        """The image of a cluster's node."""
+        """Build the node image and return its name."""
         return node_image.make_node(self._engine)
 
     def supply(self, *dockerfiles: Path) -> None:
-        """Make what these build upon."""
+        """Build the base images of these Dockerfiles."""
         for dockerfile in dockerfiles:
             base_images.make_for(self._engine, dockerfile.read_text())

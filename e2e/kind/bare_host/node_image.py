@@ -1,4 +1,4 @@
-"""The image of kind's node, made of Debian packages and built binaries."""
+"""The kind node image, built from Debian packages and compiled binaries."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ kill $! && wait $! || true
 
 
 def make_node(engine: Engine) -> str:
-    """The name of the made node image, which is built unless the engine has it."""
+    """Build the node image unless the engine has it, and return its name."""
     binaries = tools.ensure(*BINARIES, pinned=True)
     name = f"agentscaler.dev/kind-node:{tools.kubernetes_version()}-{_key(binaries)}"
     if engine.has_image(name):
@@ -58,14 +58,14 @@ def _key(binaries: dict[str, Path]) -> str:
 
 
 def _component_names(kubeadm: Path) -> dict[str, str]:
-    """Full image names by the last part, as this kubeadm asks for them."""
+    """Return the full names of the images that this kubeadm requires, by their short names."""
     argv = [str(kubeadm), "config", "images", "list", "--kubernetes-version", tools.kubernetes_version()]
     listed = subprocess.run(argv, capture_output=True, text=True, check=True).stdout.split()
     return {name.rsplit("/", 1)[1].split(":")[0]: name for name in listed}
 
 
 def _kind_files() -> Path:
-    """``images/base/files`` of the pinned kind module."""
+    """Return ``images/base/files`` of the pinned kind module."""
     argv = [tools.go(), "mod", "download", "-json", "sigs.k8s.io/kind"]
     environment = {**os.environ, "GOWORK": "off", "GOTOOLCHAIN": "local"}
     module = tools.FAMILY_OF["kind"].module
@@ -106,7 +106,7 @@ def _save_components(
 
 
 def _commit(engine: Engine, archive: Path, name: str) -> None:
-    """Put the component images into the node's containerd, and commit."""
+    """Import the component images into the node's containerd, and commit the container."""
     with stage("node image: commit"):
         engine.docker("rm", "--force", COMMIT, check=False)
         volume = f"{archive}:/images.tar:ro"
@@ -115,5 +115,5 @@ def _commit(engine: Engine, archive: Path, name: str) -> None:
             engine.docker(*run, "agentscaler.dev/kind-node:base", "-ec", _IMPORT)
             entrypoint = 'ENTRYPOINT ["/usr/local/bin/entrypoint","/sbin/init"]'
             engine.docker("commit", "--change", entrypoint, "--change", "CMD []", COMMIT, name)
-        finally:  # also after Ctrl-C: the container would go on without its client
+        finally:  # also after Ctrl-C, because the container would outlive its client
             engine.docker("rm", "--force", "--volumes", COMMIT, check=False)

@@ -1,4 +1,4 @@
-"""A Docker engine that is started here and leaves nothing behind."""
+"""A private Docker engine that is removed completely on exit."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from e2e.harness.workspace import janitor
 from e2e.kind.engine import Engine
 from e2e.kind.stages import say, stage
 
-# Another cache directory has an engine of its own, so that a trial from a cold cache disturbs nobody.
+# Each cache directory has its own engine, so that a run with a cold cache does not disturb other runs.
 _KEY = (
     f"-{hashlib.sha256(str(cache_directory()).encode()).hexdigest()[:5]}" if "AGENTSCALER_CACHE" in os.environ else ""
 )
 BRIDGE = f"agents{_KEY}0"  # at most 15 characters
 CGROUP = f"agentscaler{_KEY}"
-RUN = Path(f"/run/agentscaler{_KEY}")  # sockets have short paths
+RUN = Path(f"/run/agentscaler{_KEY}")  # socket paths have a length limit
 SOCKET = RUN / "docker.sock"
 BOUNDED_RUNC = Path(__file__).with_name("bounded_runc.py")
 START_SECONDS = 180.0
 
-# What outlives a killed engine: its bridge, its empty cgroups and its run directory.
+# Removes what a killed engine leaves behind: its bridge, its empty cgroups and its run directory.
 _LEFTOVERS = f"""
 for attempt in $(seq 100); do
   ip link delete {BRIDGE} 2>/dev/null
@@ -42,11 +42,11 @@ done
 
 
 class OwnEngine(Engine, Startable):
-    """An engine of our own; a context manager. One that another process has started is used, and left to it.
+    """A context manager that runs a private engine, or reuses one that another process has started.
 
-    It runs in PID and mount namespaces, so that the kernel ends every container and removes every mount when its first
-    process ends. It touches neither iptables nor the host's forwarding: builds use the host's network. Its images stay
-    in the cache directory.
+    The engine runs in PID and mount namespaces, so the kernel kills every container and removes every mount when it
+    exits. It does not change iptables or IP forwarding, and builds use the host's network. Its images are kept in the
+    cache directory.
     """
 
     owned = True
@@ -59,10 +59,10 @@ class OwnEngine(Engine, Startable):
         self._lock: int | None = None
 
     def start(self) -> None:
-        """Start it, unless it answers.
+        """Start the engine, unless it is reachable.
 
         Raises:
-            RuntimeError: It cannot be started; the message says what is missing.
+            RuntimeError: It cannot be started. The message says what is missing.
         """
         if self.answers():
             say(f"engine: using the private dockerd of another process ({SOCKET})")
@@ -101,7 +101,7 @@ class OwnEngine(Engine, Startable):
         say(f"engine: private dockerd at {SOCKET}, images in {data}")
 
     def stop(self) -> None:
-        """End an engine that this process started, with all containers."""
+        """Stop the engine and all its containers, if this process started it."""
         if self._daemon is not None:
             self._terminate(self._daemon)
             self._daemon.kill()
@@ -113,10 +113,10 @@ class OwnEngine(Engine, Startable):
 
     @staticmethod
     def _terminate(daemon: Process) -> None:
-        """SIGTERM for dockerd itself, since unshare does not pass it on."""
+        """Send SIGTERM to dockerd itself, because unshare does not forward it."""
         if not daemon.alive:
             return
-        with suppress(OSError):  # it has just ended by itself
+        with suppress(OSError):  # it has just exited
             children = Path(f"/proc/{daemon.pid}/task/{daemon.pid}/children").read_text().split()
             for child in children:
                 os.kill(int(child), signal.SIGTERM)
@@ -149,7 +149,7 @@ def _configuration(data: Path) -> dict[str, object]:
         "cgroup-parent": f"/{CGROUP}",
         "default-runtime": "bounded",
         "runtimes": {"bounded": {"path": str(BOUNDED_RUNC)}},
-        # Nothing of the host's network is changed: the only bridge is the cluster's, and nothing is routed out of it.
+        # Leave the host's network unchanged. The only bridge is the cluster's, and nothing is routed out of it.
         "bridge": "none",
         "iptables": False,
         "ip6tables": False,
