@@ -1,4 +1,4 @@
-"""Specs that are good or bad, each judged by the models and by a real API server, which have to agree."""
+"""Valid and invalid specs. The models and a real API server must agree on each of them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Case:
     name: str
     spec: dict[str, Any]
     refused: str | None = None
-    """What the refusal says: the field and the mend. None: accepted."""
+    """The expected error, with the field and the fix. None if the spec is valid."""
     server_only: str | None = None
     """The API server's own wording where it is not a rule of ours."""
 
@@ -211,12 +211,12 @@ CASES: tuple[Case, ...] = (
         "spec.gate.line: providers and line are two names for the same field: keep providers and remove line",
     ),
     Case(
-        "calls that no line counts",
+        "call limit without providers",
         owned(gate={"maxConcurrentCalls": 40}),
         "spec.gate.maxConcurrentCalls: maxConcurrentCalls requires providers",
     ),
     Case(
-        "restarts whenever pods come or go",
+        "call limit with delivery by restart",
         owned(gate={"line": ["openai"], "maxConcurrentCalls": 40}, delivery={"mode": "Restart"}),
         "spec.gate.maxConcurrentCalls: gate.maxConcurrentCalls requires delivery.mode Hot",
     ),

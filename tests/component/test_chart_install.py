@@ -51,7 +51,7 @@ def space(bare: ControlPlane) -> Callable[[], str]:
     return make
 
 
-def test_it_comes_changes_goes_back_and_goes(helm: Helm, bare: ControlPlane, space: Callable[[], str]) -> None:
+def test_install_upgrade_rollback_uninstall(helm: Helm, bare: ControlPlane, space: Callable[[], str]) -> None:
     namespace, at = space(), ("--namespace",)
     said = helm.install(*WAIT, namespace=namespace)
     assert f"helm test {RELEASE}" in said
@@ -97,7 +97,7 @@ def test_several_replicas_and_every_volume_come_up(helm4: Helm, bare: ControlPla
     assert bare.request("GET", f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies/{RELEASE}").ok
 
 
-def test_helm_test_asks_the_operator(helm4: Helm, bare: ControlPlane, space: Callable[[], str]) -> None:
+def test_helm_test_checks_readiness(helm4: Helm, bare: ControlPlane, space: Callable[[], str]) -> None:
     namespace = space()
     helm4.install(*WAIT, namespace=namespace)
     path = PODS.path(namespace, f"{RELEASE}-test")
@@ -165,7 +165,7 @@ def test_a_crd_of_an_older_version_is_named_and_upgraded_on_demand(
     helm: Helm, bare: ControlPlane, space: Callable[[], str]
 ) -> None:
     namespace = space()
-    bare.apply(json.dumps(older()))  # by kubectl, as a person does it: Helm asks whose fields they are
+    bare.apply(json.dumps(older()))  # with kubectl, as a user would, because Helm checks field ownership
     with pytest.raises(HelmError) as refused:
         helm.install(namespace=namespace)
     for words in ("CustomResourceDefinition", crd.NAME, "app.kubernetes.io/managed-by"):
@@ -195,9 +195,7 @@ def test_an_upgrade_upgrades_the_crd_and_leaves_the_objects(
     assert bare.get(AGENT_DEPLOYMENTS.path(namespace, "researcher"))["metadata"] == before
 
 
-def test_what_does_not_come_up_is_taken_back_on_demand(
-    helm: Helm, bare: ControlPlane, space: Callable[[], str]
-) -> None:
+def test_failed_release_can_be_rolled_back(helm: Helm, bare: ControlPlane, space: Callable[[], str]) -> None:
     namespace = space()
     flag = "--rollback-on-failure" if helm.version == "helm" else "--atomic"
     with pytest.raises(HelmError):
@@ -228,7 +226,7 @@ def test_an_operator_on_a_crd_of_an_older_version_names_what_it_lacks(bare: Cont
         wait_until(lambda: operator.metric("agentscaler_tick_duration_seconds_count") > 0, PATIENCE_SECONDS, "a tick")
 
 
-def test_a_namespace_that_is_not_there_is_named_before_anything_is_made(
+def test_missing_namespace_fails_before_creating_resources(
     helm4: Helm, bare: ControlPlane, space: Callable[[], str]
 ) -> None:
     namespace, agents = space(), space()
@@ -238,7 +236,7 @@ def test_a_namespace_that_is_not_there_is_named_before_anything_is_made(
     assert bare.request("GET", CRD).status_code == 404
 
 
-def test_who_has_no_rights_in_a_namespace_installs_nothing_there(
+def test_missing_namespace_permissions_install_nothing(
     helm4: Helm, bare: ControlPlane, space: Callable[[], str], tmp_path: Path
 ) -> None:
     namespace, foreign = space(), space()
@@ -269,7 +267,7 @@ def test_who_has_no_rights_in_a_namespace_installs_nothing_there(
     assert made_in(bare, foreign) == []
 
 
-def test_monitors_without_the_prometheus_operator_are_refused_before_anything_is_made(
+def test_monitors_without_prometheus_operator_fail_before_creating_resources(
     helm4: Helm, bare: ControlPlane, space: Callable[[], str]
 ) -> None:
     namespace = space()

@@ -67,7 +67,7 @@ def test_the_runbook_has_an_entry_for_each_alert() -> None:
     assert sorted(headings) == sorted(alerts())
 
 
-def test_an_alert_leads_to_its_entry(tmp_path: Path) -> None:
+def test_alert_links_to_its_runbook_entry(tmp_path: Path) -> None:
     values = {"prometheusRule": {"enabled": True, "runbookUrl": "https://example.org/runbook.md", "labels": {"a": "b"}}}
     made = of(Helm("helm", tmp_path).template(values), "PrometheusRule")
     assert made["metadata"]["labels"]["a"] == "b"
@@ -77,7 +77,7 @@ def test_an_alert_leads_to_its_entry(tmp_path: Path) -> None:
         assert rule["annotations"]["runbook_url"] == f"https://example.org/runbook.md#{rule['alert'].lower()}"
 
 
-def test_the_dashboard_is_what_its_source_says() -> None:
+def test_dashboard_is_up_to_date() -> None:
     written = json.loads(dashboard.FILE.read_text())
     assert written == dashboard.render()
     places = [panel["gridPos"] for panel in written["panels"]]
@@ -87,7 +87,7 @@ def test_the_dashboard_is_what_its_source_says() -> None:
 
 
 class Stage(NamedTuple):
-    """An operator under the rights and the configuration of the chart, real agents, and a Prometheus that sees both."""
+    """An operator with the chart's RBAC and configuration, real agents, and a Prometheus that scrapes both."""
 
     cluster: ControlPlane
     prometheus: Prometheus
@@ -204,7 +204,7 @@ def queries() -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize(("title", "promql"), queries(), ids=lambda text: re.sub(r"\W+", "-", text)[:60])
-def test_every_query_of_the_dashboard_has_figures(stage: Stage, title: str, promql: str) -> None:
+def test_every_dashboard_query_returns_data(stage: Stage, title: str, promql: str) -> None:
     def figures() -> bool:
         found = stage.values(promql)
         return bool(found) and all(map(math.isfinite, found))
@@ -212,7 +212,7 @@ def test_every_query_of_the_dashboard_has_figures(stage: Stage, title: str, prom
     stage.until(figures, f"figures of {title}: {promql}")
 
 
-def test_the_choices_of_the_dashboard_are_there(stage: Stage) -> None:
+def test_dashboard_variables_have_options(stage: Stage) -> None:
     for choice in dashboard.render()["templating"]["list"][1:]:
         asked = re.fullmatch(r"label_values\((.+), (\w+)\)", choice["definition"])
         assert asked is not None
@@ -227,7 +227,7 @@ def test_the_recording_rules_record(stage: Stage) -> None:
         stage.until(lambda name=name: stage.values(name), name)  # type: ignore[misc]  # as above
 
 
-def test_no_alert_fires_on_an_operator_that_is_well(stage: Stage) -> None:
+def test_no_alert_fires_on_a_healthy_operator(stage: Stage) -> None:
     stage.until(lambda: stage.values("agentscaler:tick_duration_seconds:p99"), "rules that were evaluated")
     firing = stage.prometheus.query('ALERTS{alertstate="firing"}')
     assert [each["metric"]["alertname"] for each in firing] == []
@@ -242,13 +242,13 @@ def test_no_alert_fires_on_an_operator_that_is_well(stage: Stage) -> None:
     stage.until(lambda: not unwell(), "the evaluation of all groups of rules")
 
 
-def test_the_rights_of_the_chart_were_enough(stage: Stage) -> None:
+def test_chart_permissions_were_sufficient(stage: Stage) -> None:
     path = AGENT_DEPLOYMENTS.path(NAMESPACE, "researcher")
     stage.until(lambda: stage.cluster.get(path).get("status", {}).get("settings"), "settings in status")
     assert stage.values('agentscaler_kube_request_failures_total{error="Forbidden"}') == [0]
     stage.until(lambda: stage.values("agentscaler_leader") == [1], "the Lease")
 
 
-def test_what_only_the_client_library_has_use_for_is_not_scraped(stage: Stage) -> None:
+def test_client_library_internals_are_not_scraped(stage: Stage) -> None:
     stage.until(lambda: stage.values("agentscaler_tick_duration_seconds_count"), "a tick")
     assert stage.values('{__name__=~"(agentscaler|process|python)_.+_created"}') == []

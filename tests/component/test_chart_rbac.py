@@ -104,7 +104,7 @@ async def told(
         api.close()
 
 
-async def test_the_rights_of_the_chart_are_enough(accounts: ControlPlane, caplog: pytest.LogCaptureFixture) -> None:
+async def test_chart_permissions_are_sufficient(accounts: ControlPlane, caplog: pytest.LogCaptureFixture) -> None:
     await told(accounts, WHOLE, 0)
     caplog.clear()  # of what was said before the API server knew of all roles
     assert await told(accounts, WHOLE, 0) == []
@@ -112,7 +112,7 @@ async def test_the_rights_of_the_chart_are_enough(accounts: ControlPlane, caplog
 
 
 @pytest.mark.parametrize("right", RIGHTS, ids=lambda right: right.account)
-async def test_a_right_that_is_taken_away_is_named(
+async def test_removed_permission_is_reported(
     accounts: ControlPlane, right: Right, caplog: pytest.LogCaptureFixture
 ) -> None:
     optional = (right.group, right.resource) in OPTIONAL
@@ -129,7 +129,7 @@ async def test_a_right_that_is_taken_away_is_named(
     assert rule in sentence
 
 
-async def test_a_namespace_without_rights_is_named(accounts: ControlPlane) -> None:
+async def test_namespace_without_permissions_is_reported(accounts: ControlPlane) -> None:
     required = sum(len(rule.verbs) for rule in RULES if rule.required)
     said = await told(accounts, WHOLE, required, (AGENTS, EMPTY))
     assert len(said) == required
@@ -150,9 +150,7 @@ async def test_the_cluster_wide_role_is_enough_everywhere(accounts: ControlPlane
         )
 
 
-async def test_what_has_lost_its_owner_is_scaled_and_taken_back_where_that_is_allowed(
-    cluster: ControlPlane, stage: Stage, tmp_path: Path
-) -> None:
+async def test_orphans_are_scaled_and_reowned_if_permitted(cluster: ControlPlane, stage: Stage, tmp_path: Path) -> None:
     cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM}})
     stage.apply(tuning=AT_LEAST_TWO)
     await stage.settle()
@@ -194,7 +192,7 @@ async def test_what_has_lost_its_owner_is_scaled_and_taken_back_where_that_is_al
     assert stage.deployment()["metadata"]["generation"] == generation, "an owner alone replaces no pod"
 
 
-def test_who_may_edit_deployments_may_edit_agents(accounts: ControlPlane, tmp_path: Path) -> None:
+def test_edit_role_includes_agent_deployments(accounts: ControlPlane, tmp_path: Path) -> None:
     objects = Helm("helm", tmp_path).template(namespace=SYSTEM)
     accounts.apply([each for each in objects if each["kind"] == "ClusterRole"])
     try:

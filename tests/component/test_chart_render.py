@@ -1,4 +1,4 @@
-"""What the chart makes of its values; no cluster."""
+"""Rendering of the chart, without a cluster."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def rules(role: Json) -> set[tuple[str, str, str]]:
     }
 
 
-def test_nothing_optional_is_made_by_default(helm: Helm) -> None:
+def test_optional_resources_are_off_by_default(helm: Helm) -> None:
     assert kinds(helm.template()) == {
         "CustomResourceDefinition",
         "ServiceAccount",
@@ -109,7 +109,7 @@ def test_nothing_optional_is_made_by_default(helm: Helm) -> None:
     }
 
 
-def test_everything_optional_is_made_where_asked_for(helm: Helm) -> None:
+def test_optional_resources_can_be_enabled(helm: Helm) -> None:
     objects = helm.template(EVERYTHING)
     optional = {"PodMonitor", "ServiceMonitor", "PrometheusRule", "NetworkPolicy", "PodDisruptionBudget"}
     assert optional <= kinds(objects)
@@ -132,7 +132,7 @@ def test_everything_optional_is_made_where_asked_for(helm: Helm) -> None:
     assert of(objects, "Service")["metadata"]["annotations"] == {"note": "z"}
 
 
-def test_whom_a_network_policy_lets_in_the_pod_of_helm_test_is_among_them(helm4: Helm) -> None:
+def test_network_policy_allows_the_helm_test_pod(helm4: Helm) -> None:
     def admitted(given: Json) -> tuple[list[Json], Json]:
         objects = helm4.template({"networkPolicy": {"enabled": True, **given}})
         (rule,) = of(objects, "NetworkPolicy")["spec"]["ingress"]
@@ -147,7 +147,7 @@ def test_whom_a_network_policy_lets_in_the_pod_of_helm_test_is_among_them(helm4:
     assert tester["podSelector"]["matchLabels"].items() <= labels.items()
 
 
-def test_a_proxy_runs_beside_the_operator(helm4: Helm) -> None:
+def test_extra_containers_are_added(helm4: Helm) -> None:
     proxy = {"name": "sigv4", "image": "proxy:1", "volumeMounts": [{"name": "tokens", "mountPath": "/tokens"}]}
     volume = {"name": "tokens", "emptyDir": {}}
     spec = pod(helm4.template({"extraContainers": [proxy], "extraVolumes": [volume]}))
@@ -156,7 +156,7 @@ def test_a_proxy_runs_beside_the_operator(helm4: Helm) -> None:
     assert volume in spec["volumes"]
 
 
-def test_what_a_namespace_asks_of_objects_and_pods_holds_for_all(helm4: Helm) -> None:
+def test_namespace_requirements_apply_to_all_resources(helm4: Helm) -> None:
     resources = {"requests": {"cpu": "1", "memory": "256Mi"}, "limits": {"cpu": "1", "memory": "512Mi"}}
     labels = {"cost-center": "42", "app.kubernetes.io/part-of": "platform"}
     objects = helm4.template(EVERYTHING | {"resources": resources, "commonLabels": labels, "extraContainers": []})
@@ -167,7 +167,7 @@ def test_what_a_namespace_asks_of_objects_and_pods_holds_for_all(helm4: Helm) ->
     assert labels.items() <= of(objects, "Deployment")["spec"]["template"]["metadata"]["labels"].items()
 
 
-def test_both_versions_of_helm_make_the_same(tmp_path: Path) -> None:
+def test_helm_3_and_4_render_the_same(tmp_path: Path) -> None:
     first, second = (Helm(version, tmp_path).template(EVERYTHING) for version in VERSIONS)
     order = lambda each: (each["kind"], each["metadata"].get("namespace", ""), each["metadata"]["name"])  # noqa: E731
     assert sorted(first, key=order) == sorted(second, key=order)
@@ -276,7 +276,7 @@ def test_a_change_of_the_configuration_rolls_the_operator_and_nothing_else_does(
     assert template({"podMonitor": {"enabled": True}}) == template({})
 
 
-def test_it_may_do_what_the_operator_needs_and_no_more(helm4: Helm) -> None:
+def test_rbac_rules_equal_the_required_permissions(helm4: Helm) -> None:
     needed = {(rule.group, rule.resource, verb) for rule in RULES for verb in rule.verbs}
     objects = helm4.template()
     assert rules(of(objects, "ClusterRole", "agentscaler-operator")) == needed
@@ -296,7 +296,7 @@ def test_restricted_to_namespaces_it_has_roles_only(helm4: Helm) -> None:
     assert operator_config(objects)["namespaces"] == ["a", "b"]
 
 
-def test_rights_are_bound_to_the_service_account_in_use(helm4: Helm) -> None:
+def test_roles_are_bound_to_the_service_account_in_use(helm4: Helm) -> None:
     for given, name in (({}, RELEASE), ({"name": "mine"}, "mine"), ({"create": False, "name": "theirs"}, "theirs")):
         objects = helm4.template({"serviceAccount": given, "namespaces": ["a"]})
         bindings = [each for each in objects if each["kind"] == "RoleBinding"]
@@ -322,7 +322,7 @@ def test_every_object_has_the_usual_labels_and_no_label_is_too_long(helm4: Helm)
         assert len(each["metadata"]["name"]) <= 63
 
 
-def test_the_dashboard_is_what_its_source_says(helm4: Helm) -> None:
+def test_dashboard_is_up_to_date(helm4: Helm) -> None:
     made = of(helm4.template({"dashboard": {"enabled": True}}), "ConfigMap", f"{RELEASE}-dashboard")
     assert json.loads(made["data"]["agentscaler.json"]) == json.loads((CHART / "files" / "dashboard.json").read_text())
     assert made["metadata"]["labels"]["grafana_dashboard"] == "1"

@@ -1,4 +1,4 @@
-"""Users' text stays text in what the chart makes, also where YAML would read it as a number, a boolean or nothing."""
+"""String values stay strings in the rendered chart, even if YAML would read them as a number, a boolean or null."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def paths(node: Any, prefix: str = "") -> set[str]:
     return found
 
 
-def test_no_value_that_holds_text_is_forgotten_here() -> None:
+def test_every_string_value_is_covered() -> None:
     rows = dict(re.findall(r"^\| `(\S+)` \| (.+?) \|", generator.table(generator.schema()), re.MULTILINE))
     parents = {path.rpartition(".")[0] for path in rows}
     texts = {path for path, kind in rows.items() if re.search("string|object|array", kind)} - parents
@@ -152,14 +152,14 @@ def helm(request: pytest.FixtureRequest, tmp_path: Path) -> Helm:
 
 
 @pytest.mark.parametrize(("name", "text"), [*((name, name) for name in NAMES), *((NAME, text) for text in TEXTS)])
-def test_text_comes_out_as_it_went_in(tmp_path: Path, name: str, text: str) -> None:
+def test_strings_are_rendered_unchanged(tmp_path: Path, name: str, text: str) -> None:
     helm = Helm("helm", tmp_path)
     plain = helm.manifests(given(NAME, TEXT), release=NAME, namespace=NAME)
     made = read(helm.manifests(given(name, text), release=name, namespace=name), text)
     assert ordered(made) == ordered(replaced(read(plain), {NAME: name, TEXT: text}))
 
 
-def test_a_namespace_that_is_a_number_to_yaml_is_taken(helm: Helm) -> None:
+def test_numeric_namespace_is_accepted(helm: Helm) -> None:
     """Nothing else can be meant, and one that is not there is named."""
     values = {
         "namespaces": [20240115, "team-a"],
@@ -189,14 +189,14 @@ def test_a_namespace_that_is_a_number_to_yaml_is_taken(helm: Helm) -> None:
         ({"serviceAccount": {"annotations": {"id": 1}}}, "serviceAccount.annotations.id"),
     ],
 )
-def test_a_number_whose_spelling_is_lost_is_refused_with_the_mend(helm: Helm, values: Json, said: str) -> None:
+def test_number_given_for_a_string_is_rejected_with_the_fix(helm: Helm, values: Json, said: str) -> None:
     with pytest.raises(HelmError) as refused:
         helm.template(values)
     assert said in str(refused.value)
     assert "quote it in the values file, or use --set-string" in str(refused.value)
 
 
-def test_set_string_is_the_mend(helm: Helm) -> None:
+def test_set_string_is_accepted(helm: Helm) -> None:
     mend = ("--set-string", "image.tag=1.10", "--set-string", "podAnnotations.scrape=true")
     objects = [each for each in yaml.safe_load_all(helm.manifests({}, *mend)) if each]
     template = of(objects, "Deployment")["spec"]["template"]

@@ -59,7 +59,7 @@ def test_a_wrong_value_is_refused_and_named(helm: Helm, wrong: Json, named: tupl
         assert words in str(refused.value)
 
 
-def test_what_is_generated_is_what_the_schema_says(
+def test_generated_values_are_up_to_date(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     schema = generator.schema()

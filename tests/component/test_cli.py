@@ -64,7 +64,7 @@ def test_status_of_all_namespaces_names_them(cluster: ControlPlane, namespace: s
     assert [namespace, "first"] in [line.split()[:2] for line in invoke(cluster, "status", "-A").stdout.splitlines()]
 
 
-def test_status_for_programs_is_json(cluster: ControlPlane, namespace: str) -> None:
+def test_status_json_output(cluster: ControlPlane, namespace: str) -> None:
     create(cluster, namespace, "first")
     set_status(cluster, namespace, "first")
     found = json.loads(invoke(cluster, "status", "first", "-n", namespace, "-o", "json").stdout)
@@ -81,7 +81,7 @@ def test_explain_falls_back_to_status_and_says_so(cluster: ControlPlane, namespa
     assert "workers 4 -> 7: all are busy" in result.stdout
 
 
-def test_a_wrong_name_gets_the_right_ones(cluster: ControlPlane, namespace: str) -> None:
+def test_unknown_name_lists_the_available_objects(cluster: ControlPlane, namespace: str) -> None:
     create(cluster, namespace, "first")
     result = invoke(cluster, "explain", "frist", "-n", namespace)
     assert result.exit_code == 1
@@ -95,7 +95,7 @@ def test_an_operator_url_that_does_not_answer_is_an_error(cluster: ControlPlane,
     assert "check --operator-url" in result.stderr
 
 
-def test_a_user_without_rights_is_told_which_one_is_missing(cluster: ControlPlane, namespace: str) -> None:
+def test_forbidden_error_names_the_permission(cluster: ControlPlane, namespace: str) -> None:
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "nobody"}}
     cluster.request("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", account).raise_for_status()
     kubeconfig = cluster.user_kubeconfig(namespace, "nobody")

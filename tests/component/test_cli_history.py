@@ -75,7 +75,7 @@ def moved(cluster: ControlPlane, namespace: str, moves: list[dict[str, Any]]) ->
     ).raise_for_status()
 
 
-def test_without_the_operator_status_tells_the_moves_oldest_first(cluster: ControlPlane, namespace: str) -> None:
+def test_history_falls_back_to_status_oldest_first(cluster: ControlPlane, namespace: str) -> None:
     moved(cluster, namespace, MOVES)
     result = history(cluster, namespace)
     assert result.exit_code == 0, result.output
@@ -86,9 +86,7 @@ def test_without_the_operator_status_tells_the_moves_oldest_first(cluster: Contr
     assert "replicas 2 -> 5: more runs" in lines[3]
 
 
-def test_the_operators_records_come_beside_the_older_moves_of_status(
-    cluster: ControlPlane, namespace: str, operator: str
-) -> None:
+def test_operator_records_are_merged_with_status_records(cluster: ControlPlane, namespace: str, operator: str) -> None:
     moved(cluster, namespace, MOVES)
     result = history(cluster, namespace, "--operator-url", operator, "-o", "json")
     assert result.exit_code == 0, result.output

@@ -93,15 +93,13 @@ def test_a_good_spec_is_accepted_by_both(cluster: ControlPlane, shelf: str, case
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if case.refused is not None], ids=lambda case: case.name)
-def test_a_bad_spec_is_refused_by_both_with_the_field_and_the_mend(
-    cluster: ControlPlane, shelf: str, case: Case
-) -> None:
+def test_invalid_spec_is_rejected_by_api_server_and_models(cluster: ControlPlane, shelf: str, case: Case) -> None:
     assert case.refused is not None
     answer = post(cluster, shelf, case.spec)
     assert answer.status_code in {400, 422}, answer.text
-    field, _, mend = case.refused.partition(": ")
+    field, _, fix = case.refused.partition(": ")
     assert field in reason(answer)
-    assert (case.server_only or mend) in reason(answer)
+    assert (case.server_only or fix) in reason(answer)
     assert stored(cluster, shelf) == []
     with pytest.raises(SpecError) as refusal:
         parse_spec(case.spec)
@@ -112,9 +110,7 @@ def test_every_rule_of_the_crd_is_refused_by_a_case() -> None:
     rules = list(rules_in(render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]))
     transitions = {rule["message"] for rule in rules if "oldSelf" in rule["rule"]}
     refused = [case.refused.partition(": ")[2] for case in CASES if case.refused is not None]
-    missing = {
-        rule["message"] for rule in rules if not any(mend and rule["message"].startswith(mend) for mend in refused)
-    }
+    missing = {rule["message"] for rule in rules if not any(fix and rule["message"].startswith(fix) for fix in refused)}
     assert len(rules) > 30
     assert missing == transitions
 
@@ -123,9 +119,7 @@ def test_every_rule_of_the_crd_is_refused_by_a_case() -> None:
     ("name", "message"),
     [("a" * 47, "metadata.name must have at most 46 characters"), ("a.b", "metadata.name must be a DNS label")],
 )
-def test_a_name_that_pods_cannot_carry_is_refused(
-    cluster: ControlPlane, namespace: str, name: str, message: str
-) -> None:
+def test_invalid_name_is_rejected(cluster: ControlPlane, namespace: str, name: str, message: str) -> None:
     answer = post(cluster, namespace, owned(), name)
     assert answer.status_code == 422
     assert "metadata.name: Invalid value" in reason(answer)
@@ -134,7 +128,7 @@ def test_a_name_that_pods_cannot_carry_is_refused(
 
 
 @pytest.mark.parametrize("name", ["a" * 46, "0-a", "a"])
-def test_a_name_that_pods_can_carry_is_accepted(cluster: ControlPlane, namespace: str, name: str) -> None:
+def test_valid_name_is_accepted(cluster: ControlPlane, namespace: str, name: str) -> None:
     assert post(cluster, namespace, owned(), name).status_code == 201
     assert stored(cluster, namespace) == [name]
 
@@ -188,7 +182,7 @@ def test_the_template_is_stored_untouched(cluster: ControlPlane, namespace: str)
     assert spec.template.as_dict() == live["template"] == template
 
 
-def test_scale_reads_and_writes_the_size(cluster: ControlPlane, namespace: str) -> None:
+def test_scale_subresource_reads_and_writes_replicas(cluster: ControlPlane, namespace: str) -> None:
     post(cluster, namespace, owned()).raise_for_status()
     scale = cluster.get(path(namespace, "sample", "scale"))
     assert scale["spec"] == {"replicas": 1}
@@ -280,7 +274,7 @@ def test_an_unknown_status_field_is_refused(cluster: ControlPlane, namespace: st
     assert "status.desired" in reason(answer)
 
 
-def test_get_tells_whether_it_is_fine_and_why_it_moved(cluster: ControlPlane, namespace: str) -> None:
+def test_kubectl_get_prints_the_columns(cluster: ControlPlane, namespace: str) -> None:
     post(cluster, namespace, owned()).raise_for_status()
     write_status(cluster, namespace, STATUS).raise_for_status()
     wide = cluster.kubectl("get", "agd", f"--namespace={namespace}", "--output=wide").stdout.splitlines()
@@ -293,7 +287,7 @@ def test_get_tells_whether_it_is_fine_and_why_it_moved(cluster: ControlPlane, na
     assert selector == {"replicas": 4, "selector": "agentscaler.dev/name=sample"}
 
 
-def test_explain_tells_the_meaning_of_a_field(cluster: ControlPlane) -> None:
+def test_kubectl_explain_prints_field_descriptions(cluster: ControlPlane) -> None:
     def told() -> bool:
         return "Minimum cache size" in cluster.kubectl("explain", "agd.spec.tuning.cache.min", check=False).stdout
 

@@ -1,4 +1,4 @@
-"""Every manifest in examples/ is taken by a real API server as it stands, and says what its comments say."""
+"""Every manifest in examples/ is accepted by a real API server and does what its comments say."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_there_are_examples_to_test() -> None:
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.name)
-def test_an_example_is_applied_as_it_stands(cluster: ControlPlane, namespace: str, file: Path) -> None:
+def test_example_applies_unchanged(cluster: ControlPlane, namespace: str, file: Path) -> None:
     cluster.kubectl("apply", f"--namespace={namespace}", "--validate=strict", f"--filename={file}")
     for document in documents(file, KIND):
         name = document["metadata"]["name"]
@@ -108,13 +108,13 @@ def test_the_adopted_deployment_mounts_the_settings_of_its_agent_deployment() ->
     assert container["volumeMounts"] == [{"name": pod["volumes"][0]["name"], "mountPath": "/etc/agentscaler"}]
 
 
-def test_recommend_only_lets_no_knob_act() -> None:
+def test_recommend_only_has_no_setting_in_auto() -> None:
     policy = effective(spec_of("recommend-only.yaml"))
     modes = {policy.replicas.mode, policy.workers.mode, policy.cache.mode, policy.breaker.mode}
     assert modes == {Mode.RECOMMEND}
 
 
-def test_the_minimal_example_lets_every_knob_act() -> None:
+def test_minimal_example_has_every_setting_in_auto() -> None:
     policy = effective(spec_of("minimal.yaml"))
     modes = {policy.replicas.mode, policy.workers.mode, policy.cache.mode, policy.breaker.mode}
     assert modes == {Mode.AUTO}

@@ -1,4 +1,4 @@
-"""The CRD is what the models say, structural, small, and the file in crds/ is it."""
+"""The generated CRD is structural, small and equal to the file in crds/."""
 
 from __future__ import annotations
 
@@ -87,15 +87,15 @@ STRUCTURAL = {
 }
 
 
-def test_no_rule_on_an_integer_or_string_is_multiplied() -> None:
-    """Older API servers take each such value for 3 MB long, and refuse the whole CRD for what its rules might cost."""
+def test_no_cel_rule_on_int_or_string_inside_a_collection() -> None:
+    """Older API servers assume that such a value is 3 MB long, and reject the CRD for the estimated rule cost."""
     many = [
         path for path, node in NODES if ".*" in path and "x-kubernetes-int-or-string" in node and VALIDATIONS in node
     ]
     assert many == []
 
 
-def test_the_file_is_what_the_models_say() -> None:
+def test_crd_file_is_up_to_date() -> None:
     text = (ROOT / "crds" / f"{crd.NAME}.yaml").read_text()
     assert yaml.safe_load(text) == crd.render()
     assert text.endswith(crd.to_yaml(crd.render()))
@@ -158,7 +158,7 @@ def test_every_list_of_the_spec_is_bounded() -> None:
     assert [path for path, node in NODES if node.get("type") == "array" and "maxItems" not in node] == []
 
 
-def test_the_blamed_field_of_a_rule_exists() -> None:
+def test_field_path_of_every_rule_exists() -> None:
     for path, node in NODES:
         for rule in node.get(VALIDATIONS, ()):
             field = node
@@ -175,14 +175,14 @@ class Broken(BaseModel):
     union: int | str
 
 
-def test_what_a_structural_schema_cannot_say_is_refused() -> None:
+def test_non_structural_constructs_raise() -> None:
     with pytest.raises(ValueError, match="exclusiveMinimum"):
         structural(Inner)
     with pytest.raises(ValueError, match="union"):
         structural(Broken)
 
 
-def test_a_message_with_braces_reaches_the_person() -> None:
+def test_braces_in_a_rule_message_are_preserved() -> None:
     rule = Rule("self", "write {a: 1}", lambda _: False)
     with pytest.raises(ValueError, match=r"write \{a: 1\}"):
         rule.validate(None)

@@ -34,28 +34,28 @@ def test_a_size_is_read_as_kubernetes_reads_it(text: int | str, size_bytes: int)
 
 
 @pytest.mark.parametrize("text", ["", "Mi", "64MB", "-1", "1e3", "100m", "1 Mi", "64mi", "\u0661Mi", True, None])
-def test_what_is_no_size_is_refused_with_the_mend(text: str) -> None:
+def test_invalid_size_error_shows_the_correct_form(text: str) -> None:
     with pytest.raises(ValueError, match=r"write it as 256Mi, 1G or plain bytes"):
         parse_size(text)
 
 
 @given(st.from_regex(SIZE_PATTERN, fullmatch=True))
-def test_whatever_the_api_server_takes_for_a_size_is_one(text: str) -> None:
+def test_every_size_matching_the_crd_pattern_parses(text: str) -> None:
     assert parse_size(text) >= 0
 
 
 @given(st.integers(0, 2**41))
-def test_a_size_survives_being_written(size_bytes: int) -> None:
+def test_size_round_trips(size_bytes: int) -> None:
     assert parse_size(format_size(size_bytes)) == size_bytes
 
 
 @given(st.integers(1, 1023), st.sampled_from(["Ki", "Mi", "Gi"]))
-def test_a_round_size_is_written_as_people_do(number: int, suffix: str) -> None:
+def test_round_size_uses_a_suffix(number: int, suffix: str) -> None:
     assert format_size(parse_size(f"{number}{suffix}")) == f"{number}{suffix}"
 
 
 @pytest.mark.parametrize("text", ["0", "1", "1T", "1Ti", "1G", "976562501Ki", "123456789", "1000Ki"])
-def test_a_size_is_written_short(text: str) -> None:
+def test_size_is_formatted_compactly(text: str) -> None:
     assert format_size(parse_size(text)) == text
 
 
@@ -67,7 +67,7 @@ def test_a_tolerance_is_read_as_the_hpa_reads_it(text: int | str, ratio: float) 
 
 
 @pytest.mark.parametrize("text", ["", "5%", "m", "-1", ".5", "1k"])
-def test_what_is_no_tolerance_is_refused_with_the_mend(text: str) -> None:
+def test_invalid_tolerance_error_shows_the_correct_form(text: str) -> None:
     with pytest.raises(ValueError, match=r"write it as 0\.05 or 50m"):
         parse_tolerance(text)
 

@@ -1,4 +1,4 @@
-"""What the models take and refuse. The same corpus goes to a real API server in tests/component/test_crd.py."""
+"""Validation by the models. tests/component/test_crd.py sends the same corpus to a real API server."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from tests.api_corpus import CASES, Case, owned, tuned
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if case.refused is None], ids=lambda case: case.name)
-def test_a_good_spec_is_read(case: Case) -> None:
+def test_valid_spec_parses(case: Case) -> None:
     read = parse_spec(case.spec)
     assert read.model_dump(by_alias=True, exclude_unset=True, mode="json") == case.spec
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if case.refused is not None], ids=lambda case: case.name)
-def test_a_bad_spec_is_refused_with_the_field_and_the_mend(case: Case) -> None:
+def test_invalid_spec_error_names_the_field_and_the_fix(case: Case) -> None:
     assert case.refused is not None
     with pytest.raises(SpecError) as refusal:
         parse_spec(case.spec)
@@ -34,7 +34,7 @@ def test_names_of_corpus_cases_are_unique() -> None:
     assert len({case.name for case in CASES}) == len(CASES)
 
 
-def test_every_mistake_is_named_at_once() -> None:
+def test_all_errors_are_reported_together() -> None:
     with pytest.raises(SpecError) as refusal:
         parse_spec(owned(replicas=-1, tuning={"workers": {"min": 0}}, paws=True))
     assert str(refusal.value) == (
@@ -44,7 +44,7 @@ def test_every_mistake_is_named_at_once() -> None:
     )
 
 
-def test_an_entry_of_a_list_is_named_by_its_place() -> None:
+def test_error_path_includes_the_list_index() -> None:
     policies = [{"type": "Pods", "value": 1, "periodSeconds": 1}, {"type": "Pods", "value": 1, "periodSeconds": 0}]
     with pytest.raises(SpecError, match=r"spec\.tuning\.replicas\.behavior\.scaleUp\.policies\[1\]\.periodSeconds"):
         parse_spec(tuned(replicas={"behavior": {"scaleUp": {"policies": policies}}}))
@@ -66,7 +66,7 @@ def test_a_template_comes_back_as_it_was_written() -> None:
     assert spec.template.as_dict() == template
 
 
-def test_words_of_the_resource_are_words_of_the_core() -> None:
+def test_api_enums_match_core_enums() -> None:
     assert set(get_args(values.Mode)) == {mode.value for mode in Mode}
     assert set(get_args(SignalStatus.model_fields["health"].annotation)) == {health.value for health in Health}
 

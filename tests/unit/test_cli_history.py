@@ -30,7 +30,7 @@ def moved(at: float, reason: str = "Demand", **values: tuple[Any, Any]) -> dict[
     }
 
 
-def test_decisions_stand_in_the_order_of_time_and_none_stands_twice() -> None:
+def test_merged_sorts_by_time_and_deduplicates() -> None:
     known = to_json(record(START + 0.7))
     reason = known["decision"]["reason"]
     newest_first = [moved(START + 0.7, reason, replicas=(2, 5)), moved(START - HOUR, replicas=(1, 2))]
@@ -42,7 +42,7 @@ def test_decisions_stand_in_the_order_of_time_and_none_stands_twice() -> None:
     ]
 
 
-def test_a_full_record_tells_the_forecast_the_margin_and_the_hpa() -> None:
+def test_full_record_provides_forecast_headroom_and_hpa() -> None:
     decision = record().decision
     (entry,) = merged(body(), (to_json(record()),))
     assert (entry.forecast_runs, entry.margin_runs) == (decision.demand_runs, decision.margin_runs)
@@ -51,7 +51,7 @@ def test_a_full_record_tells_the_forecast_the_margin_and_the_hpa() -> None:
     assert entry.diagnosis == str(decision.diagnosis)
 
 
-def test_only_what_moved_is_shown() -> None:
+def test_wide_table_shows_only_changed_settings() -> None:
     cache = ({"size": "64Mi", "ttlSeconds": 60}, {"size": "96Mi", "ttlSeconds": 60})
     text = printed(wide_table(merged(body(moved(START, workers=(4, 9), cache=cache)), ()), now=START + 61)).splitlines()
     when, ago, values = text[1].partition(", 61s ago")
@@ -60,7 +60,7 @@ def test_only_what_moved_is_shown() -> None:
     assert "moved for Demand" in text[1]
 
 
-def test_a_size_that_was_held_is_no_move_and_says_why() -> None:
+def test_unapplied_replica_count_is_shown_with_its_cause() -> None:
     made = record()
     assert made.decision.settings.replicas != made.decision.current.replicas
     (entry,) = merged(body(), (to_json(replace(made, held="runs are not known")),))

@@ -25,7 +25,7 @@ RECORD = {"decision": {"current": 1, "settings": 2}}
 
 
 class ApiServer(HTTPServer):
-    """Answers 503 as long as it is told to, then with one record; remembers the paths."""
+    """Responds with 503 a set number of times, then with one record. Records the request paths."""
 
     standbys = 0
     status = 503
@@ -81,7 +81,7 @@ def kubeconfig_of(port: int, directory: Path) -> Path:
     return kubeconfig
 
 
-def test_a_standby_is_asked_past(server: ApiServer, cluster: Cluster) -> None:
+def test_standby_response_is_retried(server: ApiServer, cluster: Cluster) -> None:
     server.standbys = 3
     found = records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
     assert found.newest == RECORD
@@ -169,7 +169,7 @@ class FirewalledCluster:
         answer = f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n{body}"
         await socket.send_bytes(b"\0" + answer.encode())
         async for _ in socket:
-            pass  # the caller hangs up
+            pass  # until the client disconnects
         return socket
 
 
@@ -185,7 +185,7 @@ async def firewalled(directory: Path) -> AsyncIterator[tuple[FirewalledCluster, 
         await runner.cleanup()
 
 
-async def test_an_operator_behind_a_firewall_is_reached_by_way_of_the_kubelet(tmp_path: Path) -> None:
+async def test_firewalled_operator_is_reached_by_port_forward(tmp_path: Path) -> None:
     def ask(kubeconfig: Path) -> Any:
         with Cluster(str(kubeconfig)) as cluster:
             return records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
@@ -198,7 +198,7 @@ async def test_an_operator_behind_a_firewall_is_reached_by_way_of_the_kubelet(tm
         assert api.forwarded == [f"standby {path}", f"leader {path}"]
 
 
-async def test_explain_tells_what_status_knows_while_nobody_answers(tmp_path: Path) -> None:
+async def test_explain_prints_the_status_while_waiting_for_the_operator(tmp_path: Path) -> None:
     async with firewalled(tmp_path) as (api, kubeconfig):
         api.let_through = False
         arguments = ["one", "-n", "default", "--kubeconfig", str(kubeconfig)]

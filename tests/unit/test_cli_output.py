@@ -107,7 +107,7 @@ def test_signals_are_shown_with_value_health_and_age() -> None:
     assert lines[3].split() == ["errorRatio", "-", "Idle", "-"]
 
 
-def test_rows_for_programs_keep_the_words_of_status() -> None:
+def test_json_rows_use_the_names_of_status() -> None:
     found = row(dict(BODY))
     assert (found["ready"], found["workers"], found["settingsGeneration"]) == ("True", 12, 4)
     assert found["lastDecision"]["reason"] == "Burst"
@@ -122,12 +122,12 @@ def test_explain_from_status_says_what_is_missing_and_why() -> None:
     assert "Conflict" not in text  # all is normal there
 
 
-def test_explain_of_an_object_without_a_decision_asks_for_the_operator() -> None:
+def test_explain_without_a_decision_suggests_checking_the_operator() -> None:
     text = printed(explained(from_status(dict(EMPTY), missing="no record"), full=True, now=NOW))
     assert "Check that the operator is running" in text
 
 
-def test_explain_of_an_object_that_is_held_says_why_once() -> None:
+def test_explain_of_a_stalled_object_deduplicates_messages() -> None:
     mend = "ConfigMap new-settings is not ours: delete or rename it"
     conditions = [
         {"type": "Ready", "status": "False", "reason": "NameTaken", "message": mend},
@@ -206,7 +206,7 @@ def test_explain_in_full_shows_every_step_and_the_hpa() -> None:
     assert f"an HPA at 70% worker use would request {decision.hpa_replicas} replicas" in text
 
 
-def test_explain_tells_the_forecast_and_the_margin_of_the_decision() -> None:
+def test_explain_shows_forecast_and_headroom() -> None:
     decision = a_decision()
     assert decision.demand_runs is not None
     assert decision.work is not None
@@ -218,14 +218,14 @@ def test_explain_tells_the_forecast_and_the_margin_of_the_decision() -> None:
     assert f"{decision.margin_runs:.1f} workers above the sustained load" in text
 
 
-def test_explain_tells_what_held_a_decision_back_on_its_way() -> None:
+def test_explain_shows_why_a_decision_was_not_applied() -> None:
     record = a_record(a_decision())
     assert "Not applied" not in printed(explained(from_record(dict(BODY), record), full=False, now=NOW))
     held = from_record(dict(BODY), record | {"held": "no pod is removed"})
     assert "Not applied: no pod is removed." in printed(explained(held, full=False, now=NOW))
 
 
-def test_a_tick_that_moves_nothing_is_followed_by_the_last_move() -> None:
+def test_explain_shows_the_last_change_after_a_decision_without_one() -> None:
     moved = a_record(a_decision())
     quiet = a_record(a_decision()) | {"now": NOW + 60}
     quiet["decision"] = quiet["decision"] | {
@@ -238,7 +238,7 @@ def test_a_tick_that_moves_nothing_is_followed_by_the_last_move() -> None:
     assert moved["decision"]["summary"] in " ".join(text.split())
 
 
-def test_zeros_are_shown_on_demand_only_and_untrusted_values_always() -> None:
+def test_zero_signals_need_full_and_unhealthy_ones_always_show() -> None:
     explanation = from_record(dict(BODY), a_record(a_decision()))
     short, whole = (printed(explained(explanation, full=full, now=NOW)) for full in (False, True))
     assert "latency" in short
@@ -252,7 +252,7 @@ def test_crds_prints_what_kubectl_can_apply() -> None:
     assert yaml.safe_load(result.stdout) == yaml.safe_load(crd.to_yaml(crd.render()))
 
 
-def test_a_broken_server_flag_exits_2_and_says_the_form() -> None:
+def test_malformed_prometheus_flag_exits_2() -> None:
     result = CliRunner().invoke(app, ["run", "--prometheus", "http://only-a-url"])
     assert result.exit_code == 2
     assert "NAME=URL" in result.stderr

@@ -57,7 +57,7 @@ def test_one_record_gives_the_same_decision(tmp_path: Path) -> None:
     assert record().decision.summary in result.stdout
 
 
-def test_a_field_that_memory_has_gained_since_the_record_is_no_difference() -> None:
+def test_new_state_field_is_not_a_difference() -> None:
     plain = changed()
     del plain["decision"]["memory"]["grown"]
     result = invoke(json.dumps(plain))
@@ -80,7 +80,7 @@ def test_the_operators_own_log_lines_are_read(caplog: pytest.LogCaptureFixture) 
         assert [(each["now"], each["same"]) for each in json.loads(result.stdout)] == [(START, True), (START + 5, True)]
 
 
-def test_a_changed_decision_is_told_with_its_place_and_exit_code_1() -> None:
+def test_changed_decision_prints_the_path_and_exits_1() -> None:
     plain = changed(margin_runs=1.0)
     plain["decision"]["settings"]["replicas"] += 1
     result = invoke(json.dumps([to_json(record()), plain]))
@@ -91,7 +91,7 @@ def test_a_changed_decision_is_told_with_its_place_and_exit_code_1() -> None:
     assert result.stdout.count("same") == 1
 
 
-def test_the_smallest_bit_of_a_number_counts() -> None:
+def test_floats_are_compared_exactly() -> None:
     before = record().decision.demand_runs
     assert before is not None
     bits = changed(demand_runs=before * (1 + 2**-52))
@@ -114,14 +114,14 @@ def test_whole_numbers_written_without_a_point_are_the_same() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{}", "no JSON at all", '{"records": []}', "[1, 2]", "null"])
-def test_a_file_without_a_record_says_what_to_give(text: str) -> None:
+def test_file_without_a_record_lists_the_accepted_inputs(text: str) -> None:
     result = invoke(text)
     assert result.exit_code == 2
     assert "no decision record" in result.stderr
     assert "explain -o json" in result.stderr
 
 
-def test_half_a_record_names_the_field() -> None:
+def test_incomplete_record_names_the_field() -> None:
     plain = to_json(record())
     del plain["target"]
     result = invoke(json.dumps(plain))
@@ -129,13 +129,13 @@ def test_half_a_record_names_the_field() -> None:
     assert "target: " in result.stderr
 
 
-def test_a_file_that_is_not_there_is_named() -> None:
+def test_missing_file_is_named() -> None:
     result = CliRunner().invoke(app, ["replay", "/does/not/exist"])
     assert result.exit_code == 2
     assert "/does/not/exist" in result.stderr
 
 
-def test_a_record_of_the_first_version_says_that_another_one_decided_it() -> None:
+def test_record_of_an_older_version_is_marked() -> None:
     stored = (Path(__file__).parent / "fixtures_stored" / "record.json").read_text()
     result = invoke(stored)
     assert "recorded by another version" in result.stdout

@@ -20,7 +20,7 @@ def led(providers: list[str], *env: dict[str, Any], **agent: Any) -> tuple[dict[
     return {each["name"]: each.get("value", each.get("valueFrom")) for each in container["env"]}, line
 
 
-def test_clients_find_the_line_and_the_line_finds_the_providers() -> None:
+def test_base_urls_point_to_the_egress_proxy() -> None:
     env, line = led(["openai", "anthropic", "google"], {"name": "A", "value": "b"})
     assert env == {
         "A": "b",
@@ -40,14 +40,14 @@ def test_clients_find_the_line_and_the_line_finds_the_providers() -> None:
 
 @pytest.mark.parametrize("address", [{"value": "http://litellm:4000/v1"}, SECRET])
 @pytest.mark.parametrize("variable", ["OPENAI_BASE_URL", "OPENAI_API_BASE"])
-def test_an_address_of_the_users_own_is_still_the_one_that_is_called(variable: str, address: dict[str, Any]) -> None:
+def test_custom_base_url_becomes_the_upstream(variable: str, address: dict[str, Any]) -> None:
     env, line = led(["openai"], {"name": variable, **address})
     assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": f"{HERE}/openai"}
     assert line.args[1:] == [f"--provider=openai=$({variable})"]
     assert line.env == [{"name": variable, **address}]
 
 
-def test_another_provider_is_named_by_the_variable_with_its_address() -> None:
+def test_custom_provider_is_selected_by_variable_name() -> None:
     azure = {"name": "AZURE_OPENAI_ENDPOINT", "value": "https://mine.openai.azure.com"}
     env, line = led(["AZURE_OPENAI_ENDPOINT"], azure)
     assert env == {"AZURE_OPENAI_ENDPOINT": f"{HERE}/azure_openai_endpoint"}
@@ -56,7 +56,7 @@ def test_another_provider_is_named_by_the_variable_with_its_address() -> None:
         led(["AZURE_OPENAI_ENDPOINT"])
 
 
-def test_what_an_address_refers_to_goes_along_and_what_refers_to_it_stays_behind_it() -> None:
+def test_variable_references_are_copied_and_keep_their_order() -> None:
     env, line = led(
         ["openai"],
         {"name": "ZONE", "value": "eu"},
@@ -68,7 +68,7 @@ def test_what_an_address_refers_to_goes_along_and_what_refers_to_it_stays_behind
     assert list(env)[2:4] == ["OPENAI_BASE_URL", "BATCHES"]
 
 
-def test_an_address_that_nobody_can_see_is_asked_for() -> None:
+def test_env_from_requires_an_explicit_base_url() -> None:
     hidden = [{"secretRef": {"name": "keys"}}]
     with pytest.raises(EgressError, match=r"envFrom.*OPENAI_BASE_URL: https://api\.openai\.com/v1$"):
         led(["openai"], envFrom=hidden)
@@ -76,7 +76,7 @@ def test_an_address_that_nobody_can_see_is_asked_for() -> None:
     assert line.args[1:] == ["--provider=openai=$(OPENAI_BASE_URL)"]
 
 
-def test_an_address_that_may_not_be_there_is_refused_before_a_gate_fails_for_it() -> None:
+def test_optional_base_url_is_rejected() -> None:
     hidden = [{"configMapRef": {"name": "company"}}]
     host = {"name": "OPENAI_BASE_URL", "value": "http://$(LLM_HOST)/v1"}
     optional = {"configMapKeyRef": {"name": "company", "key": "llm", "optional": True}}
@@ -88,7 +88,7 @@ def test_an_address_that_may_not_be_there_is_refused_before_a_gate_fails_for_it(
     assert line.env == [host]
 
 
-def test_behind_a_proxy_the_agent_goes_past_it_to_the_line_and_the_gate_through_it() -> None:
+def test_http_proxy_is_used_by_the_gate_and_bypassed_for_localhost() -> None:
     proxy = {"name": "HTTPS_PROXY", "value": "http://proxy:3128"}
     env, line = led(["openai"], proxy, {"name": "NO_PROXY", "value": ".svc"})
     assert (env["NO_PROXY"], env["no_proxy"]) == (".svc,127.0.0.1,localhost",) * 2
@@ -102,7 +102,7 @@ def test_behind_a_proxy_the_agent_goes_past_it_to_the_line_and_the_gate_through_
     assert env["NO_PROXY"] == ".svc"
 
 
-def test_the_gate_trusts_whom_the_agent_trusts() -> None:
+def test_ca_certificates_are_copied_to_the_gate() -> None:
     authority = {"name": "SSL_CERT_FILE", "value": "/etc/company/ca.pem"}
     mounts = [{"name": "company", "mountPath": "/etc/company/"}, {"name": "data", "mountPath": "/data"}]
     _, line = led(["openai"], authority, volumeMounts=mounts)

@@ -30,7 +30,7 @@ def ports(made: dict[str, Any]) -> dict[str, int]:
     return {each["name"]: each["containerPort"] for each in made["containers"][0]["ports"]}
 
 
-def test_the_name_of_the_port_leads_to_the_gate() -> None:
+def test_port_name_points_to_the_gate() -> None:
     made = gated(pod())
     assert ports(made) == {"http": 15080, "debug": 9999, "agentscaler": 15091}
     (gate,) = made["initContainers"]
@@ -40,7 +40,7 @@ def test_the_name_of_the_port_leads_to_the_gate() -> None:
     assert image_of(made) == "gate:1"
 
 
-def test_the_kubelet_asks_the_agent_itself() -> None:
+def test_probes_bypass_the_gate() -> None:
     probes = {
         "readinessProbe": {"httpGet": {"path": "/health", "port": "http"}, "periodSeconds": 1},
         "livenessProbe": {"tcpSocket": {"port": 8000}},
@@ -54,7 +54,7 @@ def test_the_kubelet_asks_the_agent_itself() -> None:
     assert (agent["readinessProbe"]["httpGet"]["port"], agent["livenessProbe"]["tcpSocket"]["port"]) == (18080, 18080)
 
 
-def test_an_agent_that_reads_its_port_gives_it_to_the_gate() -> None:
+def test_port_variable_moves_the_agent_to_another_port() -> None:
     command = {"name": "GUNICORN_CMD_ARGS", "value": "--bind=0.0.0.0:$(PORT)"}
     made = gated(pod(env=[{"name": "PORT", "value": "8000"}, command]), portVariable="PORT")
     assert ports(made) == {"http": 8000, "debug": 9999, "agentscaler": 15091}
@@ -62,7 +62,7 @@ def test_an_agent_that_reads_its_port_gives_it_to_the_gate() -> None:
     assert made["initContainers"][0]["args"][1:3] == ["--agent=http://127.0.0.1:18080", "--door=:8000"]
 
 
-def test_what_the_user_says_of_it() -> None:
+def test_gate_options_reach_the_sidecar() -> None:
     wanted = {"runs": {"methods": ["PUT"], "paths": ["/v1/*"]}, "resources": {"limits": {"cpu": "1"}}, "port": 7000}
     made = gated(pod(), **wanted)
     (gate,) = made["initContainers"]
@@ -92,24 +92,24 @@ def test_what_the_user_says_of_it() -> None:
         (pod(ports=[{"name": "https", "containerPort": 8443}]), {}, "TLS on port 8443"),
     ],
 )
-def test_what_cannot_have_a_gate_is_told_why(given: dict[str, Any], gate: dict[str, Any], said: str) -> None:
+def test_unsupported_pod_raises_with_the_cause(given: dict[str, Any], gate: dict[str, Any], said: str) -> None:
     with pytest.raises(GateError, match=said):
         gated(given, **gate)
 
 
-def test_grpc_beside_the_port_of_the_gate_is_left_alone() -> None:
+def test_grpc_on_another_port_is_unchanged() -> None:
     ports = [{"name": "grpc-web", "containerPort": 8000}, {"name": "grpc", "containerPort": 9999}]
     agent = gated(pod(ports=ports, livenessProbe={"grpc": {"port": 9999}}))["containers"][0]
     assert agent["livenessProbe"] == {"grpc": {"port": 9999}}
 
 
-def test_a_kubernetes_without_native_sidecars_is_named() -> None:
+def test_version_without_native_sidecars_is_rejected() -> None:
     check_version({"major": "1", "minor": "29+"})
     with pytest.raises(GateError, match=r"Kubernetes 1\.29, but this cluster runs 1\.28"):
         check_version({"major": "1", "minor": "28"})
 
 
-def test_a_gate_rolls_nobody_who_has_none_and_another_image_rolls_nobody() -> None:
+def test_template_hash_covers_the_gate_but_not_the_default_image() -> None:
     template = {"spec": pod()}
     plain, with_gate = record(template), record(template, gate={})
     assert owned_objects.template_hash(plain, None) != owned_objects.template_hash(with_gate, None)
