@@ -1,15 +1,15 @@
-# An agent that knows nothing of Agentscaler. All that it needs is `gate: {}`, and a Service that names its port.
+# An unmodified HTTP agent. It needs only `gate: {}` and a Service that refers to its port by name.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata: {name: assistant}
 spec:
-  gate: {}                                  # a proxy in front of the agent: limits, queues, measures, drains
-  template:                                 # an ordinary pod template; the operator makes the Deployment
+  gate: {}                                  # sidecar proxy that limits, queues and measures requests
+  template:                                 # a pod template; the operator creates the Deployment
     spec:
-      terminationGracePeriodSeconds: 600    # longer than a run: pods that leave finish their work
+      terminationGracePeriodSeconds: 600    # longer than your longest request, so that it can finish
       containers:
         - name: agent
-          image: agentscaler.dev/fastapi-agent:0.2.0      # put your own here
+          image: agentscaler.dev/fastapi-agent:0.2.0      # replace with your image
           ports: [{name: http, containerPort: 8000}]
           resources: {limits: {memory: 512Mi}}
 ---
@@ -18,4 +18,4 @@ kind: Service
 metadata: {name: assistant}
 spec:
   selector: {agentscaler.dev/name: assistant}
-  ports: [{port: 80, targetPort: http}]     # the port's name: it leads to the gate
+  ports: [{port: 80, targetPort: http}]     # use the port's name, which points to the gate
