@@ -1,4 +1,4 @@
-"""The Deployment being scaled, as the core needs to know it."""
+"""The core's view of the Deployment being scaled."""
 
 from __future__ import annotations
 
@@ -13,45 +13,45 @@ class Pod:
     created_at: float
     ready_at: float | None = None
     problem: str = ""
-    """Why it does not come (`Unschedulable: ...`, `ImagePullBackOff: ...`); empty when nothing is known to be wrong."""
+    """Why it is not ready (`Unschedulable: ...`, `ImagePullBackOff: ...`); empty if no problem is known."""
     restarted: bool = False
-    """A container of it has been restarted: `ready_at` is not that of its start."""
+    """A container has restarted, so `ready_at` does not reflect the pod's startup."""
     killed_at: float | None = None
-    """When a container of it was last killed for memory; None where its last end was another one."""
+    """When the agent container was last OOMKilled; None if its last termination had another cause."""
     was_ready: bool = False
-    """It is not ready now and has been: it restarts, or fails its probe."""
+    """The pod was ready and no longer is: it is restarting or failing its probe."""
     problem_kind: str = ""
-    """The problem without what counts nodes and seconds, for conditions: it stays the same from tick to tick."""
+    """The problem without node counts and durations, so that condition messages stay stable."""
 
 
 @dataclass(frozen=True)
 class Target:
-    """Live facts of the target. Times are Unix seconds."""
+    """The live state of the target. Times are Unix seconds."""
 
     replicas: int
-    """What its spec asks for now."""
+    """The Deployment's `spec.replicas`."""
     ready_replicas: int
     """Ready pods of the current ReplicaSet; those of an older one do not count."""
     rolling_out: bool = False
     memory_limit_bytes: int | None = None
     cpu_limit_cores: float | None = None
     grace_seconds: float = 30.0
-    """What a pod that is told to go has to finish its runs."""
+    """The termination grace period: the time that a terminating pod has to finish its runs."""
     pods: tuple[Pod, ...] = ()
     restart_delivery: bool = False
-    """Settings reach the pods by a restart only."""
+    """Settings reach the pods only through a restart."""
     adopted: bool = False
-    """The Deployment is not ours: it came with a size of its own."""
+    """The user created the Deployment, so it came with its own replica count."""
     conflict: bool = False
-    """Somebody else drives the replicas: decide, but leave them alone."""
+    """Another controller sets the replicas: decide, but do not change them."""
     remembered: bool = False
-    """These are facts of before, since the API server could not be asked."""
+    """This is the last known state, because the API server could not be read."""
     may_grow: bool = False
-    """In a conflict: more pods may be ordered all the same, and `spec.replicas: 0` is carried out."""
+    """During a conflict, scale-out and `spec.replicas: 0` are still applied."""
     sized_by_us: bool = False
-    """Nobody else wrote the size at which it stands."""
+    """The operator alone wrote the current replica count."""
     old_ready_replicas: int = 0
-    """Ready pods of older ReplicaSets: they serve on in a rollout, and get their share of new pods."""
+    """Ready pods of older ReplicaSets. In a rollout they keep serving, and their ReplicaSets share any scale-out."""
     image: str = ""
     """Image of the agent container in the pod template; empty if it is not known."""
     workers_pending: bool = False

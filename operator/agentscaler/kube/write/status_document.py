@@ -1,7 +1,7 @@
-"""The status of an object: what it says, and whether that is worth a write. Pure.
+"""Builds the status of an AgentDeployment and decides whether it is worth a write. Pure.
 
-It is written with a decision that moves something, a person's order, a condition or a count of pods; never for a number
-that drifts. Signals and other numbers that drift are refreshed when something else causes a write.
+Status is written when a setting, a user's request, a condition or a pod count changes. Numbers that drift, such as
+signal values, never cause a write; they are refreshed when something else does.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ MOST_RECORDS: Final = 10
 LARGEST_BYTES: Final = 8192
 _SENTENCE: Final = 300
 
-# Diagnoses that follow the load from tick to tick are one class: only a change of class is worth a write.
+# These diagnoses change with the load on every pass, so a change among them is not worth a write.
 _CALM: Final = frozenset(
     {Diagnosis.STEADY, Diagnosis.IDLE, Diagnosis.OVERSIZED, Diagnosis.WORKER_BOUND, Diagnosis.REPLICA_BOUND}
 )
-# The health of these decides on what may be done; that of the others follows from traffic.
+# The health of these signals restricts scaling. That of the others only follows the traffic.
 _WATCHED: Final = (
     SignalName.IN_FLIGHT,
     SignalName.QUEUE_DEPTH,
@@ -39,16 +39,16 @@ _WATCHED: Final = (
     SignalName.EXTERNAL_DEMAND,
 )
 _LASTING: Final = {str(Health.EMPTY), str(Health.INVALID)}
-"""What is wrong with a signal until somebody mends it. The rest may be over with the next observation."""
+"""Signal problems that last until the user fixes them. Others may be gone at the next observation."""
 
 
 def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
-    """What decides whether a status is worth a write: of the core's memory only orders, and not cut to size yet.
+    """Build the part of the status that decides whether to write: without learned state, and not yet truncated.
 
     Args:
-        inputs: The object in this tick.
+        inputs: The object in this reconcile pass.
         outcome: What was done.
-        fingerprint: Of the live template after our last apply, to be remembered.
+        fingerprint: Fingerprint of the live pod template after the operator's last write, to be stored.
     """
     old, now = inputs.record.status, rfc3339(inputs.now)
     live = inputs.live.deployment
@@ -79,7 +79,7 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
 
 
 def whole(shown: dict[str, Any], inputs: Inputs, outcome: Outcome) -> dict[str, Any]:
-    """The whole status of now, out of what is shown. It may leave out more, to keep its size, and never says more."""
+    """Complete the result of `shown` with the controller state, and truncate it to the size limit."""
     if _decides(inputs, outcome) is None:
         return _within_size(shown)
     memory = {**shown["memory"], "core": stored_memory.encode(outcome.memory)}
@@ -87,12 +87,12 @@ def whole(shown: dict[str, Any], inputs: Inputs, outcome: Outcome) -> dict[str, 
 
 
 def is_worth_a_write(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
-    """Whether a reader of status would learn something that is not a drifting number."""
+    """Return whether the statuses differ in more than drifting numbers."""
     return _signature(new) != _signature(old)
 
 
 def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
-    """Whether it is told even while writes are scarce: a flip that matters, a move of a running service, an order."""
+    """Return whether to write even under congestion: a key condition flipped, a setting or a request changed."""
     flips = [_statuses(each) for each in (new, old)]
     moved = new.get("lastDecision") != old.get("lastDecision") and bool(old.get("appliedGeneration"))
     ordered = stored_memory.stored_orders(old) not in ({}, stored_memory.stored_orders(new))
@@ -101,7 +101,7 @@ def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
 
 @lru_cache(maxsize=4096)
 def rfc3339(seconds: float) -> str:
-    """A time as Kubernetes writes it."""
+    """Format Unix seconds as a Kubernetes timestamp."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -110,7 +110,7 @@ def _decides(inputs: Inputs, outcome: Outcome) -> Decision | None:
 
 
 def _memory(outcome: Outcome, fingerprint: str) -> dict[str, Any]:
-    """Of `status.memory`: what people have ordered, and the fingerprint of the template that we applied."""
+    """Build the part of `status.memory` with the user's requests and the fingerprint of the applied template."""
     return {"core": stored_memory.orders(outcome.memory)} | ({"template": fingerprint} if fingerprint else {})
 
 
@@ -146,13 +146,13 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
 
 
 def _statuses(status: Mapping[str, Any]) -> dict[str, bool]:
-    """Which of the conditions that matter most hold; one that is not there yet does not hold."""
+    """Return which of the key conditions are true. An absent condition counts as false."""
     held = {each["type"]: each["status"] == "True" for each in status.get("conditions") or ()}
     return {kind: held.get(kind, False) for kind in ("Ready", "Stalled", "Conflict")}
 
 
 def _unseen(inputs: Inputs, count: str) -> int | None:
-    """Pods without a Deployment: none, or as many as before where nobody has looked."""
+    """Return a pod count without a Deployment: zero, or the previous count if nothing could be read."""
     return 0 if inputs.live.known else inputs.record.status.get(count)
 
 
@@ -170,7 +170,7 @@ def _gate(inputs: Inputs, outcome: Outcome) -> dict[str, Any] | None:
 
 
 def _settings(inputs: Inputs, outcome: Outcome) -> dict[str, Any] | None:
-    """What stands in the ConfigMap, and the size that the target was given."""
+    """Return the settings stored in the ConfigMap, with the replica count of the Deployment."""
     delivered, replicas = outcome.delivered, outcome.replicas
     settings = settings_file.settings_of(delivered.text) if delivered.text else None
     if replicas is None and (settings is None or not inputs.live.known):
@@ -197,7 +197,7 @@ def _decided(inputs: Inputs, decision: Decision, outcome: Outcome, old: Mapping[
 
 
 def _moves(current: Settings, settings: Settings) -> dict[str, Any]:
-    """Only the knobs that moved, before and after."""
+    """Return the values before and after, for the settings that changed."""
     before, after = settings_file.to_status(current), settings_file.to_status(settings)
     knobs = [str(knob) for knob in Knob if before.get(str(knob)) != after.get(str(knob))]
     return {
@@ -237,7 +237,7 @@ def _restart_time(inputs: Inputs, outcome: Outcome) -> str | None:
 
 
 def _within_size(status: dict[str, Any]) -> dict[str, Any]:
-    """At most 8 KiB: old records go first, then the signals, then the effective values; conditions and memory stay."""
+    """Truncate to 8 KiB by dropping old records, signals, then effective values. Conditions and state are kept."""
     if _size(status) <= LARGEST_BYTES:
         return status
     while _size(status) > LARGEST_BYTES and status.get("records"):
