@@ -7,20 +7,22 @@ import json
 import os
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ProcessPoolExecutor, as_completed
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, astuple, dataclass, replace
+from functools import cache
 from hashlib import sha256
 from multiprocessing import get_context
 from pathlib import Path
 from typing import Any, TypeVar
 
+import numpy as np
+
 import agentscaler
-from agentscaler.simulate import suite
 from agentscaler.simulate.model import Variant
 from agentscaler.simulate.policies import make
 from agentscaler.simulate.run import Case, prepare, simulate
 from agentscaler.simulate.score import Row
 from benchmarks.control.loads import AnyLoad, calls, draw
-from benchmarks.control.scenarios import RUN_SECONDS, RUN_SIGMA, Profile
+from benchmarks.control.scenarios import Profile
 
 PROCESSES = 2
 FOLDER = Path(agentscaler.__file__).parent
@@ -34,7 +36,13 @@ NOT_THE_ENGINE = {
     "steps.py",
     "hindsight.py",
     "product.py",
+    "arrivals.py",
+    "recording.py",
+    "suite.py",
+    "synthetic.py",
+    "trace*.py",
 }
+"""Modules that cannot change a baseline's result, except through the drawn trace, which is part of the key."""
 PRODUCT = "agentscaler"
 
 T = TypeVar("T")
@@ -75,7 +83,7 @@ def _code(file: Path) -> str:
 
 def _sources(folder: str, without: Iterable[str] = ()) -> str:
     files = sorted((FOLDER / folder).rglob("*.py"))
-    return _hash(*(_code(file) for file in files if file.name not in set(without)))
+    return _hash(*(_code(file) for file in files if not any(file.match(name) for name in without)))
 
 
 BASELINES = ("behavior.py",)
@@ -84,12 +92,16 @@ ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *(_code(FOLDER / "core" / n
 CORE = _hash(_sources("core"), _code(FOLDER / "simulate" / "product.py"))
 
 
-def _trace_sign(load: AnyLoad) -> str:
-    if isinstance(load, Profile):
-        return _hash(load, RUN_SECONDS, RUN_SIGMA)
-    folder = suite.folder()
-    file = getattr(load, "file", None)
-    return _hash(load, (folder / file).stat().st_size if folder is not None and file is not None else None)
+@cache
+def _trace_digest(load: AnyLoad, seed: int) -> str:
+    """Hash the requests that a seed draws, and the pool of call durations."""
+
+    def content(value: object) -> object:
+        if isinstance(value, tuple):
+            return tuple(map(content, value))
+        return sha256(value.tobytes()).hexdigest() if isinstance(value, np.ndarray) else value
+
+    return _hash(content((astuple(draw(load, seed)), calls())))
 
 
 def _store() -> Path:
@@ -113,7 +125,13 @@ def _keep(key: str, value: Any) -> None:
 def cell_key(group: Group, entry: Entry) -> str:
     core = CORE if entry.policy.startswith(PRODUCT) else ""
     return _hash(
-        ENGINE, core, _trace_sign(group.load), group.variant, group.seed, entry.policy, sorted(entry.parameters)
+        ENGINE,
+        core,
+        _trace_digest(group.load, group.seed),
+        group.variant,
+        group.seed,
+        entry.policy,
+        sorted(entry.parameters),
     )
 
 
@@ -139,7 +157,8 @@ def case_of(group: Group) -> Case:
     case = prepare(trace, group.variant, group.seed, calls(), reference=False)
     if isinstance(group.load, Profile):  # Scenarios are compared with their own references.
         return case
-    key = _hash(ENGINE, "clairvoyant", _trace_sign(group.load), group.seed, group.variant.outages, group.variant.model)
+    digest, variant = _trace_digest(group.load, group.seed), group.variant
+    key = _hash(ENGINE, "clairvoyant", digest, group.seed, variant.outages, variant.slowdown, variant.model)
     hours = _kept(key)
     if hours is None:
         hours = prepare(trace, group.variant, group.seed, calls()).clairvoyant_hours

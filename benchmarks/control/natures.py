@@ -7,9 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from hashlib import sha256
 from math import log
-from pathlib import Path
 from zlib import crc32
 
 import numpy as np
@@ -20,7 +18,6 @@ from agentscaler.simulate.state import Floats
 
 HOURS = 6
 SECONDS = HOURS * 3600
-MADE_BY = sha256(Path(__file__).read_bytes()).hexdigest()[:16]
 Draw = np.random.Generator
 
 
@@ -115,8 +112,6 @@ class Nature:
     """A load made by a rule with a draw in it."""
 
     name: str
-    made_by: str = MADE_BY
-    """Of this file: cells are kept under it."""
 
     def trace(self, seed: int) -> Trace:
         """What this seed draws."""

@@ -76,11 +76,12 @@ def test_the_load_that_was_is_judged_under_both_policies_and_the_hole_is_marked(
     rows_file, report = tmp_path / "rows.json", tmp_path / "out.html"
     result = backtest(cluster, server.url, "--since", "3h", "--json", rows_file, "--report", report)
     assert result.exit_code == 0, result.output
-    assert "2.5 of 3.0 hours are known" in result.stdout
+    assert "2.5 of 3.0 hours have complete metrics" in result.stdout
     # Of the waits 80 % end within a second and 98 % within ten.
-    assert "As it was: 7.5 replica-hours in the known time, and 12.00 % of runs waited over 5 s." in result.stdout
-    assert result.stdout.count("Not judged:") == 1
-    assert "their memory limit is 4096 MiB" in result.stdout
+    assert "Actual: 7.5 replica-hours in the time with metrics, and 12.00 % of runs waited over 5 s." in result.stdout
+    assert result.stdout.count("Not simulated:") == 1
+    assert "Routing: shared." in result.stdout
+    assert "Their memory limit is 4096 MiB" in result.stdout
     rows = {row["policy"]: row for row in json.loads(rows_file.read_text())}
     assert list(rows) == ["agentscaler", "hpa-inflight"]
     assert {row["trace"] for row in rows.values()} == {f"{NAMESPACE}/researcher"}
@@ -90,12 +91,23 @@ def test_the_load_that_was_is_judged_under_both_policies_and_the_hole_is_marked(
     assert all(row["violation_percent"] < 1 for row in rows.values())
     html = report.read_text()
     assert f"Backtest of {NAMESPACE}/researcher" in html
-    assert "Not judged:" in html
+    assert "Not simulated:" in html
     figure = json.loads(html.split('class="figure">')[2].split("</script>")[0])
     (hole,) = figure["layout"]["shapes"]
     begin, end = (datetime.fromisoformat(hole[each]).replace(tzinfo=UTC).timestamp() for each in ("x0", "x1"))
     assert begin == pytest.approx(NOW - HOLE[1], abs=180)
     assert end == pytest.approx(NOW - HOLE[0], abs=180)
+
+
+def test_routing_changes_the_simulated_waits(cluster: ControlPlane, server: Prometheus) -> None:
+    late = {}
+    for routing in ("shared", "random"):
+        result = backtest(cluster, server.url, "--since", "50m", "--routing", routing, "--json", "-")
+        assert result.exit_code == 0, result.output
+        assert f"Routing: {routing}." in result.stderr
+        row = next(row for row in json.loads(result.stdout) if row["policy"] == "hpa-inflight")
+        late[row["routing"]] = row["late_percent"]
+    assert late["random"] > late["shared"]
 
 
 def test_a_changed_manifest_is_judged_beside_the_one_in_force(
@@ -150,7 +162,7 @@ def test_more_requests_than_memory_holds_are_refused_with_the_mend(
 def test_an_object_without_history_is_told_what_to_check(cluster: ControlPlane, server: Prometheus) -> None:
     result = backtest(cluster, server.url, "--since", "1h", name="unseen")
     assert result.exit_code == 1
-    assert f"Prometheus knows nothing of {NAMESPACE}/unseen" in result.stderr
+    assert f"Prometheus has no metrics for {NAMESPACE}/unseen" in result.stderr
 
 
 def test_a_server_that_does_not_answer_is_named(cluster: ControlPlane, server: Prometheus) -> None:
@@ -163,6 +175,7 @@ def test_a_server_that_does_not_answer_is_named(cluster: ControlPlane, server: P
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
+        (["--connection-close"], "Add --routing pinned"),
         (["--since", "soon"], "30m to 31d"),
         (["--since", "1h", "--until", "tomorrow"], "2026-01-31T12:00:00Z"),
         (["--since", "1h", "--with", "/does/not/exist.yaml"], "exist.yaml"),

@@ -14,8 +14,10 @@ import yaml
 from typer.core import TyperCommand
 from typer.testing import CliRunner, Result
 
-from agentscaler.cli import app
+from agentscaler.cli import app, simulate_run
 from agentscaler.cli.simulate import TakesSeveralValues
+from agentscaler.cli.simulate_options import RoutingChoice
+from agentscaler.simulate.model import Routing
 from tests.api_corpus import owned
 
 FIELDS = [
@@ -80,7 +82,9 @@ def test_rows_have_the_published_fields_in_their_order(load: Path, tmp_path: Pat
     static = [row for row in rows if row["policy"] != "agentscaler"]
     assert [row["replica_hours"] for row in static] == pytest.approx([1.0, 1.0], rel=0.01)  # it starts with two
     assert {row["actions_per_hour"] for row in static} == {3.0}  # one in twenty minutes
-    lines = result.stdout.splitlines()
+    table, notes = result.stdout.split("\n\n")
+    assert notes.startswith("Routing: shared.")
+    lines = table.splitlines()
     assert [line.split()[:2] for line in lines] == [
         ["TRACE", "POLICY"],
         ["load", "agentscaler"],
@@ -101,7 +105,7 @@ def test_the_report_has_a_plot_for_each_trace(load: Path, tmp_path: Path) -> Non
     assert result.exit_code == 0, result.output
     html = report.read_text()
     assert html.count('class="figure">') == 3
-    assert "Where static:replicas=3 lost" in html  # bursts of 16 requests a second on 24 workers
+    assert "Worst minutes of static:replicas=3" in html  # bursts of 16 requests a second on 24 workers
 
 
 def test_variants_stand_in_the_rows(load: Path, tmp_path: Path) -> None:
@@ -116,6 +120,65 @@ def test_variants_stand_in_the_rows(load: Path, tmp_path: Path) -> None:
         True,
         5.0,
     )
+
+
+def simulated(load: Path, *flags: object) -> tuple[dict[str, Any], str]:
+    result = invoke("--trace", load, "--policy", "static:replicas=2", "--json", "-", *flags)
+    assert result.exit_code == 0, result.output
+    return json.loads(result.stdout)[0], result.stderr
+
+
+def test_routing_is_simulated_and_reported(load: Path) -> None:
+    assert set(map(str, RoutingChoice)) == set(map(str, Routing))
+    late = {}
+    for routing in Routing:
+        row, text = simulated(load, "--routing", routing, "--scale", 1.3)
+        assert f"Routing: {routing}." in text
+        late[row["routing"]] = row["late_percent"]
+    assert late["shared"] < late["random"]
+    assert simulated(load, "--scale", 1.3)[0]["late_percent"] == late["shared"]
+
+
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [
+        (["--pool-size", 2], "a pool of 2 runs"),
+        (["--usable-cores", 0.25], "usable cores: 0.25"),
+        (["--slow-provider", 8], "8 times as long"),
+        (["--dependency-limit", 4], "serves 4 runs"),
+    ],
+)
+def test_overloaded_agents_fail_runs(load: Path, flags: list[object], said: str) -> None:
+    healthy, _ = simulated(load, "--timeout-seconds", 120)
+    overloaded, text = simulated(load, "--timeout-seconds", 120, *flags)
+    assert said in text
+    assert healthy["failed_percent"] < 0.5
+    assert overloaded["failed_percent"] > 5
+    assert 2 * healthy["p95_seconds"] < overloaded["p95_seconds"] <= 120
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        (["--heap-percent", 50], lambda v: (v.model.base_mb, v.model.run_mb) == (3 * 2**30 / 1e6, 0)),
+        (["--page-cache"], lambda v: v.model.page_cache_mb_per_run > 0),
+        (["--retain-memory"], lambda v: v.model.retains_memory),
+        (["--memory-sample-seconds", 15], lambda v: v.memory_sample_seconds == 15),
+        (["--routing", "pinned", "--connection-close"], lambda v: v.close_when_queued),
+    ],
+)
+def test_flags_reach_the_simulator(
+    load: Path, monkeypatch: pytest.MonkeyPatch, flags: list[object], expected: Any
+) -> None:
+    variants, compare = [], simulate_run.compare
+
+    def recording(trace: Any, policies: Any, variant: Any, *rest: Any, **options: Any) -> Any:
+        variants.append(variant)
+        return compare(trace, policies, variant, *rest, **options)
+
+    monkeypatch.setattr(simulate_run, "compare", recording)
+    simulated(load, *flags)
+    assert [expected(variant) for variant in variants] == [True]
 
 
 def test_a_manifest_is_a_policy_of_its_own(load: Path, tmp_path: Path) -> None:
@@ -161,14 +224,22 @@ def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Pat
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--trace", "{load}", "--policy", "nobody"], "there are agentscaler"),
+        (["--trace", "{load}", "--policy", "nobody"], "Use one of: agentscaler"),
         (["--trace", "{load}", "--policy", "static:replicas=x"], "NAME=NUMBER"),
         (["--trace", "{load}", "--policy", "static:pods=3"], "pods"),
         (["--trace", "{load}", "--policy", "/does/not/exist.yaml"], "exist.yaml"),
-        (["--trace", "synthetic:nothing"], "there are step, ramp"),
-        (["--trace", "{load}", "--memory", "light"], "--memory is typical or heavy"),
+        (["--trace", "synthetic:nothing"], "Use one of: step, ramp"),
+        (["--trace", "{load}", "--memory", "light"], "--memory must be typical or heavy"),
+        (["--trace", "{load}", "--routing", "round-robin"], "least-loaded"),
+        (["--trace", "{load}", "--connection-close"], "Add --routing pinned"),
+        (["--trace", "{load}", "--pool-size", "0"], "--pool-size"),
+        (["--trace", "{load}", "--policy", "static:replicas=5000"], "at most 1024 pods"),
+        (["--trace", "{load}", "--policy", "static:replicas=-1"], "at least 0"),
+        (["--trace", "{load}", "--policy", "hpa-inflight:target=0"], "at least 0.01"),
+        (["--trace", "{load}", "--usable-cores", "inf"], "--usable-cores must be a finite number"),
+        (["--trace", "{load}", "--heap-percent", "85", "--memory", "heavy"], "independent of runs"),
         (["--trace", "{load}", "--scale", "0"], "scale above 0"),
-        (["--trace", "{load}", "--report", "/does/not/exist/out.html"], "folder does not exist"),
+        (["--trace", "{load}", "--report", "/does/not/exist/out.html"], "directory does not exist"),
         (["--trace", "/does/not/exist.csv"], "check the path"),
     ],
 )

@@ -149,15 +149,15 @@ def test_the_law_of_memory_is_the_line_through_what_was_seen() -> None:
     assert found.memory_known
     assert (law.workers, round(law.base_mb), round(law.run_mb)) == (6, 300, 50)
     assert law.peak_p90_mb / law.run_mb == pytest.approx(ServiceModel().peak_p90_mb / ServiceModel().run_mb)
-    assert "300 MB and 50 MB for each run" in found.notes[0]
+    assert "300 MB per pod plus 50 MB per run" in found.notes[0]
 
 
 def test_memory_that_says_nothing_of_a_run_kills_nobody_and_frees_no_worker() -> None:
     found = laws(history(workers=NAN), ServiceModel())
     assert found.model.base_mb + 64 * found.model.heavy_most_mb < 1
     assert not found.memory_known
-    assert "8 are taken for granted" in found.notes[0]
-    assert "workers stay as they are" in found.notes[1]
+    assert "assumes 8 workers" in found.notes[0]
+    assert "workers stay fixed" in found.notes[1]
 
 
 def a_row(**values: Any) -> Row:

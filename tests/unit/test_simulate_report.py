@@ -103,19 +103,19 @@ def test_the_worst_minutes_come_first_with_their_share() -> None:
 @pytest.mark.parametrize(
     ("values", "said"),
     [
-        ({"late": {4: 1}, "ordered": 3}, "2 pods had been ordered and not become ready yet: 8 slots, 6 of them busy"),
-        ({"late": {4: 1}, "running": 8}, "too few replicas for a load of 1 requests/s"),
+        ({"late": {4: 1}, "ordered": 3}, "Waiting for 2 pods to start. 6 of 8 worker slots were busy."),
+        ({"late": {4: 1}, "running": 8}, "too few replicas for 1 requests/s"),
         ({"late": {4: 1}}, "a short burst"),
-        ({"late": {4: 1}, "outage": 0.3}, "the provider fails 30 % of the calls"),
-        ({"late": {4: 1}, "oom_kills": {3: 1}}, "1 pod had run out of memory and started again"),
-        ({"killed": {4: 1}, "oom_kills": {4: 2}}, "2 pods ran out of memory"),
+        ({"late": {4: 1}, "outage": 0.3}, "An outage failed 30 % of the calls."),
+        ({"late": {4: 1}, "oom_kills": {3: 1}}, "1 pod restarted after an OOM kill."),
+        ({"killed": {4: 1}, "oom_kills": {4: 2}}, "OOM kills of 2 pods."),
         ({"killed": {4: 1}}, "grace"),
-        ({"killed": {4: 1}, "oom_kills": {2: 1}}, "long after they came"),
-        ({"refused": {4: 1}}, "breakers refused calls to the provider while it was well"),
-        ({"failed": {4: 1}, "outage": 1.0}, "calls failed at the provider, which failed 100 % of them"),
+        ({"killed": {4: 1}, "oom_kills": {2: 1}}, "Long runs were lost later"),
+        ({"refused": {4: 1}}, "Circuit breakers rejected runs. There was no outage."),
+        ({"failed": {4: 1}, "outage": 1.0}, "Provider calls failed. An outage failed 100 % of the calls."),
         (
             {"late": {4: 9}, "arrivals": [15, 15, 15, 15, 150, 150, 15, 15, 15, 15], "running": 8, "ordered": 3},
-            "the load rose from 1 to 10 requests/s within two minutes: 8 slots, 8 of them busy; 2 pods on the way",
+            "from 1 to 10 requests/s within two minutes. 8 of 8 worker slots were busy. Waiting for 2 pods to start.",
         ),
     ],
 )
@@ -147,7 +147,7 @@ def test_the_report_is_one_file_that_loads_nothing_and_holds_plotly_once() -> No
     assert "http" not in head
     assert "five seeds" in head
     assert "<td class=bad>2</td>" in head
-    assert "Where hpa-cpu lost (2 requests)" in head
+    assert "Worst minutes of hpa-cpu (2 violations in total)" in head
     for figure in figures_of(html):
         plotly.graph_objects.Figure(figure)  # it refuses what plotly does not know
 
@@ -178,8 +178,8 @@ def test_holes_and_outages_are_marked_at_their_time() -> None:
 def test_the_legend_tells_what_bands_and_shapes_mean() -> None:
     t = steady(outage=[0.0] * 5 + [1.0] * 2 + [0.0] * 3)
     plain, marked = (course({"p": t}, colours(["p"]), holes=holes) for holes in ((), [(60, 120)]))
-    assert [line["name"] for line in plain["data"] if line["mode"] == "markers"] == ["the provider fails"]
-    assert "nothing is known" in {line["name"] for line in marked["data"]}
+    assert [line["name"] for line in plain["data"] if line["mode"] == "markers"] == ["provider outage"]
+    assert "no metrics" in {line["name"] for line in marked["data"]}
     two = pareto([row(trace="a"), row(trace="b", cost_ratio=2.0)], colours(["agentscaler"]))["data"]
     assert two[0]["marker"]["symbol"] == [two[1]["marker"]["symbol"], two[2]["marker"]["symbol"]]
     assert [each["name"] for each in two[1:]] == ["a", "b"]

@@ -1,4 +1,4 @@
-"""The history of one object out of Prometheus, by the operator's own queries."""
+"""Read the history of one AgentDeployment from Prometheus, with the operator's own queries."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from agentscaler.simulate.backtest import History
 from agentscaler.simulate.state import Floats
 
 POINTS_IN_QUERY: Final = 10_000
-"""Prometheus answers at most 11,000 for each series."""
+"""Prometheus returns at most 11,000 points per series."""
 DAY_SECONDS: Final = 86_400.0
 _SIGNALS: Final = {
     "completed": SignalName.REQUEST_RATE_60,
@@ -44,7 +44,7 @@ _SIGNALS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """From when to when, Unix seconds, in whole steps."""
+    """A time range in Unix seconds that consists of whole steps."""
 
     start: float
     end: float
@@ -52,26 +52,26 @@ class Period:
 
     @property
     def steps(self) -> int:
-        """How many."""
+        """The number of steps."""
         return round((self.end - self.start) / self.step_seconds)
 
 
 def period(server: Server, end: float, seconds: float) -> Period:
-    """The period that ends at `end`; its step is the window of the rates, so that each event counts once."""
+    """Return the period that ends at `end`. Its step equals the rate window, so that each event counts once."""
     step = server.window(60)
     last = end - end % step
     return Period(last - step * max(1, int(seconds // step)), last, step)
 
 
 class Archive:
-    """Asks one server for the history of one object.
+    """Queries one server for the history of one object.
 
     Args:
-        server: Where.
-        request: Which object, and how it is measured.
+        server: The server to query.
+        request: The object and its metrics.
 
     Raises:
-        CliError: The object's overrides cannot be asked.
+        CliError: The object's signal overrides are invalid.
     """
 
     def __init__(self, server: Server, request: SignalRequest) -> None:
@@ -82,21 +82,21 @@ class Archive:
             raise CliError(str(own.error), exit_code=2)
         self._metrics = own.metrics if own is not None else self._plan.preset
         self.remarks: dict[str, None] = {}
-        """What the server says of missing data, once each."""
+        """The server's warnings about missing data, without duplicates."""
 
     def parts(self, when: Period) -> int:
-        """How many queries `read` sends."""
+        """Return the number of queries that `read` sends."""
         return sum(len(past.queries) for past in self._pasts(when)) + 2 * len(self._moments(when))
 
     def read(self, when: Period, advance: Callable[[], None]) -> History:
-        """The whole history.
+        """Read the whole history.
 
         Args:
-            when: Of it.
-            advance: Is called after each query.
+            when: The period to read.
+            advance: Called after each query.
 
         Raises:
-            CliError: The server does not answer.
+            CliError: A query failed.
         """
         client = PrometheusClient(self._server)
         try:
@@ -106,7 +106,8 @@ class Archive:
             waits = self._shares(client, self._metrics.queue_wait, when, advance)
         except QueryError as error:
             raise CliError(
-                f"{self._server.url}: {error}; if it is too slow or the answer too large, take a shorter --since"
+                f"Cannot read the history from {self._server.url}: {error}. If the query timed out or its result was "
+                "too large, use a shorter --since."
             ) from error
         finally:
             client.close()
@@ -122,7 +123,7 @@ class Archive:
         )
 
     def _learn(self, client: PrometheusClient) -> None:
-        """Write the queries as the server understands them."""
+        """Detect the server's features, and adapt the queries to them."""
         found = abilities.find(client, time.time(), self._server.timeout_seconds)
         client.punctual = found.punctual
         self._plan = plan(self._server, PRESETS[self._request.preset].metrics, [self._request], found)
@@ -147,7 +148,7 @@ class Archive:
                 arrays[name][step] = value
 
     def _pasts(self, when: Period) -> Iterator[Past]:
-        """One for each part that a server answers at once; a step's values are those at its end."""
+        """Split the period into ranges that fit one query. Each step gets the values at its end."""
         length = POINTS_IN_QUERY * when.step_seconds
         first = when.start + when.step_seconds
         while first <= when.end:
@@ -156,7 +157,7 @@ class Archive:
             first = last + when.step_seconds
 
     def _moments(self, when: Period) -> list[tuple[float, int]]:
-        """(end, length in seconds) of the parts whose histograms are asked for: days, or one part that is shorter."""
+        """Return (end, length in seconds) of the histogram queries: whole days, or one shorter range."""
         count = max(1, round((when.end - when.start) / DAY_SECONDS))
         length = int((when.end - when.start) / count)
         return [(when.end - index * length, length) for index in range(count)]
@@ -164,7 +165,7 @@ class Archive:
     def _shares(
         self, client: PrometheusClient, metric: Metric | None, when: Period, advance: Callable[[], None]
     ) -> distribution.Shares:
-        """The distribution of a histogram; where its buckets changed, that of the newest ones."""
+        """Return the distribution of a histogram. If its buckets changed, use only the newest layout."""
         found = []
         for end, length in self._moments(when):
             if metric is not None:

@@ -1,4 +1,4 @@
-"""What `agentscaler backtest` does; apart from its options, since this needs the optional extra."""
+"""The implementation of `agentscaler backtest`. It is separate from the options because it needs the optional extra."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from agentscaler.cli.cluster import CliError
 from agentscaler.cli.comparison_output import bar, screen, table, writable, write_report, write_rows
 from agentscaler.cli.formatting import clock
 from agentscaler.cli.manifest import policy_of, read_manifest
+from agentscaler.cli.simulate_variant import routing_note
 from agentscaler.core.policy import Mode, Policy
 from agentscaler.frameworks import choices
 from agentscaler.signals.request import SignalRequest, overrides_of
@@ -25,15 +26,17 @@ from agentscaler.simulate.model import ServiceModel, Variant, Workers
 from agentscaler.simulate.report import Course, Report
 from agentscaler.simulate.score import Row
 from agentscaler.simulate.steps import Steps, joined
+from agentscaler.simulate.world import TooManyPodsError
 
 NO_LIMIT_BYTES: Final = 2**50
 MOST_REQUESTS: Final = 20_000_000
-"""In one piece: some 150 bytes each."""
+"""Limit for one uninterrupted period. Each request takes about 150 bytes."""
 
 
 def run(
     of: Service,
     where: Server,
+    base: Variant,
     *,
     seconds: float,
     end: float,
@@ -42,50 +45,55 @@ def run(
     json_file: str | None,
     report: Path | None,
 ) -> None:
-    """Read the history, simulate what is known of it, print the table, write the files.
+    """Read the history, simulate the periods with complete metrics, print the table and write the output files.
 
     Args:
         of: The service.
-        where: The server with its history.
-        seconds: How far back from `end`.
-        end: Unix seconds.
-        changed: A manifest to compare with.
-        seeds: How many draws.
-        json_file: For the rows; `-` is standard output.
-        report: For the HTML file.
+        where: The server that holds its history.
+        base: A variant with the routing to simulate.
+        seconds: Length of the period.
+        end: End of the period, in Unix seconds.
+        changed: A manifest to compare with the current one.
+        seeds: Number of seeds.
+        json_file: File for the result rows; `-` is standard output.
+        report: File for the HTML report.
 
     Raises:
-        CliError: Something cannot be read, or nothing is known.
+        CliError: An input cannot be read, or the period has no usable metrics.
     """
     writable(json_file, report)
     policies = _policies(of, changed)
     archive, when = Archive(where, _request(of)), period(where, end, seconds)
     with bar(archive.parts(when)) as shown:
-        shown.tell("history")
+        shown.describe("history")
         history = archive.read(when, shown.advance)
     spans = judged(history)
     if not spans:
-        raise CliError(_nothing(history, when, of))
+        raise CliError(_no_history_message(history, when, of))
     if (requests := most_requests(history, spans)) > MOST_REQUESTS:
         raise CliError(
-            f"{requests / 1e6:.0f} million requests without a hole are too many to simulate one by one: take a --since "
-            f"that is {requests / MOST_REQUESTS:.1f} times shorter",
+            f"The history has {requests / 1e6:.0f} million consecutive requests, which is too many to simulate. Use a "
+            f"--since that is {requests / MOST_REQUESTS:.1f} times shorter.",
             exit_code=2,
         )
-    variant, learned = _variant(of, history, where)
-    rows, courses = _simulate(of, history, spans, policies, variant=variant, seeds=seeds, plots=report is not None)
+    variant, learned = _variant(of, history, where, base)
+    try:
+        rows, courses = _simulate(of, history, spans, policies, variant=variant, seeds=seeds, plots=report is not None)
+    except TooManyPodsError as error:
+        raise CliError(str(error), exit_code=2) from error
     notes = [
         *_notes(history, spans, when, seeds),
-        *_as_it_was(of, history),
+        *_actual(of, history),
         *_left_out(policies),
         *learned,
-        *(f"Prometheus says: {each}." for each in archive.remarks),
+        routing_note(variant),
+        *(f"Prometheus warning: {each}." for each in archive.remarks),
     ]
-    people = screen(json_file)
+    output = screen(json_file)
     for note in notes:
-        people.print(note, style="dim")
-    people.print()
-    people.print(table(rows))
+        output.print(note, style="dim")
+    output.print()
+    output.print(table(rows))
     if json_file is not None:
         write_rows(json_file, rows)
     if report is not None:
@@ -93,15 +101,15 @@ def run(
 
 
 def _policies(of: Service, changed: Path | None) -> dict[str, Policy | None]:
-    """What is compared, by name; None stands for the HPA."""
-    found: dict[str, Policy | None] = {"agentscaler": _driving(of.policy), "hpa-inflight": None}
+    """Return the policies to compare, by name. None stands for the HPA."""
+    found: dict[str, Policy | None] = {"agentscaler": _as_active(of.policy), "hpa-inflight": None}
     if changed is not None:
-        found[changed.name] = _driving(policy_of(read_manifest(changed, of.name)))
+        found[changed.name] = _as_active(policy_of(read_manifest(changed, of.name)))
     return found
 
 
 def _contestants(of: Service, policies: Mapping[str, Policy | None], started_at: float) -> list[Contestant]:
-    """All of them for a load that begins at that time."""
+    """Create the contestants for a load that begins at `started_at`."""
     low, high = max(of.policy.replicas.min, 1), of.policy.replicas.max
     return [
         Contestant(name, lambda _: Hpa(minimum=low, maximum=high))
@@ -111,8 +119,8 @@ def _contestants(of: Service, policies: Mapping[str, Policy | None], started_at:
     ]
 
 
-def _driving(policy: Policy) -> Policy:
-    """The policy as if it were in force: what only recommends today acts here."""
+def _as_active(policy: Policy) -> Policy:
+    """Return the policy with autoscaling switched on, even if it only recommends today."""
     return replace(
         policy,
         replicas=replace(policy.replicas, mode=Mode.AUTO, manual=max(policy.replicas.manual, 1)),
@@ -136,19 +144,20 @@ def _request(of: Service) -> SignalRequest:
     )
 
 
-def _variant(of: Service, history: History, where: Server) -> tuple[Variant, list[str]]:
-    """The laws of this very service, as far as they are known."""
+def _variant(of: Service, history: History, where: Server, base: Variant) -> tuple[Variant, list[str]]:
+    """Model this service as far as its history allows, and return notes on what was assumed."""
     wait = of.policy.objectives.queue_wait
-    base = replace(
+    model = replace(
         ServiceModel(),
         workers=of.policy.workers.initial or ServiceModel().workers,
         late_after_seconds=wait.target_seconds if wait is not None else ServiceModel().late_after_seconds,
         grace_seconds=of.grace_seconds,
         cpu_limit_cores=inf,
     )
-    law = laws(history, base)
+    law = laws(history, model)
     free = of.policy.workers.mode is Mode.AUTO and law.memory_known
-    variant = Variant(
+    variant = replace(
+        base,
         workers=Workers.FREE if free else Workers.FROZEN,
         scrape_seconds=float(where.scrape_interval_seconds),
         memory_limit_bytes=of.memory_limit_bytes or NO_LIMIT_BYTES,
@@ -157,8 +166,8 @@ def _variant(of: Service, history: History, where: Server) -> tuple[Variant, lis
     )
     limit = of.memory_limit_bytes
     pods = (
-        f"Pods become ready after {of.start_up_seconds:.0f} s and have {of.grace_seconds:.0f} s to finish their runs; "
-        + (f"their memory limit is {limit / 2**20:.0f} MiB." if limit else "they have no memory limit.")
+        f"Pods become ready after {of.start_up_seconds:.0f} s and have {of.grace_seconds:.0f} s to finish their runs. "
+        + (f"Their memory limit is {limit / 2**20:.0f} MiB." if limit else "They have no memory limit.")
     )
     return variant, [*law.notes, pods]
 
@@ -184,7 +193,7 @@ def _simulate(
                 load = trace(history, span, seed)
                 contestants = _contestants(of, policies, history.started_at + span.first * step)
                 for done in compare(
-                    load, contestants, variant, seed, with_steps=plots and seed == 0, started=shown.tell
+                    load, contestants, variant, seed, with_steps=plots and seed == 0, started=shown.describe
                 ):
                     found[done.row.policy].append(done.row)
                     if done.steps is not None:
@@ -200,57 +209,59 @@ def _simulate(
 
 
 def _holes(history: History, spans: Sequence[Span]) -> list[tuple[float, float]]:
-    """What lies between the judged spans, in seconds since the start."""
+    """Return the gaps between the simulated spans, in seconds since the start."""
     edges = [0, *(edge for span in spans for edge in (span.first, span.last)), len(history)]
     pairs = zip(edges[::2], edges[1::2], strict=True)
     return [(first * history.step_seconds, last * history.step_seconds) for first, last in pairs if last > first]
 
 
 def _notes(history: History, spans: Sequence[Span], when: Period, seeds: int) -> list[str]:
-    """What was judged, and what was not."""
+    """Say which periods were simulated and which were not."""
     step = history.step_seconds
     hours, whole = sum(span.steps for span in spans) * step / 3600.0, len(history) * step / 3600.0
     judged_part = (
-        f"{clock(when.start)} to {clock(when.end)}: {hours:.1f} of {whole:.1f} hours are known well enough to be "
-        f"judged, and only these count; {seeds} draws of the moment and duration of each run."
+        f"{clock(when.start)} to {clock(when.end)}: {hours:.1f} of {whole:.1f} hours have complete metrics, and "
+        f"only those are simulated. Arrival times and run durations are drawn with {seeds} seed{'s' * (seeds > 1)}."
     )
     notes = [judged_part]
     holes = _holes(history, spans)
     for first, last in holes[:10]:
-        notes.append(f"Not judged: {clock(when.start + first)} to {clock(when.start + last)}.")
+        notes.append(f"Not simulated: {clock(when.start + first)} to {clock(when.start + last)}.")
     if len(holes) > 10:
-        notes.append(f"Not judged: {len(holes) - 10} more parts.")
+        notes.append(f"Not simulated: {len(holes) - 10} more periods.")
     refusing = float((history.refused_by_breaker > 0).sum()) * step / 60.0
     if refusing:
         notes.append(
-            f"In {refusing:.0f} minutes open breakers refused runs: how much came then is not known, and taken as what "
-            "was let through."
+            f"Open circuit breakers rejected runs for {refusing:.0f} minutes. The true demand in that time is unknown, "
+            "so only the admitted runs are simulated."
         )
     if not history.durations:
-        notes.append("No histogram of durations: they are drawn from those of measured model calls, around the mean.")
+        notes.append(
+            "There is no duration histogram. Durations follow typical model calls, scaled to the measured mean."
+        )
     return notes
 
 
-def _as_it_was(of: Service, history: History) -> list[str]:
-    """What really happened, to compare with."""
+def _actual(of: Service, history: History) -> list[str]:
+    """Say what really happened, for comparison."""
     wait = of.policy.objectives.queue_wait
     target = wait.target_seconds if wait is not None else ServiceModel().late_after_seconds
     late = history.waited_longer_percent(target)
-    waited = "how long runs waited is not known" if late is None else f"{late:.2f} % of runs waited over {target:g} s"
-    return [f"As it was: {history.replica_hours:.1f} replica-hours in the known time, and {waited}."]
+    waited = "queue waits are unknown" if late is None else f"{late:.2f} % of runs waited over {target:g} s"
+    return [f"Actual: {history.replica_hours:.1f} replica-hours in the time with metrics, and {waited}."]
 
 
 def _left_out(policies: Mapping[str, Policy | None]) -> list[str]:
     if any(policy is not None and policy.replicas.external_target is not None for policy in policies.values()):
-        return ["External demand is not in this history: what it asked for is left out."]
+        return ["External demand is not part of the history, so the simulation ignores it."]
     return []
 
 
-def _nothing(history: History, when: Period, of: Service) -> str:
+def _no_history_message(history: History, when: Period, of: Service) -> str:
     where = f"{of.label} between {clock(when.start)} and {clock(when.end)}"
     if not history.known.any():
         return (
-            f"Prometheus knows nothing of {where}: is it the right server, did it scrape the pods of Deployment "
-            f"{of.workload} then, and does it keep data for so long?"
+            f"Prometheus has no metrics for {where}. Check that this is the right server, that it scraped the pods of "
+            f"Deployment {of.workload} at that time, and that its retention covers the period."
         )
-    return f"no quarter of an hour of {where} is known without a hole and with a run in it: take a longer --since"
+    return f"The history of {where} has no 15 minutes with complete metrics and at least one run. Use a longer --since."

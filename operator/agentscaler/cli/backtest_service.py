@@ -1,4 +1,4 @@
-"""The service whose past is replayed: its object, its pods, and the Prometheus that watched it."""
+"""The service to backtest: its AgentDeployment, its pods, and the Prometheus server that monitored it."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ TIMEOUT_SECONDS: Final = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """One object as the cluster has it, and what of its pods matters here."""
+    """An AgentDeployment from the cluster, and the properties of its pods that the simulation needs."""
 
     namespace: str
     name: str
@@ -38,22 +38,22 @@ class Service:
     workload: str
     """Name of the Deployment."""
     container: str
-    """Of the agent."""
+    """Name of the agent container."""
     memory_limit_bytes: int | None
     grace_seconds: float
     start_up_seconds: float
 
     @property
     def label(self) -> str:
-        """As a person writes it."""
+        """NAMESPACE/NAME."""
         return f"{self.namespace}/{self.name}"
 
 
 def service(cluster: Cluster, namespace: str, name: str) -> Service:
-    """The object, its Deployment, and what the operator has learned of its start-up.
+    """Read the object, its Deployment, and the pod startup time that the operator has learned.
 
     Raises:
-        CliError: There is none, or its spec is not valid.
+        CliError: The object does not exist, or its spec is invalid.
     """
     body = cluster.get(namespace, name)
     spec = spec_of(body)
@@ -63,7 +63,7 @@ def service(cluster: Cluster, namespace: str, name: str) -> Service:
         container = choices.container(spec) or live.deployment.agent(settings_name(project(body)))
         limit = replace(live, container=container).target(restart_delivery=False).memory_limit_bytes
         grace = live.deployment.grace_seconds
-    else:  # its template tells what pods it is going to have
+    else:  # There is no Deployment yet, so use the object's template.
         pods = (body["spec"].get("template") or {}).get("spec") or {}
         container = choices.container(spec) or ""
         agent: dict[str, Any] = next((each for each in pods.get("containers") or () if each["name"] == container), {})
@@ -82,16 +82,16 @@ def service(cluster: Cluster, namespace: str, name: str) -> Service:
 
 
 def server(url: str | None, config: Path | None, of: Service, scrape_seconds: int) -> Server:
-    """Which Prometheus to ask.
+    """Choose the Prometheus server.
 
     Args:
-        url: As the user gave it; comes before the file.
+        url: The URL that the user passed. It takes precedence over the file.
         config: The operator's settings file.
         of: The service, which may name one of the file's servers.
-        scrape_seconds: For a server that is given by its URL.
+        scrape_seconds: The scrape interval of a server that is given by URL.
 
     Raises:
-        CliError: None is given, or it cannot be used.
+        CliError: No server is given, or its settings are invalid.
     """
     try:
         if url is not None:
@@ -102,15 +102,15 @@ def server(url: str | None, config: Path | None, of: Service, scrape_seconds: in
     name = choices.server(of.spec)
     if name not in servers:
         raise CliError(
-            f"no Prometheus server named {name!r} is known here: give --prometheus URL, or the operator's settings "
-            "file with --config FILE",
+            f"No Prometheus server named {name!r} is configured. Pass --prometheus URL, or the operator's settings "
+            "file with --config FILE.",
             exit_code=2,
         )
     return replace(servers[name], timeout_seconds=max(servers[name].timeout_seconds, TIMEOUT_SECONDS))
 
 
 def _live(cluster: Cluster, namespace: str, workload: str) -> LiveState | None:
-    """The Deployment with the limits that its pods have, or those of its template; None where it cannot be read."""
+    """Read the Deployment with the limits of its pods, or else of its template. Return None if that fails."""
     try:
         deployment = deployment_facts(cluster.raw(DEPLOYMENTS.path(namespace, workload)))
     except KubeError:

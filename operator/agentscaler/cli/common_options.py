@@ -1,4 +1,4 @@
-"""What several commands share: options that mean the same everywhere, and how they fail."""
+"""Options and error handling that several commands share."""
 
 from __future__ import annotations
 
@@ -15,45 +15,58 @@ from agentscaler.cli.operator_records import DEFAULT_SERVICE
 
 
 class Output(StrEnum):
-    """Forms of output for programs."""
+    """Machine-readable output formats."""
 
     JSON = "json"
 
 
 Kubeconfig = Annotated[
-    str | None, typer.Option("--kubeconfig", metavar="FILE", help="Default: the cluster's own, KUBECONFIG, ~/.kube.")
+    str | None,
+    typer.Option(
+        "--kubeconfig",
+        metavar="FILE",
+        help="Kubeconfig file. Default: in-cluster credentials, then KUBECONFIG, then ~/.kube/config.",
+    ),
 ]
 Namespace = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Default: that of the current context.", show_default=False)
+    str | None,
+    typer.Option(
+        "--namespace", "-n", help="Namespace. Default: the namespace of the current context.", show_default=False
+    ),
 ]
-OutputForm = Annotated[Output | None, typer.Option("--output", "-o", help="json: for programs.")]
+OutputForm = Annotated[Output | None, typer.Option("--output", "-o", help="Machine-readable output format.")]
 OperatorUrl = Annotated[
     str | None,
-    typer.Option(envvar="AGENTSCALER_URL", help="The operator's own URL, where its Service cannot be reached."),
+    typer.Option(
+        envvar="AGENTSCALER_URL", help="URL of the operator. Use it if the operator's Service is not reachable."
+    ),
 ]
 OperatorService = Annotated[
-    str, typer.Option(envvar="AGENTSCALER_SERVICE", metavar="NAMESPACE/NAME:PORT", help="The operator's Service.")
+    str,
+    typer.Option(
+        envvar="AGENTSCALER_SERVICE", metavar="NAMESPACE/NAME:PORT", help="Service through which to reach the operator."
+    ),
 ]
 SERVICE = DEFAULT_SERVICE
 
 
 T = TypeVar("T")
 SILENT_SECONDS = 1.5
-"""After so long a person wants to see something."""
+"""How long a command waits for the operator before it prints what it already knows."""
 NOT_YET = "the operator has not answered yet"
 
 
 def answered(ask: Callable[[], T], meanwhile: Callable[[], None] | None) -> tuple[T, bool]:
-    """What `ask` returns, or raises, and whether `meanwhile` has told what is known already, since it took long."""
+    """Call `ask`, and call `meanwhile` if that is slow. Return the result and whether `meanwhile` was called."""
     with ThreadPoolExecutor(1) as pool:
         asked = pool.submit(ask)
-        told = meanwhile is not None and bool(wait([asked], SILENT_SECONDS).not_done)
-        if told and meanwhile is not None:
+        shown = meanwhile is not None and bool(wait([asked], SILENT_SECONDS).not_done)
+        if shown and meanwhile is not None:
             meanwhile()
-        return asked.result(), told
+        return asked.result(), shown
 
 
 def fail(error: CliError) -> NoReturn:
-    """Tell a person what to mend, and end with the error's exit code."""
+    """Print the error and exit with its exit code."""
     print(f"agentscaler: {error}", file=sys.stderr)
     sys.exit(error.exit_code)

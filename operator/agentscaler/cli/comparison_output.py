@@ -1,4 +1,4 @@
-"""What `simulate` and `backtest` share: policies by name, a bar, a table, and files of rows and plots."""
+"""What `simulate` and `backtest` share: policy names, the progress bar, the table and the output files."""
 
 from __future__ import annotations
 
@@ -31,14 +31,16 @@ _COLUMNS: Final = (
     ("oom_kills", "OOM KILLS"),
     ("lost_percent", "LOST %"),
     ("wasted_calls_percent", "WASTED %"),
+    ("p95_seconds", "P95 S"),
+    ("failed_percent", "FAILED %"),
 )
 
 
 def contestants(names: Sequence[str]) -> list[Contestant]:
-    """The policies that a person named; the usual ones for none.
+    """Return the policies that the user named, or the default ones.
 
     Raises:
-        CliError: One of them is not known.
+        CliError: A policy is unknown.
     """
     if not names:
         return usual()
@@ -52,24 +54,24 @@ def contestants(names: Sequence[str]) -> list[Contestant]:
 
 
 class Bar:
-    """A progress bar on standard error; nothing where that is no terminal."""
+    """A progress bar on standard error. It is hidden unless that is a terminal."""
 
     def __init__(self, progress: Progress, total: int) -> None:
         self._progress = progress
         self._task = progress.add_task("", total=total)
 
-    def tell(self, what: str) -> None:
-        """Say what is being done."""
+    def describe(self, what: str) -> None:
+        """Show what is in progress."""
         self._progress.update(self._task, description=what)
 
     def advance(self) -> None:
-        """One part is done."""
+        """Mark one step as done."""
         self._progress.advance(self._task)
 
 
 @contextmanager
 def bar(total: int) -> Iterator[Bar]:
-    """A bar for so many parts; it goes away at the end."""
+    """Show a progress bar with `total` steps until the block ends."""
     columns = (
         TextColumn("{task.description}"),
         BarColumn(),
@@ -84,7 +86,7 @@ def bar(total: int) -> Iterator[Bar]:
 
 
 def table(rows: Sequence[Mapping[str, Any]]) -> Table:
-    """Means over the seeds, a line for each trace and policy."""
+    """Return a table with one line per trace and policy, holding means over the seeds."""
     lines = means(rows)
     outages = any(line["outages"] for line in lines)
     shown = [
@@ -102,14 +104,14 @@ def table(rows: Sequence[Mapping[str, Any]]) -> Table:
 
 
 def screen(json_file: str | None) -> Console:
-    """Where people read: not where the rows go."""
+    """Return the console for human-readable output: standard error if the JSON goes to standard output."""
     if json_file != "-":
         return console()
     return Console(stderr=True, width=None if sys.stderr.isatty() else PIPE_WIDTH, highlight=False, markup=False)
 
 
 def write_rows(file: str, rows: Sequence[Mapping[str, Any]]) -> None:
-    """Rows as a JSON array, a row a line.
+    """Write the rows as a JSON array, one row per line.
 
     Raises:
         CliError: The file cannot be written.
@@ -122,32 +124,32 @@ def write_rows(file: str, rows: Sequence[Mapping[str, Any]]) -> None:
 
 
 def write_report(file: Path, report: Report) -> None:
-    """The HTML file.
+    """Write the HTML report.
 
     Raises:
-        CliError: It cannot be written.
+        CliError: The file cannot be written.
     """
     write(file, report.html())
 
 
 def write(file: Path, text: str) -> None:
-    """A text file.
+    """Write a text file.
 
     Raises:
-        CliError: It cannot be written.
+        CliError: The file cannot be written.
     """
     try:
         file.write_text(text, encoding="utf-8")
     except OSError as error:
-        raise CliError(f"{file}: {error.strerror or error}", exit_code=2) from error
+        raise CliError(f"Cannot write {file}: {error.strerror or error}.", exit_code=2) from error
 
 
 def writable(*files: str | Path | None) -> None:
-    """Find out before an hour of work that its result has nowhere to go.
+    """Check the output paths before a long simulation starts.
 
     Raises:
-        CliError: A folder does not exist.
+        CliError: A directory does not exist.
     """
     for file in files:
         if file is not None and str(file) != "-" and not Path(file).absolute().parent.is_dir():
-            raise CliError(f"{file}: its folder does not exist", exit_code=2)
+            raise CliError(f"Cannot write {file}: its directory does not exist. Create it first.", exit_code=2)

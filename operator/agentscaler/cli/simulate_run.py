@@ -1,4 +1,4 @@
-"""What `agentscaler simulate` does; apart from its options, since this needs the optional extra."""
+"""The implementation of `agentscaler simulate`. It is separate from the options because it needs the optional extra."""
 
 from __future__ import annotations
 
@@ -9,13 +9,16 @@ from typing import Any, Final
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.comparison_output import Bar, bar, contestants, screen, table, writable, write_report, write_rows
+from agentscaler.cli.simulate_options import ServiceOptions
+from agentscaler.cli.simulate_variant import agent_notes, for_trace, routing_note, variant_of
 from agentscaler.simulate.compare import Contestant, compare, hindsight, recording, traces
 from agentscaler.simulate.hindsight import GATE_PERCENT, LIMITS, Pair
-from agentscaler.simulate.model import MemoryLaw, StartUp, Variant, Workers
+from agentscaler.simulate.model import Variant
 from agentscaler.simulate.recording import Recording, Trace
 from agentscaler.simulate.report import Course, Report
 from agentscaler.simulate.synthetic import SHAPES
 from agentscaler.simulate.trace import TraceError
+from agentscaler.simulate.world import TooManyPodsError
 
 MOST_NAMED: Final = 3
 
@@ -23,39 +26,31 @@ MOST_NAMED: Final = 3
 def run(
     sources: Sequence[str],
     policies: Sequence[str],
+    options: ServiceOptions,
     *,
     scale: float,
     seeds: int,
-    scrape_seconds: float,
-    freeze: bool,
-    memory: str,
-    startup: str,
-    outages: bool,
     pairs: bool,
     json_file: str | None,
     report: Path | None,
 ) -> None:
-    """Simulate, print the table, write the files.
+    """Run the simulations, print the table and write the output files.
 
     Args:
         sources: Trace files, or `synthetic:NAME`.
-        policies: Names or manifests.
-        scale: Share of the requests.
-        seeds: How many, from 0.
-        scrape_seconds: Prometheus' interval.
-        freeze: Whether workers stay as they are.
-        memory: Name of the law.
-        startup: Name of the law.
-        outages: Whether the provider fails at times.
-        pairs: Whether to look for the best fixed pair of each trace.
-        json_file: For the rows; `-` is standard output.
-        report: For the HTML file.
+        policies: Policy names or manifest files.
+        options: The simulated service.
+        scale: Factor for the load.
+        seeds: Number of seeds, starting at 0.
+        pairs: Whether to search for the best fixed pair on each trace.
+        json_file: File for the result rows; `-` is standard output.
+        report: File for the HTML report.
 
     Raises:
-        CliError: A file, a name or a value cannot be used.
+        CliError: A file, a name or a value is invalid.
     """
     writable(json_file, report)
-    variant = _variant(scrape_seconds, freeze=freeze, memory=memory, startup=startup, outages=outages)
+    service = variant_of(options)
     chosen, recordings = contestants(policies), [_recording(source) for source in dict.fromkeys(sources)]
     rows: list[dict[str, Any]] = []
     courses: list[Course] = []
@@ -66,29 +61,39 @@ def run(
             for found in recordings:
                 for seed in range(seeds):
                     for trace in traces(found, seed=seed, scale=scale):
+                        variant = for_trace(service, options, trace.duration_seconds)
                         plots = report is not None and seed == 0
                         if pairs and trace.name not in found_pairs:
-                            tell = partial(_told, shown, trace.name)
+                            progress = partial(_show_progress, shown, trace.name)
                             found_pairs[trace.name] = hindsight(
-                                trace, variant, seed, started=tell, advance=shown.advance
+                                trace, variant, seed, started=progress, advance=shown.advance
                             )
                         pair = found_pairs.get(trace.name)
                         course = _cell(trace, chosen, variant, seed, rows=rows, plots=plots, shown=shown, pair=pair)
                         courses += [course] if plots else []
-        except TraceError as error:
+        except (TraceError, TooManyPodsError) as error:
             raise CliError(str(error), exit_code=2) from error
-    people = screen(json_file)
-    people.print(table(rows))
-    for name, pair in found_pairs.items():
-        what = f"{pair.level} busy of {pair.limit} workers" if pair else f"none keeps {GATE_PERCENT:g} % of violations"
-        people.print(f"Best fixed pair on {name}: {what}.")
+    output = screen(json_file)
+    output.print(table(rows))
+    notes = [routing_note(service), *agent_notes(options), *(_pair_note(*each) for each in found_pairs.items())]
+    output.print()
+    for note in notes:
+        output.print(note)
     if json_file is not None:
         write_rows(json_file, rows)
     if report is not None:
         names = list(dict.fromkeys(str(row["trace"]) for row in rows))
         title = f"Simulated: {', '.join(names[:MOST_NAMED])}" + (", ..." if len(names) > MOST_NAMED else "")
-        note = f"{seeds} seed{'s' if seeds > 1 else ''}, scale {scale:g}. Plots are of seed 0."
-        write_report(report, Report(title, rows, courses, [note]))
+        note = f"{seeds} seed{'s' if seeds > 1 else ''}, scale {scale:g}. The plots show seed 0."
+        write_report(report, Report(title, rows, courses, [note, *notes]))
+
+
+def _pair_note(trace: str, pair: Pair | None) -> str:
+    if pair is None:
+        return f"Best fixed pair on {trace}: none keeps violations within {GATE_PERCENT:g} %."
+    return (
+        f"Best fixed pair on {trace}: {pair.limit} workers, and an HPA target of {pair.level} in-flight runs per pod."
+    )
 
 
 def _cell(
@@ -102,10 +107,10 @@ def _cell(
     shown: Bar,
     pair: Pair | None,
 ) -> Course:
-    """All policies on one draw of a trace; their rows go to `rows`."""
+    """Run all policies on one draw of a trace, and append their results to `rows`."""
     runs = {}
-    tell = partial(_told, shown, f"{trace.name}, seed {seed}")
-    for done in compare(trace, chosen, variant, seed, with_steps=plots, started=tell, pair=pair):
+    progress = partial(_show_progress, shown, f"{trace.name}, seed {seed}")
+    for done in compare(trace, chosen, variant, seed, with_steps=plots, started=progress, pair=pair):
         rows.append(done.row.published())
         if done.steps is not None:
             runs[done.row.policy] = done.steps
@@ -113,21 +118,8 @@ def _cell(
     return Course(trace.name, runs)
 
 
-def _told(shown: Bar, where: str, what: str) -> None:
-    shown.tell(f"{where}: {what}")
-
-
-def _variant(scrape_seconds: float, *, freeze: bool, memory: str, startup: str, outages: bool) -> Variant:
-    try:
-        return Variant(
-            workers=Workers.FROZEN if freeze else Workers.FREE,
-            memory=MemoryLaw(memory),
-            startup=StartUp(startup),
-            outages=outages,
-            scrape_seconds=scrape_seconds,
-        )
-    except ValueError as error:
-        raise CliError(f"{error}: --memory is typical or heavy, --startup fixed or lognormal", exit_code=2) from error
+def _show_progress(shown: Bar, where: str, what: str) -> None:
+    shown.describe(f"{where}: {what}")
 
 
 def _recording(source: str) -> Recording:
@@ -137,4 +129,4 @@ def _recording(source: str) -> Recording:
         raise CliError(str(error), exit_code=2) from error
     except KeyError as error:
         known = ", ".join(SHAPES)
-        raise CliError(f"{source}: no synthetic load has that name; there are {known}", exit_code=2) from error
+        raise CliError(f"Unknown synthetic load {source!r}. Use one of: {known}.", exit_code=2) from error

@@ -1,4 +1,4 @@
-"""Imports what needs the optional extra `simulate`, or says how to install it."""
+"""Import the modules that need the optional extra `simulate`, or explain how to install it."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ PACKAGES: Final = frozenset({"numpy", "numba", "llvmlite", "plotly"})
 
 
 def extra(module: str) -> ModuleType:
-    """A module that needs the optional extra.
+    """Import a module that needs the optional extra.
 
     Raises:
-        CliError: The extra is not installed; the text says how to.
+        CliError: The extra is not installed.
     """
     try:
         return importlib.import_module(module)
@@ -24,6 +24,7 @@ def extra(module: str) -> ModuleType:
         if package not in PACKAGES:
             raise
         raise CliError(
-            f"{package} is not installed: this command needs the extra, pip install '.[simulate]' in a clone",
+            f"{package} is not installed. This command needs the simulate extra: run pip install '.[simulate]' in a "
+            "clone of the repository.",
             exit_code=2,
         ) from error

@@ -190,20 +190,18 @@ def laws(history: History, base: ServiceModel) -> Laws:
     if len(workers):
         base = replace(base, workers=int(np.median(workers)))
     else:
-        notes.append(f"The pods report no worker limit: {base.workers} are taken for granted.")
+        notes.append(f"The pods report no worker limit, so the simulation assumes {base.workers} workers.")
     line = _memory_line(history)
     if line is None:
-        notes.append(
-            "Memory per run cannot be told from the history: workers stay as they are, and no run is killed for memory."
-        )
+        notes.append("The history does not show the memory use per run, so workers stay fixed and no pod is OOMKilled.")
         nothing: dict[str, Any] = dict.fromkeys(_OF_A_RUN, LEAST_RUN_MB)
         return Laws(replace(base, base_mb=0.0, **nothing), memory_known=False, notes=tuple(notes))
     pod, run = line
     scale = run / base.run_mb
     scaled: dict[str, Any] = {name: getattr(base, name) * scale for name in _OF_A_RUN}
     notes.append(
-        f"Memory as the pods reported it: {pod:.0f} MB and {run:.0f} MB for each run; how far a run rises above its "
-        "mean is not in the history and taken from measured agents."
+        f"Measured memory: {pod:.0f} MB per pod plus {run:.0f} MB per run. The history does not show the peaks of "
+        "individual runs, so they follow those of typical agents."
     )
     return Laws(replace(base, base_mb=pod, **scaled), memory_known=True, notes=tuple(notes))
 

@@ -1,15 +1,15 @@
-"""The circuit breaker of each pod, as docs/contract.md says it."""
+"""The circuit breaker of each pod, as the agent contract specifies it."""
 
 from __future__ import annotations
 
 from agentscaler.simulate import state as c
-from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.compiled import compiled, inlined
 from agentscaler.simulate.state import State
 
 
-@compiled
+@inlined
 def admits(s: State, p: int, t: float) -> bool:
-    """Whether the breaker of pod `p` lets a run through now. An open one whose wait is over turns half-open."""
+    """Return whether the breaker of pod `p` admits a run. An open breaker whose wait is over becomes half-open."""
     if s.pod_ints[p, c.BREAKER] == c.CLOSED:
         return True
     if s.pod_ints[p, c.BREAKER] == c.OPEN:
@@ -24,7 +24,7 @@ def admits(s: State, p: int, t: float) -> bool:
 
 @compiled
 def breaker_state(s: State, p: int, t: float) -> int:
-    """What the pod exports: an open breaker whose wait is over is half-open."""
+    """Return the state that the pod exports. An open breaker whose wait is over counts as half-open."""
     if s.pod_ints[p, c.BREAKER] == c.OPEN and t >= s.pods[p, c.OPEN_UNTIL]:
         return c.HALF_OPEN
     return int(s.pod_ints[p, c.BREAKER])
@@ -32,7 +32,7 @@ def breaker_state(s: State, p: int, t: float) -> int:
 
 @compiled
 def reset_breaker(s: State, p: int) -> None:
-    """Closed, with an empty window."""
+    """Close the breaker and clear its window."""
     s.pod_ints[p, c.BREAKER] = c.CLOSED
     s.pod_ints[p, c.CALLS] = 0
     s.pod_ints[p, c.CALLS_BAD] = 0
@@ -40,7 +40,7 @@ def reset_breaker(s: State, p: int) -> None:
 
 @compiled
 def open_breaker(s: State, p: int, t: float) -> None:
-    """Refuse for as long as the settings say."""
+    """Open the breaker for the configured wait."""
     reset_breaker(s, p)
     s.pod_ints[p, c.BREAKER] = c.OPEN
     s.pods[p, c.OPEN_UNTIL] = t + s.breaker[c.OPEN_FOR]
@@ -55,7 +55,7 @@ def _forget(s: State, p: int) -> None:
 
 @compiled
 def record_call(s: State, p: int, t: float, bad: bool, trial: bool) -> None:
-    """Count one call that ended."""
+    """Record a finished call."""
     if s.breaker[c.THRESHOLD] <= 0:
         return
     state = s.pod_ints[p, c.BREAKER]

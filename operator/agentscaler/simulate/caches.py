@@ -1,4 +1,4 @@
-"""The cache of each pod: least recently used goes first, and it starts cold."""
+"""The LRU cache of each pod, which starts empty."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ NOT_HELD = -1
 
 @compiled
 def has_cache(s: State, p: int) -> bool:
-    """Whether caches are simulated, and for this pod."""
+    """Return whether a cache is simulated for this pod."""
     return bool(s.constants[c.ITEM_MB] > 0 and p < s.newer.shape[0])
 
 
 @compiled
 def holds(s: State, p: int, r: int) -> bool:
-    """Whether the pod holds the first item of request `r`."""
+    """Return whether the pod caches the first item of request `r`."""
     first = s.item_offsets[r]
     if not has_cache(s, p) or first == s.item_offsets[r + 1]:
         return False
@@ -26,7 +26,7 @@ def holds(s: State, p: int, r: int) -> bool:
 
 @compiled
 def clear_cache(s: State, p: int) -> None:
-    """A pod that starts has nothing. The last place of the lists is their end, both ways."""
+    """Empty the pod's cache. The last index of the linked lists is their sentinel in both directions."""
     s.pods[p, c.CACHE_MB] = 0.0
     if not has_cache(s, p):
         return
@@ -48,7 +48,7 @@ def _take_out(s: State, p: int, item: int) -> None:
 
 @compiled
 def shrink_cache(s: State, p: int) -> None:
-    """Keep within the limit that is in force."""
+    """Evict items until the cache is within its current limit."""
     if not has_cache(s, p):
         return
     end = s.newer.shape[1] - 1
@@ -59,9 +59,9 @@ def shrink_cache(s: State, p: int) -> None:
 
 @compiled
 def look_up(s: State, p: int, r: int) -> float:
-    """Input tokens that the cache spares request `r`: those of the leading items that are held.
+    """Return the input tokens that the cache saves for request `r`: those of its leading cached items.
 
-    All items of the request are the most recently used ones afterwards.
+    Afterwards, the request's items are the most recently used ones.
     """
     if not has_cache(s, p):
         return float(s.base_cached[r])

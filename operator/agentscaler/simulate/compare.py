@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Any, Final
 
 from agentscaler.core import policy as core
@@ -24,6 +25,8 @@ from agentscaler.simulate.workload import measured_calls
 USUAL: Final = ("agentscaler", "hpa-cpu", "hpa-inflight", "keda", "kpa")
 """Compared where nothing else is asked for."""
 SYNTHETIC: Final = "synthetic:"
+_MINIMUMS: Final = {"target": 0.01, "workers": 1, "workers_max": 1, "replicas_max": 1, "interval_seconds": 1}
+"""Lower bounds of the policy parameters that must not be 0."""
 
 
 class UnknownPolicyError(ValueError):
@@ -57,7 +60,7 @@ def contestant(text: str) -> Contestant:
     """
     kind, _, rest = text.partition(":")
     if kind not in policies.names():
-        raise UnknownPolicyError(f"no policy is called {kind!r}: there are {', '.join(policies.names())}")
+        raise UnknownPolicyError(f"Unknown policy {kind!r}. Use one of: {', '.join(policies.names())}.")
     parameters: dict[str, Any] = {}
     for part in filter(None, rest.split(",")):
         key, separator, value = part.partition("=")
@@ -66,14 +69,16 @@ def contestant(text: str) -> Contestant:
         except ValueError:
             separator = ""
         if not separator:
-            raise UnknownPolicyError(f"policy {text}: write parameters as NAME=NUMBER,NAME=NUMBER")
+            raise UnknownPolicyError(f"Invalid policy {text!r}. Write its parameters as NAME=NUMBER,NAME=NUMBER.")
+        if not (minimum := _MINIMUMS.get(key, 0)) <= number < inf:
+            raise UnknownPolicyError(f"Invalid policy {text!r}. {key} must be a finite number of at least {minimum:g}.")
         parameters[key] = int(number) if number.is_integer() else number
     if kind == "static" and not parameters:
         return Contestant(text, lambda case: Static(static_replicas(case.workload, case.variant.model)))
     try:
         policies.make(kind, **parameters)
     except TypeError as error:
-        raise UnknownPolicyError(f"policy {text}: {error}") from error
+        raise UnknownPolicyError(f"Invalid parameters in policy {text!r}: {error}.") from error
     return Contestant(text, lambda _: policies.make(kind, **parameters))
 
 
@@ -153,15 +158,15 @@ def compare(
         reference: Whether to look for what a clairvoyant pays.
         pair: The best fixed pair, where it was looked for.
     """
-    tell = started or (lambda _: None)
+    report = started or (lambda _: None)
     if reference:
-        tell("clairvoyant")
+        report("clairvoyant")
     case = _case(trace, variant, seed, reference=reference)
     if pair is not None:
-        tell("best fixed pair")
+        report("best fixed pair")
         case = replace(case, hindsight_hours=simulate(case, _fixed(pair)).replica_hours)
     for each in contestants:
-        tell(each.name)
+        report(each.name)
         policy, noted = each.make(case), Timeline() if with_steps else None
         world, actions, hours = play(case, policy, noted)
         row = score(

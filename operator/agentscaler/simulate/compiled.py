@@ -1,8 +1,8 @@
-"""Machine code for the inner loops: numba, cached outside of the work tree.
+"""Compile the inner loops with numba, and cache the machine code outside the work tree.
 
-Chosen over vectorised numpy because the queue, the pods' memory and the breakers feed back into each other from one
-event to the next: there is nothing to do side by side. A day takes about a second in here; what is left is the policy,
-which is plain Python.
+Vectorized numpy does not fit: queues, memory and breakers affect each other from one event to the next, so nothing can
+run in parallel. The kernel simulates a day in about a second. The rest of the time goes to the policy, which is plain
+Python.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _CACHED = (
 
 
 def _cache_folder() -> Path:
-    """Named after the sources: numba itself does not see that a function called from another file has changed."""
+    """Name the cache after all sources, because numba does not notice changes to a callee in another file."""
     here = Path(__file__).parent
     content = b"".join((here / name).read_bytes() for name in _CACHED if (here / name).exists())
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
@@ -45,11 +45,11 @@ def _cache_folder() -> Path:
 
 
 class CacheLocator(UserProvidedCacheLocator):
-    """The same sources find the same machine code, in whatever directory they lie."""
+    """Lets identical sources share their machine code, whichever directory they are in."""
 
     @classmethod
     def get_suitable_cache_subpath(cls, py_file: str) -> str:  # noqa: ARG003  # an override
-        """Of the cache folder: none. Numba has one for each directory of sources, and compiles a clone anew."""
+        """Use no subdirectory. By default numba uses one per source directory, and so recompiles each clone."""
         return ""
 
 
@@ -59,9 +59,18 @@ if not os.environ.get("NUMBA_CACHE_DIR"):
 
 
 def compiled(function: F) -> F:
-    """The function as machine code; compiled at its first call and kept for later processes.
+    """Compile the function at its first call, and cache the result for later processes.
 
-    Without numba's counting of references: no array is made in here, and counting took nine tenths of the time. (So
-    arrays are copied element by element: a slice assignment would want room for a copy.)
+    Numba's reference counting is off: the kernel allocates no arrays, and counting took 90 % of the time. As a result,
+    arrays must be copied element by element, because a slice assignment allocates a temporary.
     """
     return cast("F", numba.njit(**_OPTIONS)(function))
+
+
+def inlined(function: F) -> F:
+    """Compile the function like `compiled`, and inline it into its callers.
+
+    A call that is not inlined copies the descriptors of all arrays of the state. Use this for functions that run at
+    every event and are either small or called from one place.
+    """
+    return cast("F", numba.njit(**_OPTIONS, forceinline=True)(function))

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from agentscaler.simulate import state as c
-from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.compiled import inlined
 from agentscaler.simulate.state import State
 
 
-@compiled
+@inlined
 def request_draw(s: State, r: int) -> float:
     """Return the uniform draw of request `r`, which is the same under every policy."""
     return float(s.draws[0, r % c.DRAWS])
 
 
-@compiled
+@inlined
 def next_draw(s: State) -> float:
     """Return the next uniform draw for anything that does not belong to one request."""
     s.ints[c.DRAWN] += 1

@@ -63,12 +63,16 @@ def pareto(rows: Sequence[Row], palette: Mapping[str, str]) -> Figure:
         data.append(_frontier(points))
     else:
         data += [sign(name, "#777777", symbol) for name, symbol in zip(traces, cycle(SYMBOLS), strict=False)]
-    unit = "replica-hours" if any(row.get("cost_ratio") is None for row in rows) else "cost over clairvoyant"
+    unit = (
+        "replica-hours"
+        if any(row.get("cost_ratio") is None for row in rows)
+        else "cost relative to the clairvoyant schedule"
+    )
     layout = {
         "height": 460,
         "xaxis": {"title": {"text": "violations, % of requests"}, "autorangeoptions": {"include": 0}},
         "yaxis": {"title": {"text": unit}},
-        "shapes": [_gate()],
+        "shapes": [_objective_line()],
     }
     return {"data": data, "layout": layout}
 
@@ -95,7 +99,9 @@ def course(
     data = [line(_axis(some, started_at), arrivals, "load", "#555555", 1)]
     # plotly would fill a gap from side to side.
     filled = np.nan_to_num(load)
-    data.append(line(_axis(some, started_at), filled, f"load under {next(iter(short))}", "#bbbbbb", 2, fill=True))
+    data.append(
+        line(_axis(some, started_at), filled, f"concurrency under {next(iter(short))}", "#bbbbbb", 2, fill=True)
+    )
     for policy, run in short.items():
         x, colour = _axis(run, started_at), palette[policy]
         data.append(line(x, run.slots, policy, colour, 2, steps=True, group=policy, legend=True))
@@ -103,8 +109,8 @@ def course(
         data.append(line(x, per_minute, policy, colour, 3, group=policy))
         data.append(line(x, np.cumsum(run.billed_seconds) / 3600.0, policy, colour, 4, group=policy))
     outages = _outages(some)
-    data += [sign("nothing is known", GREY_BAND)] if holes else []
-    data += [sign("the provider fails", OUTAGE_BAND)] if outages else []
+    data += [sign("no metrics", GREY_BAND)] if holes else []
+    data += [sign("provider outage", OUTAGE_BAND)] if outages else []
     spans = [(*hole, GREY_BAND) for hole in holes] + [(*outage, OUTAGE_BAND) for outage in outages]
     layout: dict[str, Any] = {
         "height": 760,
@@ -146,7 +152,7 @@ def _frontier(points: Sequence[dict[str, Any]]) -> Figure:
     return {
         "type": "scatter",
         "mode": "lines",
-        "name": "nobody is better in both",
+        "name": "Pareto frontier",
         "x": [point["violation_percent"] for point in best],
         "y": [point["cost"] for point in best],
         "line": {"color": "#999999", "dash": "dot", "width": 1},
@@ -154,10 +160,10 @@ def _frontier(points: Sequence[dict[str, Any]]) -> Figure:
     }
 
 
-def _gate() -> Figure:
+def _objective_line() -> Figure:
     line = {"color": "#999999", "dash": "dash", "width": 1}
     ends = {"x0": GATE_PERCENT, "x1": GATE_PERCENT, "y0": 0, "y1": 1}
-    return {"type": "line", "yref": "paper", "line": line, "label": {"text": "1 % gate"}, **ends}
+    return {"type": "line", "yref": "paper", "line": line, "label": {"text": "1 % objective"}, **ends}
 
 
 def _axis(run: Steps, started_at: float | None) -> list[Any]:

@@ -1,4 +1,4 @@
-"""How many pods there are: orders of the scaler, and which pods go."""
+"""Scale the pods out and in, and choose which ones to terminate."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ IDLE_FIRST, NEWEST_FIRST, RANDOM = 0, 1, 2
 
 @compiled
 def _rank(s: State, p: int, mode: int) -> tuple[float, float]:
-    """Pods go in rising order: those that are not ready first, as in Kubernetes."""
+    """Rank a pod for scale-in, lowest first. As in Kubernetes, pods that are not ready go first."""
     if s.pod_ints[p, c.STATUS] == c.STARTING:
         return -1.0, -s.pods[p, c.CREATED]
     if mode == IDLE_FIRST:
@@ -27,7 +27,7 @@ def _rank(s: State, p: int, mode: int) -> tuple[float, float]:
 
 @compiled
 def resize(s: State, wanted: int, mode: int) -> None:
-    """Order pods, or let pods go: they drain, and what still runs after the grace period is lost."""
+    """Create or terminate pods. A terminating pod drains, and runs that outlast the grace period are lost."""
     t = s.world[c.NOW]
     s.ints[c.WANTED] = wanted
     have = 0
@@ -56,7 +56,7 @@ def resize(s: State, wanted: int, mode: int) -> None:
 
 @compiled
 def begin(s: State, pods: int, phase: float) -> None:
-    """Pods that are ready at once; scrapes begin at the phase."""
+    """Create the initial pods, which are ready at once, and schedule the first scrape at `phase`."""
     for _ in range(pods):
         p = create_pod(s, 0.0)
         s.ints[c.STARTS] -= 1

@@ -12,19 +12,19 @@ from agentscaler.simulate.state import Floats, Ints
 def pool_late(
     arrival: Floats, service: Floats, pods: tuple[Ints, Ints, Ints, int], limits: tuple[float, float], most_late: int
 ) -> tuple[int, float]:
-    """Serve requests first come, first served, out of one pool.
+    """Serve requests from one pool in FIFO order.
 
-    Fewer pods interrupt nothing: what runs goes on, and whole pods for it are billed until it ends.
+    A scale-in interrupts nothing: runs continue, and whole pods are billed for them until they end.
 
     Args:
-        arrival: of the requests, sorted.
-        service: how long each holds a worker.
-        pods: ready ones and billed ones in each second, zeros to work with (two more), and workers of each.
-        limits: seconds of waiting after which a request is late, and after which it gives up.
-        most_late: where the count stops.
+        arrival: sorted arrival times.
+        service: how long each request holds a worker.
+        pods: ready pods and billed pods in each second, a zeroed scratch array (two longer), and workers per pod.
+        limits: the waits in seconds after which a request is late, and after which it times out.
+        most_late: the number of late requests at which to stop.
 
     Returns:
-        Late or timed-out requests, and pod-seconds billed. The count stops at `most_late`; the bill is infinite then.
+        The number of late or timed-out requests, and the billed pod-seconds, which are infinite after an early stop.
     """
     late_after, give_up_after = limits
     ready, ordered, ends, workers = pods
@@ -57,7 +57,7 @@ def pool_late(
 
 @compiled
 def in_service(arrival: Floats, service: Floats, load: Floats) -> None:
-    """Add to `load` the mean number of requests in service in each second, if all started when they came."""
+    """Add to `load` the mean concurrency in each second, assuming that every request starts on arrival."""
     seconds = len(load)
     for i in range(len(arrival)):
         begin, end = arrival[i], min(arrival[i] + service[i], float(seconds))

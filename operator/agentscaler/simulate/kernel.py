@@ -1,4 +1,4 @@
-"""The event loop: arrivals, queues, pods, settings on their way, and scrapes, in the order of virtual time."""
+"""The event loop: processes arrivals, queues, pods, setting changes and scrapes in the order of virtual time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import numpy as np
 from agentscaler.simulate import state as c
 from agentscaler.simulate.breaker import admits, breaker_state
 from agentscaler.simulate.caches import shrink_cache
-from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.compiled import compiled, inlined
 from agentscaler.simulate.lifecycle import conclude, pass_time, share_dependency
 from agentscaler.simulate.memory import reported_memory
 from agentscaler.simulate.pods import note_wait, outage_share, pod_event, start_run
@@ -17,9 +17,9 @@ from agentscaler.simulate.state import State
 SHARED = c.MOST_PODS
 
 
-@compiled
+@inlined
 def push(s: State, q: int, r: int) -> None:
-    """Put a request into a queue, before those that came later (they are there where a pod's queue was dissolved)."""
+    """Insert a request into a queue by arrival time. A rerouted request can be older than those already queued."""
     before, after = -1, -1
     if s.queue_length[q] > 0:
         if s.arrival[s.queue_tail[q]] <= s.arrival[r]:
@@ -39,9 +39,9 @@ def push(s: State, q: int, r: int) -> None:
     s.ints[c.QUEUED_N] += 1
 
 
-@compiled
+@inlined
 def pop(s: State, q: int) -> int:
-    """Take the first request out of a queue."""
+    """Remove and return the first request of a queue."""
     r = s.queue_head[q]
     s.queue_head[q] = s.behind[r]
     s.queue_length[q] -= 1
@@ -51,7 +51,7 @@ def pop(s: State, q: int) -> int:
 
 @compiled
 def refuse(s: State, r: int, t: float) -> None:
-    """All breakers refuse the request."""
+    """Reject a request because of an open circuit breaker."""
     s.queue_counters[c.REJECTED_BREAKER] += 1
     if outage_share(s, t) == 0.0:
         s.ints[c.HEALTHY_REFUSALS] += 1
@@ -62,7 +62,7 @@ def refuse(s: State, r: int, t: float) -> None:
 
 @compiled
 def give_up(s: State, q: int, t: float) -> None:
-    """The first in the queue has waited too long."""
+    """Time out the first request of a queue."""
     r = pop(s, q)
     s.wait[r] = t - s.arrival[r]
     note_wait(s, t - s.arrival[r])
@@ -71,7 +71,7 @@ def give_up(s: State, q: int, t: float) -> None:
 
 @compiled
 def serve_own(s: State, p: int, t: float) -> None:
-    """Start what waits in a pod's own queue, as far as it has workers."""
+    """Start requests from a pod's own queue while it has free workers."""
     while s.queue_length[p] > 0 and s.pod_ints[p, c.STATUS] == c.READY:
         if s.pod_ints[p, c.BUSY] >= s.ints[c.WORKERS]:
             return
@@ -81,7 +81,7 @@ def serve_own(s: State, p: int, t: float) -> None:
         else:
             refuse(s, r, t)
     while s.queue_length[p] > 0 and s.pod_ints[p, c.STATUS] != c.READY:
-        push(s, SHARED, pop(s, p))  # a pod that died: its callers try again
+        push(s, SHARED, pop(s, p))  # The pod was killed, and its clients retry.
 
 
 @compiled
@@ -102,7 +102,7 @@ def serve(s: State, t: float) -> None:
 
 @compiled
 def reroute(s: State, p: int, t: float) -> None:
-    """The pod takes no work any more: what waited in its own queue goes to others."""
+    """Move the queue of a pod that no longer accepts runs to other pods."""
     while s.queue_length[p] > 0:
         push(s, SHARED, pop(s, p))
     serve(s, t)
@@ -110,7 +110,7 @@ def reroute(s: State, p: int, t: float) -> None:
 
 @compiled
 def scrape(s: State, t: float) -> None:
-    """What Prometheus reads of all pods that answer."""
+    """Record what Prometheus reads from all pods that have started."""
     here = s.ints[c.SCRAPES] % s.rows.shape[0]
     before = (s.ints[c.SCRAPES] - 1) % s.rows.shape[0]
     row = s.rows[here]
@@ -156,7 +156,7 @@ def scrape(s: State, t: float) -> None:
 
 @compiled
 def apply_settings(s: State, t: float) -> None:
-    """What was ordered a delivery ago is in force."""
+    """Apply the pending settings to all pods."""
     s.world[c.SETTINGS_AT] = np.inf
     s.ints[c.WORKERS] = s.ints[c.NEW_WORKERS]
     for n in range(c.BREAKER_FIELDS):
@@ -170,18 +170,18 @@ def apply_settings(s: State, t: float) -> None:
     serve(s, t)
 
 
-@compiled
+@inlined
 def arrive(s: State, t: float) -> None:
-    """The next request comes in."""
+    """Process the arrival of the next request."""
     r = s.ints[c.ARRIVED]
     s.ints[c.ARRIVED] += 1
     push(s, SHARED, r)
     serve(s, t)
 
 
-@compiled
+@inlined
 def _next_pod(s: State) -> tuple[float, int]:
-    """When something happens in a pod, and in which."""
+    """Return the time of the next pod event, and the pod."""
     at, pod = np.inf, -1
     for j in range(s.ints[c.LIVE]):
         p = s.live[j]
@@ -191,9 +191,9 @@ def _next_pod(s: State) -> tuple[float, int]:
     return at, pod
 
 
-@compiled
+@inlined
 def _next_give_up(s: State) -> tuple[float, int]:
-    """When somebody has waited too long, and in which queue."""
+    """Return the time of the next queue timeout, and the queue."""
     if s.ints[c.QUEUED_N] == 0:
         return np.inf, SHARED
     at, queue = np.inf, SHARED
@@ -207,9 +207,9 @@ def _next_give_up(s: State) -> tuple[float, int]:
     return max(at + s.constants[c.GIVE_UP_AFTER], s.world[c.NOW]), queue
 
 
-@compiled
+@inlined
 def _in_pod(s: State, p: int, t: float) -> None:
-    """Something happens in a pod; what it frees goes to those who wait."""
+    """Process a pod event, and give the capacity that it frees to queued requests."""
     pod_event(s, p, t)
     if s.pod_ints[p, c.STATUS] != c.READY and s.queue_length[p] > 0:
         reroute(s, p, t)
@@ -220,7 +220,7 @@ def _in_pod(s: State, p: int, t: float) -> None:
 
 @compiled
 def _by_the_clock(s: State, t: float) -> None:
-    """What is due at times of its own."""
+    """Process a timer: pending settings, a scrape, or the per-second statistics."""
     if t == s.world[c.SETTINGS_AT]:
         apply_settings(s, t)
     elif t == s.world[c.NEXT_SCRAPE]:
@@ -231,15 +231,15 @@ def _by_the_clock(s: State, t: float) -> None:
         s.world[c.NEXT_SECOND] += 1.0
 
 
-@compiled
+@inlined
 def _in_system(s: State) -> int:
-    """Requests that proxies of ready pods and the activator know of: not those in pods that leave."""
+    """Count the requests that Knative's activator and the proxies of ready pods see, without draining pods."""
     return int(s.ints[c.RUNNING_N] - s.ints[c.LEAVING_RUNS] + s.ints[c.QUEUED_N])
 
 
 @compiled
 def advance(s: State, until: float) -> None:
-    """Let the world run until that time."""
+    """Run the simulation up to the given time."""
     while True:
         if s.constants[c.DEPENDENCY_LIMIT] < np.inf:
             share_dependency(s)

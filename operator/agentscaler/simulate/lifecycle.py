@@ -1,4 +1,4 @@
-"""Pods come, become ready, are killed and go, with what runs in them."""
+"""The life cycle of a pod: creation, readiness, speed, OOM kills and removal."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ import numpy as np
 from agentscaler.simulate import state as c
 from agentscaler.simulate.breaker import reset_breaker
 from agentscaler.simulate.caches import clear_cache
-from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.compiled import compiled, inlined
 from agentscaler.simulate.memory import reset_memory, take_samples
 from agentscaler.simulate.routing import drop_connections
 from agentscaler.simulate.state import State
 
 UNKNOWN = c.MOST_WORKERS + 1
-"""Runs in a pod that no scrape tells yet: it does not rank as idle."""
+"""Stands for the runs of a pod that has not been scraped yet, so that it does not rank as idle."""
 
 
 @compiled
 def conclude(s: State, r: int, fate: int) -> None:
-    """A request ends otherwise than well. It counts once, and not at all where the provider fails it in any case."""
+    """Record an unsuccessful request. It is at most one violation, and none if the provider would fail it anyway."""
     s.fate[r] = fate
     if fate == c.TIMED_OUT:
         s.ints[c.TIMED_OUT_N] += 1
@@ -36,9 +36,9 @@ def conclude(s: State, r: int, fate: int) -> None:
         s.ints[c.VIOLATIONS] += 1
 
 
-@compiled
+@inlined
 def pass_time(s: State, p: int, t: float) -> None:
-    """Let the pod's own clock and its CPU counter catch up with the world."""
+    """Advance the pod's own clock, its CPU counter and its memory samples to `t`."""
     passed = t - s.pods[p, c.SEEN]
     s.pods[p, c.CLOCK] += passed * s.pods[p, c.SPEED]
     cores = min(s.pods[p, c.CPU] * s.world[c.DEPENDENCY_SPEED], s.constants[c.CPU_LIMIT])
@@ -60,9 +60,9 @@ def oldest_run(s: State, p: int, waiting: bool) -> int:
     return oldest
 
 
-@compiled
+@inlined
 def plan(s: State, p: int) -> None:
-    """Work out the pod's speed and when its next event is due."""
+    """Compute the pod's speed and the time of its next event."""
     cpu, most = s.pods[p, c.CPU], s.constants[c.CPU_LIMIT]
     s.pods[p, c.SPEED] = min(most / cpu if cpu > most else 1.0, s.world[c.DEPENDENCY_SPEED])
     first = np.inf
@@ -94,9 +94,9 @@ def share_dependency(s: State) -> None:
             plan(s, s.live[j])
 
 
-@compiled
+@inlined
 def free_slot(s: State, p: int, k: int) -> None:
-    """Take run `k` out of the pod."""
+    """Remove run `k` from the pod."""
     last = s.pod_ints[p, c.BUSY] - 1
     s.pods[p, c.MEM] -= s.slot_mem[p, k]
     if s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
@@ -119,7 +119,7 @@ def free_slot(s: State, p: int, k: int) -> None:
 
 @compiled
 def lose_runs(s: State, p: int, t: float) -> None:
-    """All runs of the pod are lost."""
+    """Fail all runs of the pod."""
     while s.pod_ints[p, c.BUSY] > 0:
         k = s.pod_ints[p, c.BUSY] - 1
         r = s.slot_ints[p, k, c.REQUEST]
@@ -130,7 +130,7 @@ def lose_runs(s: State, p: int, t: float) -> None:
 
 @compiled
 def remove_pod(s: State, p: int, t: float) -> None:
-    """The pod is gone, and so is its bill."""
+    """Remove the pod and stop billing it."""
     s.pod_ints[p, c.STATUS] = c.ABSENT
     s.world[c.BILLED] += t - s.pods[p, c.CREATED]
     j = 0
@@ -160,7 +160,7 @@ def _begin(s: State, p: int, t: float) -> None:
 
 @compiled
 def create_pod(s: State, t: float) -> int:
-    """A new pod, not ready yet; -1 when there is no room for it in the arrays."""
+    """Create a pod that is not ready yet. Return its index, or -1 if the arrays are full."""
     p = 0
     while p < c.MOST_PODS and s.pod_ints[p, c.STATUS] != c.ABSENT:
         p += 1
@@ -180,7 +180,7 @@ def create_pod(s: State, t: float) -> int:
 
 @compiled
 def become_ready(s: State, p: int, t: float) -> None:
-    """The pod takes work from now on."""
+    """Mark the pod as ready."""
     s.pod_ints[p, c.STATUS] = c.READY
     s.pods[p, c.SEEN] = t
     s.pods[p, c.READY_AT] = t
@@ -193,7 +193,7 @@ def become_ready(s: State, p: int, t: float) -> None:
 
 @compiled
 def die_of_memory(s: State, p: int, t: float) -> None:
-    """The kernel kills the container: it starts again, or the pod ends if it was leaving anyway."""
+    """OOM-kill the container. It restarts, unless the pod was already terminating."""
     s.ints[c.OOM_KILLS] += 1
     lose_runs(s, p, t)
     if s.pod_ints[p, c.STATUS] == c.DRAINING:

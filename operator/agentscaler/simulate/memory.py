@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from agentscaler.simulate import state as c
-from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.compiled import compiled, inlined
 from agentscaler.simulate.draws import next_draw
 from agentscaler.simulate.state import State
 
@@ -20,13 +20,13 @@ def reset_memory(s: State, p: int, t: float) -> None:
     s.pods[p, c.SAMPLE_AT] = t if s.constants[c.SAMPLE_EVERY] > 0 else np.inf
 
 
-@compiled
+@inlined
 def _anonymous(s: State, p: int) -> float:
     """Return the megabytes that Linux cannot reclaim."""
     return float(max(s.pods[p, c.MEM], s.pods[p, c.RETAINED_MB]) + s.pods[p, c.CACHE_MB])
 
 
-@compiled
+@inlined
 def update_memory(s: State, p: int) -> bool:
     """Account for a change in the memory of the pod's runs. Return whether the container is OOMKilled."""
     if s.constants[c.RETAINS_MEMORY] > 0:

@@ -1,4 +1,4 @@
-"""What happens inside a pod: runs start, call the provider, hold memory and CPU, and end."""
+"""Events inside a pod: runs start, call the provider, use memory and CPU, and end."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import numpy as np
 from agentscaler.simulate import state as c
 from agentscaler.simulate.breaker import record_call
 from agentscaler.simulate.caches import look_up
-from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.compiled import compiled, inlined
 from agentscaler.simulate.lifecycle import (
     become_ready,
     conclude,
@@ -26,23 +26,23 @@ from agentscaler.simulate.state import State
 LEAST_SECONDS = 0.05
 
 
-@compiled
+@inlined
 def outage_share(s: State, t: float) -> float:
-    """Share of the calls sent now that fail."""
+    """Return the share of calls sent at `t` that fail."""
     at = np.searchsorted(s.outage_begin, t, side="right") - 1
     return float(s.outage_share[at]) if at >= 0 and t < s.outage_end[at] else 0.0
 
 
-@compiled
+@inlined
 def note_wait(s: State, seconds: float) -> None:
-    """Count a wait that ended, whichever way."""
+    """Record a queue wait, however it ended."""
     s.queue_counters[c.QUEUE_WAIT + np.searchsorted(c.BOUNDS, seconds)] += 1
     s.queue_counters[c.WAIT_SUM] += seconds
 
 
-@compiled
+@inlined
 def call_outcome(s: State, r: int, t: float) -> int:
-    """What becomes of the upstream call of request `r` sent now."""
+    """Return the outcome of the provider call of request `r`, sent at `t`."""
     if s.fail_draw[r] < outage_share(s, t):
         s.ints[c.WASTED_CALLS] += 1
         return c.SERVER_ERROR if s.kind_draw[r] < 0.5 else c.HANGS
@@ -62,9 +62,9 @@ def call_outcome(s: State, r: int, t: float) -> int:
     return c.OK
 
 
-@compiled
+@inlined
 def _set_times(s: State, p: int, k: int) -> None:
-    """When the events of a new run are due, on its pod's clock."""
+    """Schedule the events of a new run on its pod's clock."""
     times, constants, now = s.slot_times[p, k], s.constants, s.pods[p, c.CLOCK]
     r, outcome = s.slot_ints[p, k, c.REQUEST], s.slot_ints[p, k, c.OUTCOME]
     if outcome == c.OK:
@@ -89,7 +89,7 @@ def _set_times(s: State, p: int, k: int) -> None:
     times[c.END] = now + after
 
 
-@compiled
+@inlined
 def _activate(s: State, p: int, k: int, t: float) -> None:
     """Give run `k` a place in the agent's pool: it calls the provider and uses CPU from now on."""
     r = s.slot_ints[p, k, c.REQUEST]
@@ -102,7 +102,7 @@ def _activate(s: State, p: int, k: int, t: float) -> None:
 
 @compiled
 def start_run(s: State, p: int, r: int, t: float) -> None:
-    """Request `r` gets a worker of pod `p`."""
+    """Give request `r` a worker of pod `p`."""
     pass_time(s, p, t)
     wait = t - s.arrival[r]
     s.wait[r] = wait
@@ -136,9 +136,9 @@ def start_run(s: State, p: int, r: int, t: float) -> None:
         plan(s, p)
 
 
-@compiled
+@inlined
 def reply_to(s: State, p: int, k: int, t: float) -> None:
-    """The upstream call of run `k` ends."""
+    """End the provider call of run `k`."""
     outcome = s.slot_ints[p, k, c.OUTCOME]
     s.slot_times[p, k, c.REPLY] = np.inf
     s.counters[p, c.CALLS_SENT] += 1
@@ -187,26 +187,26 @@ def _abandon(s: State, p: int, t: float) -> None:
     end_run(s, p, k, t, c.ABANDONED)
 
 
-@compiled
+@inlined
 def _to_peak(s: State, p: int, k: int) -> None:
-    """Run `k` takes its most memory."""
+    """Raise the memory of run `k` to its peak."""
     more = s.peak[s.slot_ints[p, k, c.REQUEST]] - s.slot_mem[p, k]
     s.slot_times[p, k, c.PEAK_ON] = np.inf
     s.slot_mem[p, k] += more
     s.pods[p, c.MEM] += more
 
 
-@compiled
+@inlined
 def _from_peak(s: State, p: int, k: int) -> None:
-    """Run `k` gives it back."""
+    """Lower the memory of run `k` to its usual level."""
     s.slot_times[p, k, c.PEAK_OFF] = np.inf
     s.pods[p, c.MEM] += s.constants[c.MEM_RUN] - s.slot_mem[p, k]
     s.slot_mem[p, k] = s.constants[c.MEM_RUN]
 
 
-@compiled
+@inlined
 def _next_in_pod(s: State, p: int, t: float) -> tuple[int, int]:
-    """The run and the kind of the event that is due; the pod's clock moves to it."""
+    """Advance the pod's clock to its next event, and return the run and the kind of that event."""
     pass_time(s, p, t)
     first, run, kind = np.inf, 0, 0
     for k in range(s.pod_ints[p, c.BUSY]):
@@ -217,7 +217,7 @@ def _next_in_pod(s: State, p: int, t: float) -> tuple[int, int]:
     return run, kind
 
 
-@compiled
+@inlined
 def _run_event(s: State, p: int, t: float) -> None:
     """Process the next event of the pod's runs."""
     k, kind = _next_in_pod(s, p, t)
@@ -231,9 +231,9 @@ def _run_event(s: State, p: int, t: float) -> None:
         end_run(s, p, k, t, c.DONE if s.slot_ints[p, k, c.OUTCOME] == c.OK else c.FAILED)
 
 
-@compiled
+@inlined
 def pod_event(s: State, p: int, t: float) -> None:
-    """Carry out the event of the pod that is due at `t`."""
+    """Process the pod's event that is due at `t`."""
     if s.pod_ints[p, c.STATUS] == c.STARTING:
         become_ready(s, p, t)
         return

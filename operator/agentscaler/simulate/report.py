@@ -25,8 +25,10 @@ COLUMNS: Final = (
     ("oom_kills", "OOM kills"),
     ("lost_percent", "lost %"),
     ("wasted_calls_percent", "wasted calls %"),
+    ("p95_seconds", "p95 latency, s"),
+    ("failed_percent", "failed %"),
 )
-_VARIANT: Final = ("workers", "memory", "startup", "outages", "scrape_seconds")
+_VARIANT: Final = ("workers", "memory", "startup", "outages", "scrape_seconds", "routing")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +66,7 @@ class Report:
         parts += [heading("Violations against cost"), figure(pareto(self.rows, palette))]
         for each in self.courses:
             plot = course(each.runs, palette, holes=each.holes, started_at=each.started_at)
-            parts += [heading(each.trace), figure(plot), _where_it_lost(each)]
+            parts += [heading(each.trace), figure(plot), _worst_minutes(each)]
         return page(self.title, parts)
 
 
@@ -85,9 +87,9 @@ def variants(rows: Iterable[Row]) -> list[str]:
     """Which variants are in the rows, in words."""
     found = dict.fromkeys(tuple(row.get(name) for name in _VARIANT) for row in rows)
     return [
-        f"workers {workers}, {memory} memory law, {startup} start-up, "
-        f"{'with' if outages else 'no'} provider outages, scraped every {scrape:g} s"
-        for workers, memory, startup, outages, scrape in found
+        f"Workers: {workers}. Memory per run: {memory}. Pod startup: {startup}. "
+        f"Provider outages: {'yes' if outages else 'no'}. Scrape interval: {scrape:g} s."
+        for workers, memory, startup, outages, scrape, _ in found
         if scrape is not None
     ]
 
@@ -102,8 +104,8 @@ def _summary(rows: Sequence[Row]) -> str:
     lines: list[list[Cell | str]] = [
         [str(row["trace"]), str(row["policy"]), *(_cell(name, row[name]) for name, _ in shown)] for row in means(rows)
     ]
-    told = note(f"{'; '.join(variants(rows))}. Figures are means over the seeds.")
-    return told + table(["trace", "policy", *(title for _, title in shown)], lines, text=(1,))
+    settings = note(" ".join([*dict.fromkeys(variants(rows)), "Values are means over the seeds."]))
+    return settings + table(["trace", "policy", *(title for _, title in shown)], lines, text=(1,))
 
 
 def _cell(name: str, value: float | None) -> Cell:
@@ -117,13 +119,13 @@ def number(value: float) -> str:
     return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
-def _where_it_lost(each: Course) -> str:
+def _worst_minutes(each: Course) -> str:
     parts = []
     for policy, timeline in each.runs.items():
         found = losses(timeline)
         total = int(timeline.violations.sum())
         if not found:
-            parts.append(f"<p>{escape(policy)} lost nothing.</p>")
+            parts.append(f"<p>{escape(policy)} had no violations.</p>")
             continue
         lines = [
             [
@@ -134,7 +136,7 @@ def _where_it_lost(each: Course) -> str:
             ]
             for loss in found
         ]
-        parts.append(heading(f"Where {policy} lost ({total} requests)", 3))
+        parts.append(heading(f"Worst minutes of {policy} ({total} violations in total)", 3))
         parts.append(table(["minute", "violations", "% of all", "reason"], lines, text=(3,)))
     return "\n".join(parts)
 

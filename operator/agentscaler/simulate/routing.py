@@ -7,7 +7,7 @@ import numpy as np
 from agentscaler.simulate import state as c
 from agentscaler.simulate.breaker import admits
 from agentscaler.simulate.caches import holds
-from agentscaler.simulate.compiled import compiled
+from agentscaler.simulate.compiled import compiled, inlined
 from agentscaler.simulate.draws import next_draw, request_draw
 from agentscaler.simulate.state import State
 
@@ -15,7 +15,7 @@ NO_POD, REJECT = -1, -2
 """Results of `route` that are not pods: the run has to wait, or a circuit breaker rejects it."""
 
 
-@compiled
+@inlined
 def _least_loaded(s: State, t: float, queued: bool) -> int:
     """Return the least loaded pod that can start a run now. With `queued`, a pod without a free worker qualifies."""
     best, lowest, ready, admitting = NO_POD, np.inf, False, False
@@ -33,7 +33,7 @@ def _least_loaded(s: State, t: float, queued: bool) -> int:
     return REJECT if best == NO_POD and ready and not admitting else best
 
 
-@compiled
+@inlined
 def _random_ready(s: State, uniform: float) -> int:
     """Return the ready pod that a uniform draw selects."""
     ready = 0
@@ -48,7 +48,7 @@ def _random_ready(s: State, uniform: float) -> int:
     return NO_POD
 
 
-@compiled
+@inlined
 def _connection(s: State, r: int) -> int:
     """Return the keep-alive connection that carries request `r`."""
     return int(request_draw(s, r) * len(s.connections))
@@ -64,7 +64,7 @@ def _connected_pod(s: State, r: int) -> int:
     return int(s.connections[connection])
 
 
-@compiled
+@inlined
 def close_if_queued(s: State, p: int, r: int) -> None:
     """Answer request `r` with `Connection: close` if the gate of pod `p` has a queue and is configured to do so."""
     if s.constants[c.CLOSE_WHEN_QUEUED] > 0 and s.queue_length[p] > 0 and s.connections[_connection(s, r)] == p:
@@ -90,7 +90,7 @@ def _session_pod(s: State, default: int, r: int, t: float) -> int:
     return default
 
 
-@compiled
+@inlined
 def route(s: State, r: int, t: float) -> int:
     """Return the pod for request `r`, `NO_POD` or `REJECT`."""
     routing = s.constants[c.ROUTING]

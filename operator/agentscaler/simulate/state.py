@@ -1,4 +1,4 @@
-"""The world's state as plain arrays, and the names of their columns."""
+"""The state of the simulation as plain arrays, and the names of their columns."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ Ints = NDArray[np.int64]
 MOST_PODS: Final = 1024
 MOST_WORKERS: Final = 64
 CACHE_PLACES: Final = 12_000_000
-"""Items of all pods' caches together; pods beyond have none."""
+"""Capacity of all pods' caches together, in items. Further pods get no cache."""
 CALL_WINDOW: Final = 512
-"""Calls that a breaker remembers at most."""
+"""Maximum number of calls that a breaker remembers."""
 LATEST_CALLS: Final = 30
-"""Of a window by time, as in the runtime."""
+"""Maximum number of calls in a time-based window, as in the runtime."""
 SECONDS_KEPT: Final = 1024
 DRAWS: Final = 2**17
 """Length of the table of random numbers, which the kernel reads cyclically."""
 BUCKETS: Final = (0.05, 0.1, 0.2, 0.35, 0.6, 1.0, 1.75, 3.0, 5.0, 10.0, 17.5, 30.0, 60.0, 120.0, 300.0, 600.0)
-"""Of the contract, seconds; one more without a bound follows."""
+"""The histogram bounds of the agent contract, in seconds. An unbounded bucket follows."""
 N_BUCKETS: Final = len(BUCKETS) + 1
 BOUNDS: Final = np.array([*BUCKETS, np.inf])
 
@@ -210,7 +210,7 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     CONSTANTS,
 ) = range(31)
 
-# A breaker's settings: a window of 0 seconds counts the last `LEAST_CALLS` calls instead.
+# Settings of a breaker. A window of 0 seconds counts the last `LEAST_CALLS` calls instead.
 THRESHOLD, OPEN_FOR, WINDOW, LEAST_CALLS, TRIALS, BREAKER_FIELDS = range(6)
 
 
@@ -227,7 +227,7 @@ class State(NamedTuple):
     kind_draw: Floats
     tokens: Floats
     doomed: NDArray[np.uint8]
-    """1: the provider fails it even when it is sent the moment it arrives."""
+    """1 if the provider fails the request even when it is sent on arrival."""
     input_tokens: Floats
     base_cached: Floats
     """Input tokens that count as cached in `service`."""
@@ -235,13 +235,13 @@ class State(NamedTuple):
     items: Ints
     """What each request looks up in a cache: `items[item_offsets[r]:item_offsets[r + 1]]`."""
     item_tokens: Floats
-    """Input tokens that one found item spares request r."""
+    """Input tokens that one cache hit saves for request r."""
     fate: NDArray[np.int8]
     wait: NDArray[np.float32]
     latency: NDArray[np.float32]
     """Seconds from arrival to the response; NaN unless the run succeeded."""
     behind: NDArray[np.int32]
-    """The next one in the same queue."""
+    """The next request in the same queue."""
     outage_begin: Floats
     outage_end: Floats
     outage_share: Floats
@@ -254,7 +254,7 @@ class State(NamedTuple):
     pod_ints: Ints
     newer: NDArray[np.int32]
     older: NDArray[np.int32]
-    """Neighbours of each item in the order of use, for each pod with a cache."""
+    """Neighbors of each item in LRU order, for each pod with a cache."""
     counters: Floats
     exported: Floats
     """Counters at the pod's last scrape."""
@@ -268,7 +268,7 @@ class State(NamedTuple):
     queue_length: Ints
     """One queue for each pod, and the shared one at the end."""
     live: Ints
-    """The pods that exist, oldest first."""
+    """Indexes of the existing pods, oldest first."""
     world: Floats
     ints: Ints
     constants: Floats
@@ -276,11 +276,11 @@ class State(NamedTuple):
     new_breaker: Floats
     queue_counters: Floats
     totals: Floats
-    """Sums of what Prometheus has seen of the pods' counters."""
+    """Sums of the pods' counters, as far as Prometheus has scraped them."""
     rows: Floats
-    """The last scrapes, one after the other in a ring."""
+    """Ring buffer of the latest scrapes."""
     seconds: Floats
-    """Integral of the work in the system at each whole second, in a ring."""
+    """Ring buffer of the time integral of concurrency, at each whole second."""
 
 
 def empty(
@@ -292,11 +292,11 @@ def empty(
     draws: Floats,
     connections: int,
 ) -> State:
-    """A world without pods at time 0.
+    """Create the state at time 0, without pods.
 
     Args:
         requests: the arrays of the requests, by field name.
-        constants: of this run.
+        constants: the constants of this simulation.
         start_up: seconds that the n-th start of a pod takes.
         outages: begin, end and share of failing calls of each outage.
         draws: uniform random numbers, of shape (2, DRAWS).

@@ -211,19 +211,19 @@ def _reason(t: Steps, first: int, last: int) -> str:
     if worst == "killed":
         soon = int(t.oom_kills[first : last + round(AFTERWARDS_SECONDS / t.step_seconds)].sum())
         if soon:
-            return f"{_pods(soon)} ran out of memory"
+            return f"OOM kills of {_pods(soon)}."
         if t.oom_kills.any():
-            return "runs were lost with their pod, for memory or when its grace ended, long after they came"
-        return "runs were still going when their pod's grace ended"
+            return "Long runs were lost later, in an OOM kill or at the end of their pod's grace period."
+        return "Runs were still in flight when their pod's grace period ended."
     if worst == "refused":
-        return f"breakers refused calls to the provider{_beside(outage)}"
+        return f"Circuit breakers rejected runs. {_provider(outage)}"
     if worst == "failed":
-        return f"calls failed at the provider{_beside(outage)}"
-    return _waiting(t, first, last) + (f"; the provider fails {100 * outage:.0f} % of the calls" if outage > 0 else "")
+        return f"Provider calls failed. {_provider(outage)}"
+    return _waiting(t, first, last) + (f" {_provider(outage)}" if outage > 0 else "")
 
 
-def _beside(outage: float) -> str:
-    return f", which failed {100 * outage:.0f} % of them" if outage > 0 else " while it was well"
+def _provider(outage: float) -> str:
+    return f"An outage failed {100 * outage:.0f} % of the calls." if outage > 0 else "There was no outage."
 
 
 def _waiting(t: Steps, first: int, last: int) -> str:
@@ -234,17 +234,17 @@ def _waiting(t: Steps, first: int, last: int) -> str:
     coming = float((t.ordered[first:last] - t.ready[first:last]).max())
     slots, busy = float(t.slots[first:last].min()), float(t.running[first:last].max())
     lost = float(t.oom_kills[max(0, first - 2 * per_minute) : last].sum())
-    have = f"{slots:.0f} slots, {busy:.0f} of them busy"
+    have = f"{busy:.0f} of {slots:.0f} worker slots were busy."
     if lost > 0:
-        return f"{_pods(lost)} had run out of memory and started again: {have}"
+        return f"{_pods(lost)} restarted after an OOM kill. {have}"
     if before > 0 and now > RISE * before:
-        pods = f"; {_pods(coming)} on the way" if coming >= 1 else "; none on the way"
-        return f"the load rose from {before:.2g} to {now:.2g} requests/s within two minutes: {have}{pods}"
+        pods = f"Waiting for {_pods(coming)} to start." if coming >= 1 else "No pods were starting."
+        return f"The load rose from {before:.2g} to {now:.2g} requests/s within two minutes. {have} {pods}"
     if coming >= 1:
-        return f"{_pods(coming)} had been ordered and not become ready yet: {have}"
+        return f"Waiting for {_pods(coming)} to start. {have}"
     if busy < FULL * slots:
-        return f"a short burst, or a queue at pods that were busy: {have}"
-    return f"too few replicas for a load of {now:.2g} requests/s, and no more were ordered: {have}"
+        return f"Runs queued in a short burst, or at busy pods while others had free workers. {have}"
+    return f"There were too few replicas for {now:.2g} requests/s, and no more were requested. {have}"
 
 
 def _pods(count: float) -> str:

@@ -110,7 +110,10 @@ class World:
             resize(s, orders.replicas, self._scale_in)
             there = s.pod_ints[s.live[: s.ints[c.LIVE]], c.STATUS]
             if int((there != c.DRAINING).sum()) != orders.replicas:
-                raise TooManyPodsError(f"{orders.replicas} replicas: at most {c.MOST_PODS} pods are simulated")
+                raise TooManyPodsError(
+                    f"A policy requested {orders.replicas} replicas, but the simulator supports at most "
+                    f"{c.MOST_PODS} pods. Lower the load or the maximum replica count."
+                )
         new = (
             int(s.ints[c.NEW_WORKERS]) if orders.workers is None else orders.workers,
             self.breaker if orders.breaker is None else orders.breaker,
