@@ -1,4 +1,4 @@
-"""The product with other constants in its core: what `mechanisms` and `leave_one_out` compare."""
+"""The operator with different constants in its core, for `mechanisms` and `leave_one_out`."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from benchmarks.control.cells import PRODUCT, Entry
 
 POLICY = f"{PRODUCT}-with"
 ABOUT = {
-    "replicas.SPARE": "standard deviations of the work that are kept free",
-    "objectives.AIM": "share of the promised lateness that is aimed at",
-    "replicas.HOLD_SECONDS": "seconds for which the largest work counts",
+    "replicas.SPARE": "headroom, in standard deviations of the concurrency",
+    "objectives.AIM": "share of the allowed late runs that the operator aims for",
+    "replicas.HOLD_SECONDS": "scale-in stabilization window, in seconds",
 }
-"""Those that trade late runs against cost, by file of the core and name. The core reads them when it decides."""
+"""The constants that trade late runs against cost, as MODULE.NAME in the core, which reads them at each decision."""
 
 
 def _place(constant: str) -> tuple[ModuleType, str]:
@@ -29,13 +29,13 @@ def _place(constant: str) -> tuple[ModuleType, str]:
 
 
 def shipped(names: Iterable[str] = ABOUT) -> dict[str, float]:
-    """The values that the product has."""
+    """Return the values that the operator ships with."""
     return {name: getattr(*_place(name)) for name in names}
 
 
 @contextmanager
 def constants(values: dict[str, float]) -> Iterator[None]:
-    """The core with these constants, in this process, until the end of the block."""
+    """Override these constants of the core in this process, until the block ends."""
     before = shipped(values)
     for name, value in values.items():
         setattr(*_place(name), value)
@@ -56,14 +56,14 @@ class Configuration:
         return ", ".join(f"{name.rpartition('.')[2]} {value:g}" for name, value in self.values)
 
     def entry(self) -> Entry:
-        """The run that measures it: one without any change where it is what the product ships."""
+        """Return the entry that measures this configuration: the plain operator if nothing is changed."""
         ours = shipped()
         changed = tuple((n, v) for n, v in self.values if v != ours[n])
         return Entry(str(self), POLICY if changed else PRODUCT, changed)
 
 
 class With(Agentscaler):
-    """The product; its core has other constants whenever it decides."""
+    """The operator, with overridden constants during each decision."""
 
     def __init__(self, **values: float) -> None:
         super().__init__(name=POLICY)

@@ -1,6 +1,6 @@
-"""Loads of other natures than the traces: burstier. They had a say in the longest hold and in a surge's size.
+"""Synthetic loads that are burstier than the traces. They were used to choose the longest hold and the surge size.
 
-Each is six hours long and needs some 3 to 8 replicas on average; the moments of its bursts differ from seed to seed.
+Each lasts six hours and needs about 3 to 8 replicas on average. The times of its bursts depend on the seed.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Draw = np.random.Generator
 
 
 def on_off(rng: Draw) -> Floats:
-    """Work for 3 minutes on average at 8 to 16 requests a second, then quiet for a time with a heavy tail."""
+    """Active periods of 3 minutes on average at 8 to 16 requests per second, between heavy-tailed quiet periods."""
     rates, at = np.full(SECONDS, 0.3), 0.0
     while at < SECONDS:
         at += min(60.0 * (1.0 + rng.pareto(1.3)), 3600.0)
@@ -33,7 +33,7 @@ def on_off(rng: Draw) -> Floats:
 
 
 def flash_crowds(rng: Draw) -> Floats:
-    """2 requests a second; every 40 minutes on average eight times as many within 10 s, which fade within minutes."""
+    """2 requests per second. Every 40 minutes on average, the rate rises eightfold in 10 s and decays over minutes."""
     rates, at, seconds = np.full(SECONDS, 2.0), rng.exponential(1200.0), np.arange(SECONDS)
     while at < SECONDS:
         since = seconds - at
@@ -45,7 +45,7 @@ def flash_crowds(rng: Draw) -> Floats:
 
 
 def cron(rng: Draw) -> Floats:
-    """2 requests a second, every 5 minutes 120 more within 5 s, and every 15 minutes 480 more within 10 s."""
+    """2 requests per second, plus 120 requests within 5 s every 5 minutes and 480 within 10 s every 15 minutes."""
     rates, phase = np.full(SECONDS, 2.0), int(rng.integers(0, 300))
     for index, at in enumerate(range(phase, SECONDS, 300)):
         rates[at : at + 5] += 24.0
@@ -55,7 +55,7 @@ def cron(rng: Draw) -> Floats:
 
 
 def modulated(rng: Draw) -> Floats:
-    """A Markov chain over 1, 5 and 20 requests a second, which stays 5 minutes, 90 s and 30 s on average."""
+    """A Markov chain over 1, 5 and 20 requests per second, with mean stays of 5 minutes, 90 s and 30 s."""
     levels, stays = (1.0, 5.0, 20.0), (300.0, 90.0, 30.0)
     rates, at, state = np.empty(SECONDS), 0, 0
     while at < SECONDS:
@@ -67,7 +67,7 @@ def modulated(rng: Draw) -> Floats:
 
 
 def batches(rng: Draw) -> Floats:
-    """1 request a second, and every minute on average a batch within 2 s: 30 or more, with a heavy tail to 1,500."""
+    """1 request per second, plus about one batch per minute within 2 s: 30 requests, with a heavy tail up to 1,500."""
     rates = np.ones(SECONDS)
     for at in np.flatnonzero(rng.random(SECONDS) < 1 / 60):
         rates[at : at + 2] += min(30.0 * (1.0 + rng.pareto(1.2)), 1500.0) / 2
@@ -75,7 +75,7 @@ def batches(rng: Draw) -> Floats:
 
 
 def levels(rng: Draw) -> Floats:
-    """A rate anywhere between 1 and 16 on a logarithmic scale, another one every 12 minutes on average, at once."""
+    """A log-uniform rate between 1 and 16 that jumps to a new value every 12 minutes on average."""
     rates, at = np.empty(SECONDS), 0
     while at < SECONDS:
         length = 1 + int(rng.exponential(720.0))
@@ -85,7 +85,7 @@ def levels(rng: Draw) -> Floats:
 
 
 def cascade(rng: Draw) -> Floats:
-    """Bursts within bursts: the load of each span is split unevenly between its halves, from hours down to seconds."""
+    """Bursts within bursts: the load of each period is split unevenly between its halves, from hours to seconds."""
     rates = np.array([4.5])
     while len(rates) < SECONDS:
         share = rng.beta(3.5, 3.5, len(rates))
@@ -94,7 +94,7 @@ def cascade(rng: Draw) -> Floats:
 
 
 def fan_outs(rng: Draw) -> Floats:
-    """Agent tasks (p50 82 s, p90 20 minutes): 0.04 a second, and every 20 minutes on average 20 to 120 at once."""
+    """Agent tasks (p50 82 s, p90 20 minutes): 0.04 per second, plus 20 to 120 at once every 20 minutes on average."""
     rates, at = np.full(SECONDS, 0.04), rng.exponential(1200.0)
     while at < SECONDS:
         rates[int(at)] += rng.uniform(20.0, 120.0)
@@ -109,12 +109,12 @@ MADE: dict[str, Callable[[Draw], Floats]] = {
 
 @dataclass(frozen=True, slots=True)
 class Nature:
-    """A load made by a rule with a draw in it."""
+    """A synthetic load with a random shape."""
 
     name: str
 
     def trace(self, seed: int) -> Trace:
-        """What this seed draws."""
+        """Draw the requests for this seed."""
         rng = np.random.default_rng([seed, crc32(self.name.encode()), 0x7ACE])
         times = arrivals.poisson(MADE[self.name](rng), 1.0, rng)
         service = None
@@ -128,7 +128,7 @@ NATURES = tuple(Nature(name) for name in MADE)
 
 
 def dispersion(trace: Trace, window_seconds: float = 60.0) -> float:
-    """How much requests of neighbouring windows differ: their variance over their mean, 1 for Poisson."""
+    """Measure burstiness: the variance between neighboring windows over the mean, which is 1 for Poisson arrivals."""
     edges = np.arange(0.0, trace.duration_seconds + window_seconds, window_seconds)
     counts = np.histogram(trace.arrivals_seconds, edges)[0][: int(trace.duration_seconds // window_seconds)]
     return float(np.square(np.diff(counts)).mean() / 2.0 / counts.mean())

@@ -1,4 +1,4 @@
-"""Cost against violations as an SVG: one point for each policy on each trace, and its mean."""
+"""Plot cost against violations as an SVG, with one point per policy and trace."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LEAST_PERCENT, MOST_PERCENT = 0.01, 30.0
 
 
 def pareto(results: Results, trace: str | None = None) -> str:
-    """The picture of one variant, of one trace or of all."""
+    """Render one variant, for one trace or for all."""
     shown = [trace] if trace else results.traces
     points = {
         policy: [
@@ -47,7 +47,7 @@ def pareto(results: Results, trace: str | None = None) -> str:
         f'<text x="{x(tick / 4):.1f}" y="{HEIGHT - EDGE + 18}" text-anchor="middle">{tick / 4:g}</text>'
         for tick in range(2, int(most * 4) + 1)
     ]
-    parts.append(f'<text x="{WIDTH / 2 - 80:.0f}" y="{HEIGHT - 12}">replica-hours over the clairvoyant</text>')
+    parts.append(f'<text x="{WIDTH / 2 - 80:.0f}" y="{HEIGHT - 12}">cost relative to the clairvoyant schedule</text>')
     radius = 4 if len(shown) > 1 else 7
     for n, (policy, found) in enumerate(points.items()):
         colour = COLOURS[n % len(COLOURS)]

@@ -1,4 +1,4 @@
-"""Other checkouts of the project beside this one: whether a change of the core has made it better."""
+"""Run other checkouts of the project on the same draws, to see whether a change improved the core."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from agentscaler.simulate import suite
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """A checkout, and what tables call it. It plays with its own simulator, which has to model the same service."""
+    """A checkout and its label in tables. It uses its own simulator, which must model the same service."""
 
     label: str
     folder: Path
 
     @classmethod
     def parse(cls, text: str) -> Version:
-        """From `LABEL=FOLDER`."""
+        """Parse `LABEL=FOLDER`."""
         label, _, folder = text.partition("=")
         if not (label and folder and (Path(folder) / "benchmarks" / "control").is_dir()):
-            raise ArgumentTypeError(f"{text!r}: write LABEL=FOLDER, with a checkout as `git worktree add` makes it")
+            raise ArgumentTypeError(f"{text!r} is not LABEL=FOLDER, where FOLDER is a checkout of this project")
         return cls(label, Path(folder).resolve())
 
     @contextmanager
     def in_new_processes(self) -> Iterator[None]:
-        """Processes that are spawned inside the block import this version, and read our traces."""
+        """Make processes that are spawned inside the block import this version and read the same traces."""
         if (traces := suite.folder()) is not None:
             os.environ["AGENTSCALER_TRACES"] = str(traces)
         before = sys.path[:]

@@ -45,7 +45,7 @@ def test_a_trace_has_no_say_in_what_is_picked_for_it() -> None:
     assert loo.left_out(figures) == {"a": DEAR, "b": DEAR, "hard": CHEAP}
     text = loo.markdown(figures)
     assert "| hard | reserve 1.1 | ~~1.10~~ @4.00 | 1.50 @0.50 | ~~1.10~~ @4.00 | 1.50 @0.50 |" in text
-    assert "| chosen without the trace that it is judged on | 1.353 | 1 of 3 | 1.353 | 1 of 3 |" in text
+    assert "| chosen without the trace under test | 1.353 | 1 of 3 | 1.353 | 1 of 3 |" in text
 
 
 def test_costs_of_all_variants_count() -> None:

@@ -1,1 +1,1 @@
-"""Virtual time: the same core on recorded loads, beside the autoscalers that others run."""
+"""The simulator: runs the operator's decision core and other autoscalers on recorded loads, in virtual time."""

@@ -1,4 +1,4 @@
-"""Times of single requests out of rates and counts, by a seeded generator."""
+"""Draw the arrival times of individual requests from rates and counts."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from agentscaler.simulate.tracefile import Floats
 
 
 def poisson(rates_per_second: Floats, step_seconds: float, rng: np.random.Generator) -> Floats:
-    """Arrivals of a Poisson process whose rate is constant within each step."""
+    """Draw a Poisson process whose rate is constant within each step."""
     return spread(rng.poisson(rates_per_second * step_seconds), step_seconds, rng)
 
 
 def spread(counts: NDArray[np.int64], step_seconds: float, rng: np.random.Generator) -> Floats:
-    """So many arrivals in each step, each at a random moment of it."""
+    """Place the given number of arrivals at random times within each step."""
     starts = np.repeat(np.arange(len(counts), dtype=np.float64) * step_seconds, counts)
     times: Floats = starts + step_seconds * rng.random(len(starts))
     times.sort()
@@ -22,7 +22,7 @@ def spread(counts: NDArray[np.int64], step_seconds: float, rng: np.random.Genera
 
 
 def scaled_counts(counts: Floats, scale: float, rng: np.random.Generator) -> NDArray[np.int64]:
-    """Each counted request kept with probability `scale`; above 1 the whole part copies, the rest is drawn."""
+    """Scale counts. The integer part of `scale` makes copies, and its fraction is the probability of one more."""
     whole, rest = divmod(scale, 1.0)
     exact = np.round(counts).astype(np.int64)
     copies = exact * int(whole)
@@ -32,10 +32,10 @@ def scaled_counts(counts: Floats, scale: float, rng: np.random.Generator) -> NDA
 
 
 def gamma(rates_per_second: Floats, cvs: Floats, step_seconds: float, rng: np.random.Generator) -> Floats:
-    """Arrivals with Gamma gaps: the mean follows the rate, the spread of the gaps the coefficient of variation.
+    """Draw arrivals with Gamma-distributed gaps that have the given rates and coefficients of variation.
 
-    The process runs in operational time (the integral of the rate), so that a gap that crosses into the next step goes
-    on at that step's rate.
+    The process runs in operational time (the integral of the rate), so a gap that crosses into the next step continues
+    at that step's rate.
     """
     expected = rates_per_second * step_seconds
     out: list[Floats] = []
@@ -61,7 +61,7 @@ def gamma(rates_per_second: Floats, cvs: Floats, step_seconds: float, rng: np.ra
 def thinned(
     count: int, scale: float, rng: np.random.Generator, groups: NDArray[np.int64] | None = None
 ) -> NDArray[np.int64]:
-    """Indices of the requests to keep, some of them several times where `scale` is above 1.
+    """Return the indices of the requests to keep. With a `scale` above 1, some appear several times.
 
     Requests of one group (a session) are kept or dropped together.
     """

@@ -1,4 +1,4 @@
-"""The past of a real service as loads that can be simulated: what is known, what is not, and the laws behind it."""
+"""Turn the metrics history of a real service into loads and a model that can be simulated."""
 
 from __future__ import annotations
 
@@ -20,39 +20,39 @@ Bools = NDArray[np.bool_]
 Shares = tuple[tuple[float, float], ...]
 
 LEAST_SPAN_SECONDS: Final = 900.0
-"""A shorter piece between two holes is over before its start is forgotten: it is not judged."""
+"""A shorter period between two gaps is dominated by its initial state, so it is not simulated."""
 LEAST_POINTS: Final = 30
 LEAST_SPREAD_RUNS: Final = 0.4
-"""Standard deviation of runs per pod below which memory tells nothing of a run."""
+"""Standard deviation of runs per pod below which memory per run cannot be fitted."""
 TAIL_FACTOR: Final = 2.0
-"""Runs beyond the last bucket's bound are taken to last up to so many times that bound."""
+"""Runs beyond the last bucket's bound are assumed to last up to this multiple of the bound."""
 FIRST_FACTOR: Final = 0.25
-"""Runs in the first bucket are taken to last at least this share of its bound."""
+"""Runs in the first bucket are assumed to last at least this share of its bound."""
 LEAST_RUN_MB: Final = 1e-3
-"""Where nothing is known of memory: next to nothing."""
+"""The negligible memory per run that is assumed when the real value is unknown."""
 _OF_A_RUN: Final = ("run_mb", "peak_median_mb", "peak_p90_mb", "typical_most_mb", "heavy_p99_mb", "heavy_most_mb")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class History:
-    """What Prometheus knows of one service: arrays with one value for each step, NaN where it is not known.
+    """The metrics of one service, as arrays with one value per step. Unknown values are NaN.
 
     Attributes:
-        name: of the object.
+        name: the name of the object.
         started_at: Unix time of the beginning of the first step.
-        step_seconds: of one step; all values are those at its end.
+        step_seconds: the length of a step. All values are those at its end.
         completed: runs that ended in the step, per second.
-        in_flight: runs.
-        queued: runs that wait; None: the service exports no queue.
-        refused: runs refused for want of room, per second; NaN counts as none.
-        refused_by_breaker: the same for an open breaker.
-        service_seconds: mean of a run without its wait.
-        workers: worker limit of a pod.
-        pods: that reported.
-        memory_mean_bytes: of the pods.
-        memory_max_bytes: of the worst pod.
-        durations: (upper bound in seconds, share of runs at or below it), rising; empty when not known.
-        waits: the same of the waits before runs started.
+        in_flight: runs in flight.
+        queued: queued runs; None if the service exports no queue.
+        refused: runs rejected for lack of capacity, per second; NaN counts as 0.
+        refused_by_breaker: runs rejected by an open breaker, per second.
+        service_seconds: the mean duration of a run, without its queue wait.
+        workers: the worker limit per pod.
+        pods: the number of pods that reported.
+        memory_mean_bytes: the mean over the pods.
+        memory_max_bytes: the maximum over the pods.
+        durations: (upper bound in seconds, share of runs at or below it), ascending; empty if unknown.
+        waits: the same for queue waits.
     """
 
     name: str
@@ -76,18 +76,18 @@ class History:
 
     @property
     def known(self) -> Bools:
-        """Where demand is known, all of it."""
+        """The steps in which the whole demand is known."""
         found = np.isfinite(self.completed) & np.isfinite(self.in_flight)
         return found if self.queued is None else found & np.isfinite(self.queued)
 
     @property
     def load(self) -> Floats:
-        """Runs in the service, those that wait included."""
+        """Runs in flight plus queued runs."""
         return self.in_flight if self.queued is None else self.in_flight + self.queued
 
     @property
     def mean_service_seconds(self) -> float:
-        """Of all runs: as measured, else by Little's law; NaN without a run."""
+        """The mean run duration: as measured, or else by Little's law. NaN if there was no run."""
         weights = np.where(np.isfinite(self.service_seconds), np.nan_to_num(self.completed), 0.0)
         if weights.sum() > 0:
             return float(np.average(np.nan_to_num(self.service_seconds), weights=weights))
@@ -97,11 +97,11 @@ class History:
 
     @property
     def replica_hours(self) -> float:
-        """What really ran, of the pods that reported."""
+        """The actual replica-hours of the pods that reported."""
         return float(np.nansum(self.pods[self.known])) * self.step_seconds / 3600.0
 
     def waited_longer_percent(self, seconds: float) -> float | None:
-        """Of all runs that really started; None when it is not known."""
+        """Return the actual percentage of runs that waited longer than this, or None if it is unknown."""
         if not self.waits or seconds > self.waits[-1][0]:
             return None
         bounds, shares = zip((0.0, 0.0), *self.waits, strict=True)
@@ -110,19 +110,19 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """Steps from `first` up to `last`, the latter not included."""
+    """The steps from `first` up to, but not including, `last`."""
 
     first: int
     last: int
 
     @property
     def steps(self) -> int:
-        """How many."""
+        """The number of steps."""
         return self.last - self.first
 
 
 def spans(history: History, *, known: bool = True) -> list[Span]:
-    """The longest runs of steps where demand is known, or where it is not."""
+    """Return the maximal ranges of steps in which demand is known, or in which it is unknown."""
     mask = history.known if known else ~history.known
     edges = np.diff(np.concatenate([[False], mask, [False]]).astype(np.int8))
     starts, ends = np.flatnonzero(edges == 1), np.flatnonzero(edges == -1)
@@ -130,7 +130,7 @@ def spans(history: History, *, known: bool = True) -> list[Span]:
 
 
 def judged(history: History) -> list[Span]:
-    """The known spans that are long enough, and hold a run at all."""
+    """Return the spans with known demand that are long enough and contain at least one run."""
     return [
         span
         for span in spans(history)
@@ -140,17 +140,17 @@ def judged(history: History) -> list[Span]:
 
 
 def most_requests(history: History, found: Sequence[Span]) -> float:
-    """About how many requests the largest of these spans has."""
+    """Estimate the number of requests in the largest of these spans."""
     step = history.step_seconds
     return max((float(history.completed[each.first : each.last].sum()) * step for each in found), default=0.0)
 
 
 def trace(history: History, span: Span, seed: int) -> Trace:
-    """The requests of one known span, as this seed draws their moments and durations.
+    """Draw the arrival times and durations of the requests in one span.
 
-    What came in a step is what ended in it, what was refused for want of room, and what the load in the service grew
-    by. Durations follow the histogram, scaled to the mean of their time. Runs refused by an open breaker do not count,
-    since nobody knows how many of them were the same ones trying again.
+    The arrivals in a step are its completed runs, plus its runs rejected for lack of capacity, plus the growth of the
+    load. Durations follow the histogram, scaled to the mean at that time. Runs rejected by an open breaker do not
+    count, because an unknown share of them are retries.
     """
     rng = np.random.default_rng([seed, 0xBAC4, span.first])
     step = history.step_seconds
@@ -169,21 +169,21 @@ def trace(history: History, span: Span, seed: int) -> Trace:
 
 @dataclass(frozen=True, slots=True)
 class Laws:
-    """What the history tells of the service."""
+    """The model of the service that its history supports."""
 
     model: ServiceModel
     memory_known: bool
-    """Whether memory per run is: without it nobody can say how many more workers a pod would bear."""
+    """Whether memory per run is known. Without it, there is no basis for raising the worker limit."""
     notes: tuple[str, ...]
-    """What was learned and what was not, in sentences."""
+    """Sentences that say what was measured and what was assumed."""
 
 
 def laws(history: History, base: ServiceModel) -> Laws:
-    """The laws of the service.
+    """Fit the model of the service.
 
     Args:
-        history: of the service.
-        base: what holds where the history does not say.
+        history: the metrics of the service.
+        base: the values to use where the history has none.
     """
     notes: list[str] = []
     workers = history.workers[np.isfinite(history.workers) & (history.workers >= 1)]
@@ -207,7 +207,7 @@ def laws(history: History, base: ServiceModel) -> Laws:
 
 
 def _memory_line(history: History) -> tuple[float, float] | None:
-    """Megabytes of a pod and of a run: the line through mean memory over runs per pod."""
+    """Fit mean memory against runs per pod. Return the megabytes of an idle pod and of one run."""
     runs = history.in_flight / np.where(history.pods >= 1, history.pods, np.nan)
     used = history.memory_mean_bytes / MEGABYTE
     both = np.isfinite(runs) & np.isfinite(used)
@@ -218,13 +218,13 @@ def _memory_line(history: History) -> tuple[float, float] | None:
 
 
 def _came(history: History, span: Span) -> NDArray[np.int64]:
-    """Requests that came in each step: whole numbers whose sum is kept."""
+    """Return the arrivals in each step, rounded so that their sum is preserved."""
     inside = slice(span.first, span.last)
     load = history.load[inside]
     refused = np.nan_to_num(history.refused[inside])
     growth = np.diff(load, prepend=load[0])
     exact = (history.completed[inside] + refused) * history.step_seconds + growth
-    # Gauges and counters are scraped at moments of their own: what one step lacks, the next one has.
+    # Gauges and counters are scraped at different moments, so a deficit in one step is carried into the next.
     total = np.maximum.accumulate(np.maximum(np.cumsum(exact), 0.0))
     whole = np.round(total).astype(np.int64)
     counts: NDArray[np.int64] = np.diff(whole, prepend=0)
@@ -232,7 +232,7 @@ def _came(history: History, span: Span) -> NDArray[np.int64]:
 
 
 def _means(history: History, span: Span) -> Floats:
-    """Mean duration of runs in each step; where it is not known that of the nearest known step."""
+    """Return the mean run duration in each step, interpolated where it is unknown."""
     usual = history.mean_service_seconds
     values = history.service_seconds[span.first : span.last]
     good = np.isfinite(values) & (values > 0)
@@ -243,7 +243,7 @@ def _means(history: History, span: Span) -> Floats:
 
 
 def _points(durations: Shares) -> tuple[Floats, Floats]:
-    """The quantile function as (share, logarithm of seconds), both rising."""
+    """Return the quantile function as ascending shares and logarithms of seconds."""
     bounds = [bound for bound, _ in durations if 0 < bound < inf]
     shares = [share for bound, share in durations if 0 < bound < inf]
     bounds, shares = [bounds[0] * FIRST_FACTOR, *bounds], [0.0, *shares]
@@ -260,18 +260,18 @@ def _draws(durations: Shares, count: int, rng: np.random.Generator) -> Floats:
 
 
 def _mean(durations: Shares) -> float:
-    """Of what `_draws` draws."""
+    """Return the mean of the distribution that `_draws` samples."""
     shares, logs = _points(durations)
     middle = (np.arange(20_000) + 0.5) / 20_000
     return float(np.exp(np.interp(middle, shares, logs)).mean())
 
 
 def together(rows: Sequence[Row], hours: Sequence[float]) -> dict[str, Any]:
-    """One published row for several pieces of the same history under one policy and seed.
+    """Combine the results of several spans of one history, for one policy and seed, into one published row.
 
     Args:
-        rows: of each piece.
-        hours: that each piece lasted.
+        rows: the result of each span.
+        hours: the length of each span.
     """
     offered, whole = sum(row.offered for row in rows), sum(hours)
     replica_hours = sum(row.replica_hours for row in rows)

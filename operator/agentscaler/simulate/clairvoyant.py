@@ -1,4 +1,4 @@
-"""What perfect knowledge would pay: the reference of every cost ratio."""
+"""The cost of a schedule with perfect knowledge, which is the reference for all cost ratios."""
 
 from __future__ import annotations
 
@@ -15,18 +15,19 @@ WINDOWS_SECONDS = (15, 30, 60, 120, 300)
 LATE_SHARE = 0.01
 START_UP_SECONDS = 30
 STEPS = 14
-"""Of the bisection: a factor to within a ten-thousandth."""
+"""Steps of the bisection, which finds the factor to within 0.0001."""
 LEAST_FACTOR, MOST_FACTOR, HIGHEST_FACTOR = 0.5, 3.0, 40.0
 
 
 def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
-    """Replica-hours of the cheapest schedule found with perfect knowledge that is late for at most 1 %.
+    """Return the replica-hours of the cheapest clairvoyant schedule found with at most 1 % late requests.
 
-    The number of requests that would be in service with unlimited capacity, averaged over 15 to 300 s, times a factor,
-    in whole pods, is ordered a start-up (30 s) before it is needed and served by a pool; the factor
-    is found by bisection, and the best window counts. It starts with the pods that every policy starts with. A pool
-    repacks its work as it shrinks, which pods cannot: the true optimum of pods that drain is dearer. Memory, CPU and
-    failures are left out.
+    The schedule takes the concurrency that unlimited capacity would see, averages it over 15 to 300 s, multiplies it by
+    a factor and rounds it up to whole pods. Pods are requested one startup time (30 s) early and serve from one pool.
+    Bisection finds the factor, and the best window wins. The schedule starts with the same pods as every policy.
+
+    A pool can repack its runs when it shrinks and real pods cannot, so the true optimum costs more. Memory, CPU limits
+    and failures are ignored.
     """
     seconds = int(np.ceil(workload.duration_seconds))
     arrival, service = workload.requests["arrival"], workload.held_seconds(model)
@@ -62,12 +63,12 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
 
 
 def fluid_hours(workload: Workload, model: ServiceModel) -> float:
-    """No policy that serves everything in pods of so many workers can be below it."""
+    """Return a lower bound on the replica-hours of any policy that serves all requests with fixed workers."""
     return float(workload.held_seconds(model).sum()) / model.parallel_runs / 3600
 
 
 def static_replicas(workload: Workload, model: ServiceModel) -> int:
-    """The fewest constant replicas that are late for at most 1 %."""
+    """Return the smallest constant replica count with at most 1 % late requests."""
     seconds = int(np.ceil(workload.duration_seconds))
     arrival, service = workload.requests["arrival"], workload.held_seconds(model)
     most_late = int(LATE_SHARE * len(arrival))
@@ -97,14 +98,14 @@ def _centred_mean(load: Floats, window: int) -> Floats:
 
 
 def _held(need: Ints) -> Ints:
-    """Pods billed: the maximum over the next start-up."""
+    """Return the billed pods: the maximum need over the next startup time."""
     padded = np.concatenate([need, np.full(START_UP_SECONDS, need[-1])])
     held: Ints = np.lib.stride_tricks.sliding_window_view(padded, START_UP_SECONDS + 1).max(axis=1)
     return held
 
 
 def _ready(ordered: Ints, first: int) -> Ints:
-    """Pods that have been there for a start-up."""
+    """Return the pods that have existed for a whole startup time."""
     padded = np.concatenate([np.full(START_UP_SECONDS, first), ordered])
     ready: Ints = np.lib.stride_tricks.sliding_window_view(padded, START_UP_SECONDS + 1).min(axis=1)
     return ready

@@ -1,4 +1,4 @@
-"""Several policies on several traces: what `agentscaler simulate` and `backtest` run."""
+"""Compare several policies on several traces. `agentscaler simulate` and `backtest` are built on this."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from agentscaler.simulate.trace import read
 from agentscaler.simulate.workload import measured_calls
 
 USUAL: Final = ("agentscaler", "hpa-cpu", "hpa-inflight", "keda", "kpa")
-"""Compared where nothing else is asked for."""
+"""The policies that are compared by default."""
 SYNTHETIC: Final = "synthetic:"
 _MINIMUMS: Final = {"target": 0.01, "workers": 1, "workers_max": 1, "replicas_max": 1, "interval_seconds": 1}
 """Lower bounds of the policy parameters that must not be 0."""
 
 
 class UnknownPolicyError(ValueError):
-    """No such policy, or a parameter that it does not have; the text says which there are."""
+    """A policy name or one of its parameters is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,25 +38,25 @@ class Contestant:
     """A policy to be compared."""
 
     name: str
-    """In rows and plots."""
+    """Shown in rows and plots."""
     make: Callable[[Case], Policy]
-    """A fresh one for one run."""
+    """Creates a new policy object for one simulation."""
 
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """One run of one policy."""
+    """The result of one policy."""
 
     row: Row
     steps: Steps | None
-    """Where it was asked for."""
+    """None unless it was requested."""
 
 
 def contestant(text: str) -> Contestant:
-    """A policy as a person writes it: `hpa-inflight`, or with parameters `hpa-inflight:target=0.5`.
+    """Parse a policy such as `hpa-inflight` or `hpa-inflight:target=0.5`.
 
     Raises:
-        UnknownPolicyError: There is none of that name, or a parameter is no number.
+        UnknownPolicyError: The name is unknown, or a parameter is invalid.
     """
     kind, _, rest = text.partition(":")
     if kind not in policies.names():
@@ -83,45 +83,45 @@ def contestant(text: str) -> Contestant:
 
 
 def product(name: str, manifest: core.Policy, epoch: float = EPOCH) -> Contestant:
-    """The product under a user's own policy; `epoch` is the Unix time at which the trace starts.
+    """Return the operator with a user's policy. `epoch` is the Unix time at which the trace starts.
 
-    No trace knows of external demand. It would be unknown all the time, and no replica ever be taken away.
+    External demand is switched off. Traces do not contain it, and an unknown demand would block every scale-in.
     """
     known = replace(manifest, replicas=replace(manifest.replicas, external_target=None))
     return Contestant(name, lambda _: Agentscaler(policy=known, epoch=epoch))
 
 
 def usual() -> list[Contestant]:
-    """What is compared where nothing is asked for."""
+    """Return the default policies."""
     return [contestant(name) for name in USUAL if name in policies.names()]
 
 
 def recording(source: str) -> Recording:
-    """A file of any known format, or `synthetic:NAME`.
+    """Load a file in any known format, or `synthetic:NAME`.
 
     Raises:
-        TraceError: It cannot be used.
+        TraceError: The file is invalid.
         KeyError: No synthetic load has that name.
     """
     return synthetic.recording(source.removeprefix(SYNTHETIC)) if source.startswith(SYNTHETIC) else read(source)
 
 
 def traces(found: Recording, *, seed: int, scale: float) -> Iterator[Trace]:
-    """What this seed draws: one trace for each rate column of the recording, or its requests."""
+    """Draw the traces for this seed: one per rate column, or one from a list of requests."""
     yield from found.traces(seed=seed, scale=scale)
 
 
 def hindsight(
     trace: Trace, variant: Variant, seed: int, *, started: Callable[[str], None], advance: Callable[[], None]
 ) -> Pair | None:
-    """The best fixed pair for one draw of a trace, if any keeps the gate: some fifty runs.
+    """Search for the best fixed pair on one draw of a trace. This takes about 50 simulations.
 
     Args:
-        trace: What comes in.
-        variant: Laws of the service.
-        seed: Of all draws.
-        started: Is told what is being done now.
-        advance: Is called for each limit that is done.
+        trace: The requests.
+        variant: The properties of the service.
+        seed: The seed of all draws.
+        started: Called with a description of each simulation.
+        advance: Called once per worker limit.
     """
     case, limits = _case(trace, variant, seed, reference=False), set()
 
@@ -149,14 +149,14 @@ def compare(
     """Run all policies on the same requests with the same draws.
 
     Args:
-        trace: What comes in.
-        contestants: Who is compared.
-        variant: Laws of the service.
-        seed: Of all draws.
-        with_steps: Whether each result holds its course.
-        started: Is told what is being done now.
-        reference: Whether to look for what a clairvoyant pays.
-        pair: The best fixed pair, where it was looked for.
+        trace: The requests.
+        contestants: The policies to compare.
+        variant: The properties of the service.
+        seed: The seed of all draws.
+        with_steps: Whether each result includes its course over time.
+        started: Called with a description of each simulation.
+        reference: Whether to compute the clairvoyant cost.
+        pair: The best fixed pair, if it was searched for.
     """
     report = started or (lambda _: None)
     if reference:

@@ -1,4 +1,4 @@
-"""Figures of the report as plain values of plotly's JSON form: traces and a layout."""
+"""The figures of the report, in plotly's JSON format."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from agentscaler.simulate.steps import Steps, shortened
 
 Row = Mapping[str, Any]
 Span = tuple[float, float]
-"""From and to, seconds since the start of the trace."""
+"""Start and end, in seconds since the start of the trace."""
 
 MOST_POINTS: Final = 2000
-"""Of one line: more than a screen has columns."""
+"""Limit per line. It exceeds the pixel columns of a screen."""
 GATE_PERCENT: Final = 1.0
 SYMBOLS: Final = ("circle", "square", "diamond", "cross", "x", "triangle-up", "star", "hexagon", "pentagon", "bowtie")
 _PANELS: Final = (
@@ -30,12 +30,12 @@ _PANELS: Final = (
 
 
 def colours(policies: Sequence[str]) -> dict[str, str]:
-    """A colour for each policy, the same in all figures."""
+    """Assign each policy a color, which it keeps in all figures."""
     return {policy: COLOURS[index % len(COLOURS)] for index, policy in enumerate(dict.fromkeys(policies))}
 
 
 def pareto(rows: Sequence[Row], palette: Mapping[str, str]) -> Figure:
-    """Violations against cost: a point is the mean over the seeds of one policy on one trace."""
+    """Plot violations against cost. Each point is the mean over the seeds of one policy on one trace."""
     traces = list(dict.fromkeys(str(row["trace"]) for row in rows))
     points = [point for trace in traces for point in _points([row for row in rows if row["trace"] == trace])]
     data = []
@@ -84,13 +84,13 @@ def course(
     holes: Sequence[Span] = (),
     started_at: float | None = None,
 ) -> Figure:
-    """One trace under several policies: load, capacity, violations and cost, one below the other.
+    """Plot one trace under several policies, in panels for load, capacity, violations and cost.
 
     Args:
-        runs: By policy, all of one trace and seed.
-        palette: Colour of each policy.
-        holes: Where nothing is known.
-        started_at: Unix time of the trace's start; without it the axis counts hours.
+        runs: The results by policy, all of one trace and seed.
+        palette: The color of each policy.
+        holes: Periods without metrics.
+        started_at: Unix time of the trace's start. Without it, the axis shows hours.
     """
     short = {policy: shortened(run, MOST_POINTS) for policy, run in runs.items()}
     some = next(iter(short.values()))
@@ -122,13 +122,13 @@ def course(
 
 
 def cost_of(row: Row) -> float:
-    """What the Pareto plot shows as cost: the ratio to the clairvoyant, or replica-hours where there is none."""
+    """Return the cost for the Pareto plot: the ratio to the clairvoyant schedule, or else replica-hours."""
     ratio = row.get("cost_ratio")
     return float(row["replica_hours"] if ratio is None else ratio)
 
 
 def _points(rows: Sequence[Row]) -> list[dict[str, Any]]:
-    """The means of each policy on one trace, cheapest first."""
+    """Return the means of each policy on one trace, cheapest first."""
     points = []
     for policy in dict.fromkeys(str(row["policy"]) for row in rows):
         own = [row for row in rows if row["policy"] == policy]
@@ -144,7 +144,7 @@ def _points(rows: Sequence[Row]) -> list[dict[str, Any]]:
 
 
 def _frontier(points: Sequence[dict[str, Any]]) -> Figure:
-    """The policies that no other one beats in both."""
+    """Connect the policies that no other policy beats in both cost and violations."""
     best: list[dict[str, Any]] = []
     for point in points:
         if not best or point["violation_percent"] < best[-1]["violation_percent"]:
@@ -178,7 +178,7 @@ def _moment(seconds: float, started_at: float | None) -> Any:
 
 
 def _outages(run: Steps) -> list[Span]:
-    """Spans of steps in which the provider failed."""
+    """Return the periods in which the provider failed."""
     bad = np.concatenate([[False], run.outage > 0, [False]]).astype(np.int8)
     edges = np.diff(bad)
     pairs = zip(np.flatnonzero(edges == 1), np.flatnonzero(edges == -1), strict=True)

@@ -1,4 +1,4 @@
-"""The best fixed pair: the worker limit and the HPA target that somebody would have set who knew the load."""
+"""The best fixed pair: the worker limit and HPA target that a user who knew the load would have chosen."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ GATE_PERCENT: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """Workers of a pod, and how many of them the HPA keeps busy."""
+    """The workers per pod, and how many of them the HPA aims to keep busy."""
 
     limit: int
     level: int
 
     @property
     def target(self) -> float:
-        """As a share of the limit."""
+        """The HPA target as a share of the limit."""
         return self.level / self.limit
 
 
@@ -33,15 +33,15 @@ def best_pair(
     *,
     holds: Callable[[Pair], bool] = lambda _: True,
 ) -> Pair | None:
-    """The cheapest pair that keeps the gate; None where there is none: a cheaper one that breaks it is no measure.
+    """Return the cheapest pair with at most 1 % of violations, or None if there is none.
 
-    For each limit the busiest level within the gate is found by bisection: more work in a pod costs less and breaks
-    more. A pair that does not hold elsewhere gives way to a less busy one.
+    For each limit, bisection finds the busiest level that qualifies: more runs per pod cost less and cause more
+    violations. If a pair fails on other seeds, the next lower level takes its place.
 
     Args:
-        run: plays the HPA with that pair on the load in question.
-        limits: that are tried.
-        holds: whether a pair found on that load keeps the gate on the other draws of it, too.
+        run: simulates the HPA with a pair on the load in question.
+        limits: the worker limits to try.
+        holds: whether a pair also qualifies on the other seeds of that load.
     """
     found = [each for limit in limits if (each := _busiest(run, limit)) is not None]
     heapify(found)
@@ -55,7 +55,7 @@ def best_pair(
 
 
 def _busiest(run: Callable[[Pair], Row], limit: int) -> tuple[float, int, int] | None:
-    """Replica-hours, limit and level of the busiest level within the gate."""
+    """Return replica-hours, limit and level of the busiest level with at most 1 % of violations."""
     low, high, hours = LEAST_LEVEL - 1, limit + 1, 0.0
     while high - low > 1:
         level = (low + high) // 2

@@ -32,9 +32,9 @@ IN_FLIGHT_TARGET = 0.7
 
 
 def rate_limit(current: int, rules: ScalingRules, changes: Sequence[Change], now: float, *, up: bool) -> int:
-    """How far the policies of one direction let the replicas go now.
+    """Return the replica count that the scaling policies of one direction allow now.
 
-    In the HPA's floating point, where +10 % of 100 is 111; the product's own limits are exact.
+    This uses the HPA's floating-point arithmetic, in which 100 + 10 % is 111. The operator's own limits are exact.
     """
     if rules.select_policy is SelectPolicy.DISABLED:
         return current
@@ -65,7 +65,7 @@ def limited(
     up: ScalingRules = HPA_SCALE_UP,
     down: ScalingRules = HPA_SCALE_DOWN,
 ) -> int:
-    """`wanted`, as far as policies and bounds allow from `current`."""
+    """Clamp `wanted` to what the scaling policies and the bounds allow from `current`."""
     if wanted > current:
         return min(wanted, maximum, rate_limit(current, up, changes, now, up=True))
     if wanted < current:
@@ -75,7 +75,7 @@ def limited(
 
 @dataclass
 class Controller:
-    """What the HPA's controller keeps of one object between its passes, and what it does with a recommendation."""
+    """The state that the HPA controller keeps for one object, and how it applies a recommendation."""
 
     minimum: int = 1
     maximum: int = MAX_REPLICAS
@@ -85,7 +85,7 @@ class Controller:
     changes: list[Change] = field(default_factory=list)
 
     def step(self, current: int, recommended: int | None, now: float) -> int:
-        """Replicas after one pass. None: the metric could not be read, so nothing moves."""
+        """Return the replicas after one pass. A recommendation of None (metric unavailable) changes nothing."""
         if current > self.maximum or current < self.minimum:
             return min(max(current, self.minimum), self.maximum)
         if recommended is None:
@@ -126,12 +126,12 @@ class Controller:
 
 @dataclass
 class Hpa:
-    """The HPA on a metric of each pod: running work, or CPU.
+    """The HPA on a per-pod metric: in-flight runs or CPU.
 
     Attributes:
-        target: share of the workers (running work) or of the CPU request, which is that of a full pod.
-        stabilization_seconds: how long a high recommendation holds off a lower one.
-        workers: a fixed worker limit, where workers are free and the pair is compared; None: as the service has it.
+        target: share of the workers (in-flight runs), or of the CPU request, which is what a full pod uses.
+        stabilization_seconds: the scale-down stabilization window.
+        workers: a fixed worker limit; None: the service's own.
         cpu: whether the metric is CPU.
     """
 
@@ -145,7 +145,7 @@ class Hpa:
     interval_seconds: float = SYNC_SECONDS
 
     def begin(self, variant: Variant, replicas: int) -> None:
-        """The size that runs is the first recommendation."""
+        """Use the initial replica count as the first recommendation."""
         self.fixed_pair = self.workers is not None
         down = replace(HPA_SCALE_DOWN, stabilization_window_seconds=int(self.stabilization_seconds))
         self._controller = Controller(self.minimum, self.maximum, down=down)
@@ -154,7 +154,7 @@ class Hpa:
         self._request = round(1000 * self._full * variant.model.cpu_mean_cores)
 
     def act(self, view: View, now: float) -> Orders:
-        """One pass of the HPA's controller."""
+        """Run one pass of the HPA controller."""
         current = view.replicas
         after = self._controller.step(current, self._recommended(view, current, now), now)
         return Orders(after, self.workers)
@@ -173,13 +173,13 @@ class Hpa:
         return per_pod_replicas(current, usage, target)[0]
 
     def _each(self, view: View) -> int | None:
-        """Mean usage of one pod in thousandths, over the minute that the adapter's query spans."""
+        """Return the mean usage per pod in thousandths, over the minute that the adapter's query covers."""
         pods = view.mean("pods" if self.cpu else "serving_pods", RATE_SECONDS)
         total = view.rate("cpu", RATE_SECONDS) if self.cpu else view.mean("in_flight_serving", RATE_SECONDS)
         return int(1000 * total / pods) if pods and total is not None else None
 
     def _group(self, created_at: float, ready_at: float | None, observed_at: float, now: float) -> Group:
-        """A pod that starts is pending until it is ready; one that became ready after the scrape has no sample."""
+        """Classify a pod. It is pending until it is ready, and has no sample if it became ready after the scrape."""
         seen = ready_at is not None and ready_at <= observed_at
         facts = PodFacts(
             pending=ready_at is None,
@@ -199,7 +199,7 @@ class Hpa:
 
 
 def hpa_cpu(target: float = CPU_TARGET, stabilization_seconds: float = 300.0, workers: float | None = None) -> Hpa:
-    """The HPA on CPU: 80 % of a request that is what a full pod uses."""
+    """Create the HPA on CPU. By default, it targets 80 % of a request that equals the use of a full pod."""
     fixed = None if workers is None else int(workers)
     return Hpa(target, stabilization_seconds, fixed, cpu=True, name="hpa-cpu")
 
@@ -207,5 +207,5 @@ def hpa_cpu(target: float = CPU_TARGET, stabilization_seconds: float = 300.0, wo
 def hpa_inflight(
     target: float = IN_FLIGHT_TARGET, stabilization_seconds: float = 300.0, workers: float | None = None
 ) -> Hpa:
-    """The HPA on running work of each pod: 70 % of its workers."""
+    """Create the HPA on in-flight runs per pod. By default, it targets 70 % of the workers."""
     return Hpa(target, stabilization_seconds, None if workers is None else int(workers))

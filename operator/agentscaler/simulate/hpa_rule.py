@@ -1,6 +1,6 @@
-"""The rule of the HPA: autoscaling/v2 in Kubernetes 1.36 (`replica_calculator.go`), in its integers.
+"""The HPA's algorithm: autoscaling/v2 in Kubernetes 1.36 (`replica_calculator.go`), with its integer arithmetic.
 
-Usage in thousandths, utilization in whole percents.
+Usage is in thousandths, and utilization is in whole percent.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ READINESS_DELAY_SECONDS = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Tolerance:
-    """How far the ratio of usage to target may be from 1 before anything moves."""
+    """How far the ratio of usage to target may differ from 1 before the HPA acts."""
 
     down: float = 0.1
     up: float = 0.1
 
     def holds(self, ratio: float) -> bool:
-        """Whether the ratio is near enough to 1."""
+        """Return whether the ratio is within the tolerance."""
         return 1.0 - self.down <= ratio <= 1.0 + self.up
 
 
@@ -32,7 +32,7 @@ DEFAULT_TOLERANCE = Tolerance()
 
 
 class Group(StrEnum):
-    """What the rule makes of one pod."""
+    """How the algorithm classifies a pod."""
 
     READY = "ready"
     UNREADY = "unready"
@@ -42,7 +42,7 @@ class Group(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PodFacts:
-    """One pod as the HPA sees it. Times are seconds of any one clock; None: not there."""
+    """One pod as the HPA sees it. Times are seconds on one common clock, or None if absent."""
 
     gone: bool = False
     """Being deleted, or failed."""
@@ -62,7 +62,7 @@ def group(
     initialization_seconds: float = CPU_INITIALIZATION_SECONDS,
     readiness_delay_seconds: float = READINESS_DELAY_SECONDS,
 ) -> Group:
-    """In which group a pod counts. Only for CPU is readiness asked: its usage misleads while a pod starts."""
+    """Classify a pod. Readiness matters only for CPU, whose usage is misleading while a pod starts."""
     if pod.gone:
         return Group.IGNORED
     if pod.pending:
@@ -102,13 +102,13 @@ class Usage:
 def per_pod_replicas(
     current: int, usage: Usage, target: int, *, tolerance: Tolerance = DEFAULT_TOLERANCE
 ) -> tuple[int, int]:
-    """Replicas for a metric of each pod, and the usage compared with the target.
+    """Return the replicas for a per-pod metric, and the usage that was compared with the target.
 
     Args:
-        current: what the target's spec asks for.
-        usage: of its pods.
-        target: of one pod: whole percents of the request where there are requests, else thousandths.
-        tolerance: inside of it nothing moves.
+        current: the replica count in the target's spec.
+        usage: the usage of its pods.
+        target: per pod; whole percent of the request if there are requests, otherwise thousandths.
+        tolerance: the range in which nothing changes.
 
     Raises:
         ValueError: no ready pod has a sample, or their requests are zero.
@@ -140,7 +140,7 @@ def per_pod_replicas(
 def value_replicas(
     current: int, ready: int, value: int, target: int, *, tolerance: Tolerance = DEFAULT_TOLERANCE
 ) -> tuple[int, int]:
-    """Replicas for one value of an object or an external metric against a target of type Value, and that value."""
+    """Return the replicas for an object or external metric with a target of type Value, and that value."""
     ratio = value / target
     if current == 0:
         return ceil(ratio), value
@@ -150,7 +150,7 @@ def value_replicas(
 def average_value_replicas(
     status_replicas: int, value: int, target: int, *, tolerance: Tolerance = DEFAULT_TOLERANCE
 ) -> tuple[int, int]:
-    """Replicas for one value against a target of type AverageValue, and the value of one replica. KEDA's kind."""
+    """Return the replicas for a target of type AverageValue, as KEDA uses, and the value per replica."""
     if status_replicas == 0:
         return ceil(value / target), 0
     near = tolerance.holds(value / (target * status_replicas))
@@ -158,7 +158,7 @@ def average_value_replicas(
 
 
 def combined(current: int, proposals: Iterable[int | None]) -> int:
-    """The largest proposal of several metrics; one that failed (None) blocks shrinking only."""
+    """Return the largest proposal of several metrics. A failed metric (None) only blocks scale-down."""
     asked = list(proposals)
     valid = [proposal for proposal in asked if proposal is not None]
     if not valid or (len(valid) < len(asked) and max(valid) < current):
@@ -176,7 +176,7 @@ def stabilized(
     down_window_seconds: float,
     now: float,
 ) -> int:
-    """The lowest recent recommendation bounds growth, the highest recent one bounds shrinking.
+    """Bound scale-up by the lowest recent recommendation, and scale-down by the highest.
 
     A sample exactly as old as the window is outside of it.
     """

@@ -1,4 +1,4 @@
-"""KEDA as a baseline: between 1 and n it is the HPA on an external metric; its own part is 0 to 1 and what fails."""
+"""KEDA as a baseline. From 1 replica up, it is the HPA on an external metric. KEDA adds activation and fallback."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from agentscaler.simulate.world import Orders
 
 
 class FallbackBehavior(StrEnum):
-    """How many replicas a failed trigger stands for."""
+    """How the replica count is chosen when a trigger fails."""
 
     STATIC = "static"
     CURRENT = "currentReplicas"
@@ -26,15 +26,15 @@ class FallbackBehavior(StrEnum):
 
 
 def is_active(value: float, activation_threshold: float = 0.0) -> bool:
-    """Whether a trigger wants the target awake: strictly above its threshold."""
+    """Return whether a trigger activates the target, which needs a value strictly above the threshold."""
     return value > activation_threshold
 
 
 def trigger_value(samples: Sequence[float], *, ignore_null: bool = True) -> float:
-    """The metric that KEDA makes of a query's answer. By default no sample, NaN and infinity all become 0.
+    """Return the metric that KEDA derives from a query result. By default, no sample, NaN and infinity become 0.
 
     Raises:
-        ValueError: several series, or nothing usable where `ignoreNullValues` is off.
+        ValueError: there are several series, or there is no usable value and `ignoreNullValues` is off.
     """
     if len(samples) > 1:
         raise ValueError("the query gives several series")
@@ -46,12 +46,12 @@ def trigger_value(samples: Sequence[float], *, ignore_null: bool = True) -> floa
 
 
 def falls_back(failures: int, threshold: int) -> bool:
-    """Whether so many failures in a row, this one included, make KEDA invent a metric."""
+    """Return whether this many consecutive failures, including the current one, trigger the fallback."""
     return failures > threshold
 
 
 def fallback_replicas(behavior: FallbackBehavior, replicas: int, current: int) -> int:
-    """Replicas that a failed trigger stands for."""
+    """Return the replica count for a failed trigger."""
     if behavior is FallbackBehavior.CURRENT:
         return current
     if behavior is FallbackBehavior.CURRENT_IF_HIGHER:
@@ -62,12 +62,12 @@ def fallback_replicas(behavior: FallbackBehavior, replicas: int, current: int) -
 
 
 def fallback_value(replicas: int, target: float, *, ready: int | None = None) -> float | None:
-    """The metric that KEDA makes up so that the HPA lands on `replicas`.
+    """Return the metric that KEDA reports so that the HPA arrives at `replicas`.
 
     Args:
-        replicas: of `fallback_replicas`.
-        target: the trigger's threshold for one replica; of type Value where `ready` is given.
-        ready: ready replicas, for a target of type Value. None comes back where there are none.
+        replicas: the result of `fallback_replicas`.
+        target: the trigger's threshold per replica, or its target of type Value if `ready` is given.
+        ready: the ready replicas, for a target of type Value. If there are none, the result is None.
     """
     if ready is None:
         return target * replicas
@@ -76,13 +76,13 @@ def fallback_value(replicas: int, target: float, *, ready: int | None = None) ->
 
 @dataclass
 class Keda:
-    """A ScaledObject on the sum of running work, `metricType` AverageValue.
+    """A ScaledObject on the sum of in-flight runs, with `metricType` AverageValue.
 
     Attributes:
         target: the trigger's threshold as a share of a pod's workers.
-        stabilization_seconds: of the HPA that KEDA makes.
-        workers: a fixed worker limit; None: as the service has it.
-        minimum: at least 1 here, as every policy has; polling and cooldown decide between 0 and 1 only.
+        stabilization_seconds: the scale-down stabilization window of the HPA that KEDA creates.
+        workers: a fixed worker limit; None: the service's own.
+        minimum: at least 1, as for every policy. Polling and cooldown only matter between 0 and 1.
     """
 
     target: float = IN_FLIGHT_TARGET
@@ -94,7 +94,7 @@ class Keda:
     interval_seconds: float = SYNC_SECONDS
 
     def begin(self, variant: Variant, replicas: int) -> None:
-        """The size that runs is the first recommendation."""
+        """Use the initial replica count as the first recommendation."""
         self.fixed_pair = self.workers is not None
         down = replace(HPA_SCALE_DOWN, stabilization_window_seconds=int(self.stabilization_seconds))
         self._controller = Controller(self.minimum, self.maximum, down=down)
@@ -103,7 +103,7 @@ class Keda:
         self._threshold = round(1000 * self.target * full)
 
     def act(self, view: View, now: float) -> Orders:
-        """One pass of the HPA that KEDA made. It asks the trigger live each time."""
+        """Run one pass of the HPA that KEDA created. It queries the trigger each time."""
         current = view.replicas
         if not view.seen:
             return Orders(self._controller.step(current, None, now), self.workers)
@@ -114,5 +114,5 @@ class Keda:
 
 
 def keda(target: float = IN_FLIGHT_TARGET, stabilization_seconds: float = 300.0, workers: float | None = None) -> Keda:
-    """KEDA with its defaults."""
+    """Create KEDA with its default settings."""
     return Keda(target, stabilization_seconds, None if workers is None else int(workers))

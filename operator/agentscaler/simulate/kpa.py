@@ -1,4 +1,4 @@
-"""Knative's Pod Autoscaler as a baseline, with its defaults. It alone reads statistics of every second."""
+"""The Knative Pod Autoscaler with its defaults, as a baseline. It is the only policy with per-second statistics."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ MAX_REPLICAS = 1000
 
 @dataclass
 class Highest:
-    """The highest of the values of the last ticks."""
+    """A sliding maximum over the latest ticks."""
 
     _values: list[tuple[int, int]] = field(default_factory=list)
 
     def record(self, tick: int, value: int, span: int) -> int:
-        """Take a value in; the highest of those less than `span` ticks old."""
+        """Add a value, and return the maximum of those less than `span` ticks old."""
         self._values = [(at, held) for at, held in self._values if tick - at < span and held > value]
         self._values.append((tick, value))
         return self._values[0][1]
@@ -33,17 +33,17 @@ class Highest:
 
 @dataclass
 class Decider:
-    """The rule of `autoscaler.go`: panic mode, rates of change, delay. Concurrency in requests.
+    """The algorithm of `autoscaler.go`: panic mode, rate limits and scale-down delay. Concurrency is in requests.
 
     Attributes:
-        target: concurrency that one pod is to have.
-        stable_seconds: panic lasts so long after its last cause.
-        panic_threshold: desired over ready pods from which on it panics.
-        max_up_rate: at most so many times the ready pods.
-        max_down_rate: at least the ready pods divided by this.
-        delay_seconds: a high result holds off a lower one for so long.
-        activation_scale: where traffic asks for any pod, at least so many.
-        reachable: whether the revision takes traffic; else it may go down at once.
+        target: the target concurrency per pod.
+        stable_seconds: how long panic mode lasts after its last trigger.
+        panic_threshold: the ratio of desired to ready pods that triggers panic mode.
+        max_up_rate: the result is at most the ready pods times this.
+        max_down_rate: the result is at least the ready pods divided by this.
+        delay_seconds: how long a high result delays a lower one.
+        activation_scale: the minimum number of pods while there is any traffic.
+        reachable: whether the revision receives traffic. If not, it may scale down at once.
     """
 
     target: float
@@ -59,12 +59,12 @@ class Decider:
     _held: Highest = field(default_factory=Highest)
 
     def begin(self, ready: int, now: float) -> None:
-        """Start with so many ready pods; with more than one in panic, so that its own restart shrinks nothing."""
+        """Start with this many ready pods. With more than one, start in panic mode so that a restart removes none."""
         self.panic_since = now if ready > 1 else None
         self.panic_pods = ready
 
     def step(self, ready: int, stable: float, panic: float, now: float) -> int:
-        """Pods that are wanted, for the average concurrency over the stable and over the panic window."""
+        """Return the desired pods for the mean concurrency over the stable window and over the panic window."""
         pods = max(1, ready)
         up = ceil(self.max_up_rate * pods)
         down = floor(pods / self.max_down_rate) if self.reachable else 0
@@ -87,12 +87,12 @@ class Decider:
 
 @dataclass
 class Kpa:
-    """Knative Serving's autoscaler for a revision with as many `containerConcurrency` as workers.
+    """Knative Serving's autoscaler for a revision whose `containerConcurrency` equals the worker limit.
 
     Attributes:
-        target: share of the workers that one pod is to use.
-        window_seconds: the stable window; the panic window is a tenth of it.
-        workers: a fixed worker limit; None: as the service has it.
+        target: the target utilization of a pod's workers.
+        window_seconds: the stable window. The panic window is a tenth of it.
+        workers: a fixed worker limit; None: the service's own.
     """
 
     target: float = TARGET_UTILIZATION
@@ -105,7 +105,7 @@ class Kpa:
     live: bool = True
 
     def begin(self, variant: Variant, replicas: int) -> None:
-        """Start with the pods that run."""
+        """Start with the initial pods."""
         self.fixed_pair = self.workers is not None
         full = variant.model.workers if self.workers is None else self.workers
         self._decider = Decider(max(LEAST_TARGET, self.target * full), stable_seconds=self.window_seconds)
@@ -114,7 +114,7 @@ class Kpa:
         self._panic = max(1, round(self.window_seconds * PANIC_PERCENT / 100))
 
     def act(self, view: View, now: float) -> Orders:
-        """One tick. Without any data the last order stands."""
+        """Run one tick. Without data, the replica count stays as it is."""
         live = view.live
         if live is None or len(live.concurrency) == 0:
             return Orders(view.replicas, self.workers)
@@ -127,5 +127,5 @@ class Kpa:
 def kpa(
     target: float = TARGET_UTILIZATION, window_seconds: float = STABLE_SECONDS, workers: float | None = None
 ) -> Kpa:
-    """Knative's autoscaler with its defaults."""
+    """Create Knative's autoscaler with its default settings."""
     return Kpa(target, window_seconds, None if workers is None else int(workers))

@@ -1,4 +1,4 @@
-"""The service that is simulated: constants of the control benchmark, and what its variants change."""
+"""The simulated service: its constants, and the variants in which it is run."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ RESILIENCE4J = Breaker(
     minimum_number_of_calls=100,
     permitted_calls_in_half_open_state=10,
 )
-"""Its defaults. Its window counts calls (the last 100), which 0 seconds stand for."""
+"""The defaults of resilience4j. A window of 0 seconds stands for its count-based window of 100 calls."""
 
 
 class Workers(StrEnum):
-    """Whether the worker limit may move."""
+    """Whether a policy may change the worker limit."""
 
     FROZEN = "frozen"
     FREE = "free"
 
 
 class MemoryLaw(StrEnum):
-    """How much memory a run takes at its peak."""
+    """The distribution of a run's peak memory."""
 
     TYPICAL = "typical"
     HEAVY = "heavy"
@@ -39,7 +39,7 @@ class MemoryLaw(StrEnum):
 
 
 class StartUp(StrEnum):
-    """How long a pod takes to become ready."""
+    """The distribution of the time that a pod takes to become ready."""
 
     FIXED = "fixed"
     LOGNORMAL = "lognormal"
@@ -79,31 +79,31 @@ class Dependency:
 
 @dataclass(frozen=True, slots=True)
 class ServiceModel:
-    """Constants of the service. Those with an origin in measured data say so; the others are assumptions."""
+    """Constants of the service. They are assumptions unless they are marked as measured."""
 
     workers: int = 8
-    """Of one pod, unless a policy moves them."""
+    """Workers per pod, unless a policy changes them."""
     late_after_seconds: float = 5.0
     give_up_after_seconds: float = 60.0
     grace_seconds: float = 120.0
-    """A pod that leaves finishes its runs for so long; then they are lost."""
+    """How long a terminating pod may finish its runs before they are lost."""
     delivery_seconds: float = 3.0
-    """Until changed settings are in force in all pods."""
+    """How long changed settings take to reach all pods."""
     base_mb: float = 150.0
     run_mb: float = 210.0
     """Measured: median over runs."""
     peak_share: float = 0.1
-    """Of a run's time that it stands at its peak."""
+    """Share of a run's duration that it spends at its peak memory."""
     peak_median_mb: float = 291.0
     peak_p90_mb: float = 441.0
     typical_most_mb: float = 1000.0
     heavy_p99_mb: float = 2050.0
     heavy_most_mb: float = 4060.0
     heavy_most_quantile_z: float = 3.09
-    """The heavy law reaches its maximum at this standard normal quantile (99.9 %)."""
+    """The heavy distribution reaches its maximum at this standard normal quantile (99.9 %)."""
     cpu_median_cores: float = 0.09
     cpu_sigma: float = 0.85
-    """With the median it gives the measured mean of 0.13 and p99 of 0.65."""
+    """Together with the median, this gives the measured mean of 0.13 and p99 of 0.65."""
     cpu_mean_cores: float = 0.13
     cpu_limit_cores: float = 4.0
     fixed_start_up_seconds: float = 30.0
@@ -114,7 +114,7 @@ class ServiceModel:
     call_per_1000_new_tokens: float = 0.0301
     call_per_1000_cached_tokens: float = 0.0144
     call_sigma: float = 0.27
-    """Observed over fitted call time; log-normal of mean 1."""
+    """Spread of observed over fitted call time, which is log-normal with mean 1."""
     error_after_seconds: float = 1.0
     hang_after_seconds: float = 30.0
     throttled_after_seconds: float = 0.5
@@ -123,9 +123,9 @@ class ServiceModel:
     outage_p90_seconds: float = 301 * 60.0
     outage_most_seconds: float = 60 * 60.0
     outage_most_share: float = 0.25
-    """Of a trace shorter than a day, that one outage may cover."""
+    """Largest share of a trace shorter than a day that one outage may cover."""
     outage_failing_shares: tuple[float, float, float] = (0.1, 0.3, 1.0)
-    """Of the calls, by level of the incident."""
+    """Share of calls that fail, by severity of the outage."""
     first_window_seconds: float = 300.0
     first_headroom: float = 1.3
     pool_size: int | None = None
@@ -163,7 +163,7 @@ class ServiceModel:
         return replace(self, cpu_median_cores=run_cores, cpu_mean_cores=run_cores, cpu_sigma=0.0)
 
     def peaks(self, uniform: Floats, law: MemoryLaw) -> Floats:
-        """Memory of runs at their peak, whole megabytes, for uniform draws."""
+        """Map uniform draws to the peak memory of runs, in whole megabytes."""
         if self.typical_most_mb == self.heavy_most_mb == self.run_mb:
             return np.full(len(uniform), float(self.run_mb))
         z = _normal(uniform)
@@ -178,11 +178,11 @@ class ServiceModel:
         return np.round(np.clip(np.exp(logs), self.run_mb, most))
 
     def cores(self, uniform: Floats) -> Floats:
-        """CPU of runs."""
+        """Map uniform draws to the CPU use of runs."""
         return np.exp(log(self.cpu_median_cores) + self.cpu_sigma * _normal(uniform))
 
     def call_seconds(self, fresh: Floats, cached: Floats, output: Floats) -> Floats:
-        """Mean duration of calls with so many new and cached input tokens and output tokens."""
+        """Return the mean duration of calls with these numbers of new, cached and output tokens."""
         return (
             self.call_base_seconds
             + self.call_per_output_token * output
@@ -193,7 +193,7 @@ class ServiceModel:
 
 @dataclass(frozen=True, slots=True)
 class Variant:
-    """What differs between the cells of the benchmark."""
+    """The properties of the service that differ between simulations."""
 
     workers: Workers = Workers.FROZEN
     memory: MemoryLaw = MemoryLaw.TYPICAL
@@ -202,20 +202,20 @@ class Variant:
     scrape_seconds: float = 15.0
     memory_limit_bytes: int = 6 * GIBIBYTE
     start_up_seconds: float | None = None
-    """Of the fixed law, or the median of the other; None: the model's."""
+    """The fixed startup time, or the median of the log-normal one. None: the model's value."""
     routing: Routing = Routing.SHARED
     connections: int = 100
     """Keep-alive connections of all clients together, with pinned routing. 100 is the size of aiohttp's pool."""
     close_when_queued: bool = False
     """With pinned routing: a gate that has a queue answers `Connection: close`, and the client reconnects."""
     cache_bytes: int = 0
-    """Cache of each pod at the start; 0: caches are not simulated."""
+    """Initial cache size of each pod. 0: caches are not simulated."""
     cache_item_mb: float = 0.065536
     """One block of 512 tokens of a prompt (64 KiB), or one session."""
     sticky: bool = False
     """A run goes to the pod that holds its session or its first block, if that has a free worker."""
     calls_per_minute: float = inf
-    """The provider's limit; what goes beyond is answered 429."""
+    """The provider's rate limit. Calls beyond it get a 429 response."""
     tokens_per_minute: float = inf
     memory_sample_seconds: float = 0.0
     """Mean interval at which memory is sampled, independently of scrapes (15 for cAdvisor). 0: at each scrape."""
@@ -226,7 +226,7 @@ class Variant:
     model: ServiceModel = ServiceModel()
 
     def with_workers(self, workers: int) -> Variant:
-        """The same with another fixed worker limit."""
+        """Return this variant with another initial worker limit."""
         return replace(self, model=replace(self.model, workers=workers))
 
 
@@ -239,5 +239,5 @@ _AREA /= _AREA[-1]
 
 
 def _normal(uniform: Floats) -> Floats:
-    """Standard normal quantiles by interpolation: the same draw gives the same value under every law."""
+    """Interpolate standard normal quantiles, so that a draw has the same rank under every distribution."""
     return np.interp(uniform, _AREA, _GRID)

@@ -1,4 +1,4 @@
-"""An HTML page that loads nothing: plotly.js is inside, once. All words are escaped here."""
+"""A self-contained HTML page with plotly.js embedded once. This module escapes all text."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ for (const each of document.querySelectorAll('script.figure')) {
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """A cell of a table; `bad` stands out."""
+    """A table cell. `bad` highlights it."""
 
     words: str
     bad: bool = False
 
 
 def page(title: str, parts: Iterable[str]) -> str:
-    """The whole file: a title and parts, which are HTML already."""
+    """Render the whole file from a title and HTML fragments."""
     body = "\n".join([f"<h1>{escape(title)}</h1>", *parts])
     return (
         '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
@@ -52,22 +52,22 @@ def page(title: str, parts: Iterable[str]) -> str:
 
 
 def heading(words: str, level: int = 2) -> str:
-    """A heading."""
+    """Render a heading."""
     return f"<h{level}>{escape(words)}</h{level}>"
 
 
 def note(words: str) -> str:
-    """A sentence about what follows."""
+    """Render an explanatory paragraph."""
     return f"<p class=note>{escape(words)}</p>"
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[Cell | str]], *, text: Collection[int] = ()) -> str:
-    """A table.
+    """Render a table.
 
     Args:
-        titles: One for each column.
-        rows: Cells in the order of the titles.
-        text: Columns that hold words, from 0; all but the first hold figures otherwise.
+        titles: The column titles.
+        rows: The cells, in the order of the titles.
+        text: Indexes of the columns that hold text. Otherwise, all columns but the first are aligned as numbers.
     """
     head = "".join(f"<th{_class(number in text)}>{escape(title)}</th>" for number, title in enumerate(titles))
     lines = "".join(f"<tr>{''.join(_cell(cell, n in text) for n, cell in enumerate(row))}</tr>" for row in rows)
@@ -75,7 +75,7 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[Cell | str]], *, text: 
 
 
 def figure(shown: Figure) -> str:
-    """A place for a figure, with its values."""
+    """Render a figure's data, which the page's script turns into a plot."""
     # A closing tag inside of the JSON would end the script.
     values = json.dumps(shown, separators=(",", ":"), allow_nan=False).replace("</", "<\\/")
     return f'<script type="application/json" class="figure">{values}</script>'

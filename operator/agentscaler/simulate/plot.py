@@ -1,4 +1,4 @@
-"""Parts that all figures are made of, as plain values of plotly's JSON form."""
+"""Building blocks for figures, in plotly's JSON format."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import Any, Final
 Figure = dict[str, Any]
 
 COLOURS: Final = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#7f7f7f", "#a6761d", "#332288")
-"""Okabe and Ito's, which people with any colour vision can tell apart, and some more."""
+"""The colorblind-safe palette of Okabe and Ito, and a few more colors."""
 GREY_BAND: Final = "rgba(120,120,120,0.25)"
-"""Where nothing is known."""
+"""Marks periods without metrics."""
 OUTAGE_BAND: Final = "rgba(213,94,0,0.15)"
-"""While the provider fails."""
+"""Marks provider outages."""
 
 
 def line(
@@ -29,19 +29,19 @@ def line(
     group: str | None = None,
     legend: bool = False,
 ) -> Figure:
-    """A line in one of the panels, which count from 1 at the top.
+    """Create a line in one of the panels.
 
     Args:
-        x: Where.
-        y: Values; None and what is not finite leave a gap.
-        name: In the legend.
-        colour: Of the line.
-        panel: In which it is drawn.
-        fill: The area below, too.
-        steps: Each value holds until the next.
-        dash: plotly's name of a pattern.
-        group: Lines of one group go and come together; only those with `legend` are named.
-        legend: Whether the line stands for its group.
+        x: The positions.
+        y: The values. None and non-finite values leave a gap.
+        name: The name in the legend.
+        colour: The color of the line.
+        panel: The panel, counted from 1 at the top.
+        fill: Whether to fill the area below the line.
+        steps: Whether each value holds until the next one.
+        dash: plotly's name of a dash pattern.
+        group: Lines of one group are shown and hidden together. Only those with `legend` appear in the legend.
+        legend: Whether the line represents its group in the legend.
     """
     stroke: dict[str, Any] = {"color": colour, "width": 1.3}
     if steps:
@@ -66,18 +66,18 @@ def line(
 
 
 def sign(name: str, colour: str, symbol: str = "square") -> Figure:
-    """An entry of the legend alone, for what is drawn as a band or told by the shape of a marker."""
+    """Create a legend entry without data, to explain a band or a marker shape."""
     marker = {"color": colour, "size": 11, "symbol": symbol}
     return {"type": "scatter", "mode": "markers", "name": name, "x": [None], "y": [None], "marker": marker}
 
 
 def axis(name: str, number: int) -> str:
-    """The name of the n-th axis: `y`, `y2`, ..."""
+    """Return the name of the n-th axis: `y`, `y2`, ..."""
     return name if number == 1 else f"{name}{number}"
 
 
 def panels(titles: Sequence[tuple[str, float, float]]) -> Figure:
-    """The part of a layout that stacks panels, the first one at the top: title, lower and upper end (0..1) of each."""
+    """Create the layout that stacks panels from the top. Each is given as (title, lower end, upper end) in 0..1."""
     return {
         axis("yaxis", number): {"domain": [low, high], "title": {"text": title}, "rangemode": "tozero"}
         for number, (title, low, high) in enumerate(titles, start=1)
@@ -85,7 +85,7 @@ def panels(titles: Sequence[tuple[str, float, float]]) -> Figure:
 
 
 def band(first: Any, last: Any, colour: str, label: str | None = None) -> Figure:
-    """A span of the x axis, behind the lines of all panels. A label stands upright at its begin, below the top."""
+    """Shade a range of the x axis behind all panels. A label is drawn vertically at its top left."""
     made: Figure = {
         "type": "rect",
         "yref": "paper",

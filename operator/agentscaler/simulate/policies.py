@@ -1,4 +1,4 @@
-"""What is compared: policies by name."""
+"""The registry of policies that can be compared."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ MAX_REPLICAS = 1000
 
 
 class Policy(Protocol):
-    """Something that sizes the service. One object serves one run.
+    """An autoscaler. One object serves one simulation.
 
-    Where it has a method `begin(variant, replicas)`, that is told where it starts, before the first `act`.
+    If it has a method `begin(variant, replicas)`, that is called with the initial state before the first `act`.
     """
 
     name: str
@@ -29,14 +29,14 @@ class Policy(Protocol):
     """How often `act` is called."""
 
     def act(self, view: View, now: float) -> Orders:
-        """What is to be, given what can be known."""
+        """Return the desired settings, given what the policy can see."""
 
 
 def traits(policy: Policy) -> tuple[str, bool, Breaker]:
-    """How a policy's pods leave, whether it reads live statistics, and its pods' breaker at the start.
+    """Return a policy's scale-in order, whether it reads live statistics, and its pods' initial breaker.
 
-    Attributes of the policy where it has them (`scale_in`, `live`, `breaker`); else Kubernetes' order, no live
-    statistics and the fixed breaker.
+    These are the optional attributes `scale_in`, `live` and `breaker`. The defaults are Kubernetes' order, no live
+    statistics, and resilience4j's default breaker.
     """
     return (
         getattr(policy, "scale_in", "newest"),
@@ -55,7 +55,7 @@ class Static:
     interval_seconds: float = 15.0
 
     def act(self, view: View, now: float) -> Orders:  # noqa: ARG002 - it looks at nothing
-        """The same for ever."""
+        """Return the same orders every time."""
         return Orders(self.replicas, self.workers)
 
 
@@ -64,12 +64,12 @@ _FACTORIES: dict[str, Factory] = {}
 
 
 def register(name: str, factory: Factory) -> None:
-    """Make a policy known by name."""
+    """Register a policy under a name."""
     _FACTORIES[name] = factory
 
 
 def make(name: str, **parameters: float) -> Policy:
-    """A fresh policy.
+    """Create a new policy object.
 
     Raises:
         KeyError: no policy has this name.
@@ -78,7 +78,7 @@ def make(name: str, **parameters: float) -> Policy:
 
 
 def names() -> tuple[str, ...]:
-    """All policies."""
+    """Return the names of all policies."""
     return tuple(sorted(_FACTORIES))
 
 

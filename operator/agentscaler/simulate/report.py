@@ -1,4 +1,4 @@
-"""One HTML file that tells what policies did on traces."""
+"""A self-contained HTML report that compares policies on traces."""
 
 from __future__ import annotations
 
@@ -33,25 +33,25 @@ _VARIANT: Final = ("workers", "memory", "startup", "outages", "scrape_seconds", 
 
 @dataclass(frozen=True, slots=True)
 class Course:
-    """One trace under several policies, for plots. `runs` is by policy, all of one seed."""
+    """One trace under several policies, for plots. `runs` is keyed by policy, and all are of one seed."""
 
     trace: str
     runs: Mapping[str, Steps]
     holes: Sequence[Span] = ()
-    """Where nothing is known, seconds since the start."""
+    """Periods without metrics, in seconds since the start."""
     started_at: float | None = None
-    """Unix time of the start, where there was one."""
+    """Unix time of the start, if the trace has one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What goes into the file.
+    """The content of a report.
 
     Attributes:
-        title: of the page.
-        rows: one for each trace, policy and seed, as `--json` writes them.
+        title: the title of the page.
+        rows: one per trace, policy and seed, as `--json` writes them.
         courses: what to plot over time.
-        notes: sentences above everything: what was run, and what to know before reading on.
+        notes: sentences at the top that say what was simulated.
     """
 
     title: str
@@ -60,7 +60,7 @@ class Report:
     notes: Sequence[str] = field(default=())
 
     def html(self) -> str:
-        """The whole file."""
+        """Render the whole file."""
         palette = colours([str(row["policy"]) for row in self.rows])
         parts = [*(note(each) for each in self.notes), heading("Summary"), _summary(self.rows)]
         parts += [heading("Violations against cost"), figure(pareto(self.rows, palette))]
@@ -71,7 +71,7 @@ class Report:
 
 
 def means(rows: Iterable[Row]) -> list[dict[str, Any]]:
-    """One row for each trace, policy and variant: the mean of each figure over the seeds, with their number."""
+    """Return one row per trace, policy and variant, with the mean of each figure and the number of seeds."""
     groups: dict[tuple[Any, ...], list[Row]] = {}
     for row in rows:
         groups.setdefault((row["trace"], row["policy"], *(row.get(name) for name in _VARIANT)), []).append(row)
@@ -84,7 +84,7 @@ def means(rows: Iterable[Row]) -> list[dict[str, Any]]:
 
 
 def variants(rows: Iterable[Row]) -> list[str]:
-    """Which variants are in the rows, in words."""
+    """Describe the variants that occur in the rows."""
     found = dict.fromkeys(tuple(row.get(name) for name in _VARIANT) for row in rows)
     return [
         f"Workers: {workers}. Memory per run: {memory}. Pod startup: {startup}. "
@@ -115,7 +115,7 @@ def _cell(name: str, value: float | None) -> Cell:
 
 
 def number(value: float) -> str:
-    """Three digits, and no more than the figure is worth."""
+    """Format a value with three significant digits, or as an integer from 100 up."""
     return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 

@@ -1,4 +1,4 @@
-"""One run: a trace, a policy, a variant and a seed give a row."""
+"""Run one simulation: a trace, a policy, a variant and a seed give one result row."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from agentscaler.simulate.workload import Workload, draw
 from agentscaler.simulate.world import Orders, World
 
 LAST_WAITS_SECONDS = 60.0
-"""After the trace's end time goes on for so long, unbilled, until the last waits have ended."""
+"""The simulation continues this long after the trace, without billing, so that queued requests can end."""
 
 
 @dataclass(slots=True)
 class Timeline:
-    """A run step by step; one entry in each list for each decision."""
+    """The course of a simulation. Each list has one entry per decision."""
 
     seconds: list[float] = field(default_factory=list)
     running: list[int] = field(default_factory=list)
@@ -32,7 +32,7 @@ class Timeline:
     ready: list[int] = field(default_factory=list)
     workers: list[int] = field(default_factory=list)
     arrived: list[int] = field(default_factory=list)
-    """This and what follows counts from the start of the run."""
+    """This field and the following ones are cumulative."""
     late: list[int] = field(default_factory=list)
     timed_out: list[int] = field(default_factory=list)
     failed: list[int] = field(default_factory=list)
@@ -43,7 +43,7 @@ class Timeline:
     pod_seconds: list[float] = field(default_factory=list)
 
     def note(self, world: World, ready: int) -> None:
-        """Write down the present."""
+        """Record the current state."""
         ints = world.state.ints
         self.seconds.append(world.now)
         self.ready.append(ready)
@@ -70,7 +70,7 @@ _NOTED = {
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """A workload that policies are compared on, with what the clairvoyant pays for it."""
+    """A workload on which policies are compared, with its reference costs."""
 
     workload: Workload
     variant: Variant
@@ -79,7 +79,7 @@ class Case:
 
 
 def prepare(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None, *, reference: bool = True) -> Case:
-    """Draw the workload, and find what it costs a clairvoyant (unless `reference` is False)."""
+    """Draw the workload and, unless `reference` is False, compute its clairvoyant cost."""
     workload = draw(trace, variant, seed, calls)
     hours = clairvoyant_hours(workload, variant.model) if reference else inf
     return Case(workload, variant, hours if isfinite(hours) else None)
@@ -89,10 +89,10 @@ def simulate(case: Case, policy: str | Policy, timeline: Timeline | None = None,
     """Run a policy on a case.
 
     Args:
-        case: of `prepare`.
-        policy: a name of `policies.names()`, or a fresh policy object.
-        timeline: is filled, when given.
-        parameters: of a policy that is named.
+        case: the result of `prepare`.
+        policy: a name from `policies.names()`, or a new policy object.
+        timeline: filled in if given.
+        parameters: arguments for a policy that is given by name.
     """
     chosen = policies.make(policy, **parameters) if isinstance(policy, str) else policy
     world, actions, hours = play(case, chosen, timeline)
@@ -107,7 +107,7 @@ def simulate(case: Case, policy: str | Policy, timeline: Timeline | None = None,
 
 
 def play(case: Case, policy: Policy, timeline: Timeline | None = None) -> tuple[World, Actions, float]:
-    """The finished world, what was ordered, and the replica-hours."""
+    """Run a policy on a case. Return the final world, the policy's actions and the replica-hours."""
     workload, variant = case.workload, case.variant
     scale_in, live, breaker = policies.traits(policy)
     world = World(workload, variant, breaker=breaker, scale_in=scale_in, live=live)

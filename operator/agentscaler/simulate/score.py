@@ -1,4 +1,4 @@
-"""What a run was worth: one row for each trace, policy, variant and seed."""
+"""The result of a simulation: one row per trace, policy, variant and seed."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ ROW_FIELDS = (
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """The score of one run. Percentages are of all requests offered, unless they say otherwise."""
+    """The result of one simulation. Percentages refer to all offered requests, unless stated otherwise."""
 
     trace: str
     policy: str
@@ -55,26 +55,25 @@ class Row:
     outages: bool
     scrape_seconds: float
     late_percent: float
-    """Waited longer than the objective before they started, or gave up waiting."""
+    """Requests that waited longer than the objective before they started, or timed out in a queue."""
     violation_percent: float
-    """Late, timed out, failed, refused or lost, each request once; without those that the provider fails anyway."""
+    """Late, timed out, failed, rejected or lost requests, each once, except those the provider would fail anyway."""
     cost_ratio: float | None
-    """Replica-hours over those of the clairvoyant schedule with 8 workers; None where it was not asked for."""
+    """Replica-hours divided by those of the clairvoyant schedule; None if that was not computed."""
     cost_ratio_hindsight: float | None
-    """Replica-hours over those of the best fixed pair (worker limit, HPA target) found in hindsight."""
+    """Replica-hours divided by those of the best fixed pair (worker limit, HPA target) in hindsight."""
     replica_hours: float
-    """Each pod from its creation to its end, up to the end of the trace."""
+    """Counts each pod from its creation to its removal, or to the end of the trace."""
     actions_per_hour: float
-    """Changes of the number of replicas ordered."""
+    """Changes of the requested replica count."""
     reversals_per_hour: float
-    """Changes in the opposite direction of one less than five minutes before."""
+    """Changes that go against another change less than five minutes earlier."""
     worker_changes_per_hour: float
     oom_kills: int
-    """Pods killed for memory."""
     lost_percent: float
-    """Runs lost with their pod: for memory, or after the grace period of a scale-in."""
+    """Runs lost with their pod, in an OOM kill or at the end of the grace period of a scale-in."""
     wasted_calls_percent: float
-    """Calls sent in an outage that failed, of the requests that came in outages."""
+    """Calls that failed in an outage, as a share of the requests that arrived in outages."""
     offered: int = 0
     late: int = 0
     timed_out: int = 0
@@ -82,17 +81,16 @@ class Row:
     lost: int = 0
     refused: int = 0
     unavoidable_percent: float = 0.0
-    """Ended badly, and the provider would have failed them at their own time too."""
+    """Unsuccessful requests that the provider would have failed even if they had started on arrival."""
     lost_seconds: float = 0.0
     wasted_calls: int = 0
     wasted_calls_when_down: int = 0
-    """Those of them that were sent while the provider failed every call: only these can all be spared."""
+    """Wasted calls that were sent during a total outage. Only these can all be avoided."""
     wasted_calls_per_outage_minute: float = 0.0
     tokens_billed_percent: float | None = None
-    """Input tokens at their price (cached ones at a tenth), of what they would cost without any cache; None without
-    token counts."""
+    """Cost of input tokens (cached ones cost a tenth) relative to no caching; None without token counts."""
     healthy_refusals: int = 0
-    """Refused by a breaker while the provider was well."""
+    """Requests that a breaker rejected while the provider was healthy."""
     recovery_seconds: float | None = None
     """The longest stretch of minutes with more than 1 % late starts."""
     routing: str = Routing.SHARED.value
@@ -107,21 +105,21 @@ class Row:
     """Starting and draining pods included. This field and the three above leave out the variant's warm-up."""
 
     def published(self) -> dict[str, Any]:
-        """The JSON row."""
+        """Return the row as it appears in JSON output."""
         row = asdict(self)
         return {name: row[name] for name in ROW_FIELDS}
 
 
 @dataclass(frozen=True, slots=True)
 class Actions:
-    """Orders of one run that changed something: (time, change of replicas), and how often workers moved."""
+    """The changes in one simulation: (time, change of replicas), and the number of worker changes."""
 
     replicas: Sequence[tuple[float, int]] = ()
     workers: int = 0
 
     @property
     def reversals(self) -> int:
-        """Changes against the direction of one within the last five minutes."""
+        """The number of changes that go against another change within the previous five minutes."""
         count = 0
         for i, (at, change) in enumerate(self.replicas):
             for before, other in reversed(self.replicas[:i]):
@@ -142,7 +140,7 @@ def score(
     clairvoyant_hours: float | None = None,
     hindsight_hours: float | None = None,
 ) -> Row:
-    """The row of a finished world."""
+    """Compute the row of a finished simulation."""
     s, workload, variant = world.state, world.workload, world.variant
     n, hours = len(workload), workload.duration_seconds / 3600
     ints = {name: int(s.ints[index]) for name, index in _COUNTS.items()}
@@ -219,7 +217,7 @@ def _wasted_when_down(world: World) -> int:
 
 
 def _longest_trouble(world: World) -> float:
-    """The longest run of minutes in which more than 1 % of the requests that came waited too long."""
+    """Return the longest stretch of minutes in which more than 1 % of arrivals waited too long, in seconds."""
     s, arrival = world.state, world.workload.requests["arrival"]
     minute = (arrival // 60).astype(np.int64)
     late = (s.wait > s.constants[c.LATE_AFTER]).astype(np.float64)

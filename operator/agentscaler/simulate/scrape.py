@@ -1,4 +1,4 @@
-"""What Prometheus and the API server would tell a policy: nothing fresher, nothing finer."""
+"""What a policy could read from Prometheus and the API server, with their delay and resolution."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ COUNTERS = {
     "rejected": c.QUEUE_PART + c.REJECTED,
     "wait_sum": c.QUEUE_PART + c.WAIT_SUM,
 }
-"""Columns of a scrape's row, by the name that `View.rate` takes: the field of `Metrics` where there is one."""
+"""Columns of a scrape's row, by the name that `View.rate` takes. Names follow the fields of `Metrics`."""
 HISTOGRAMS = {
     "queue_wait": c.QUEUE_PART + c.QUEUE_WAIT,
     "duration": c.POD_PART + c.DURATION,
@@ -37,21 +37,21 @@ HISTOGRAMS = {
 """First bucket's column; `latency` counts successful runs only."""
 _GAUGE = {name: column for column, name in enumerate(c.GAUGES)}
 EXTRAPOLATED = 1.1
-"""Prometheus extends a rate to the edge of its window when that is nearer than so many sample intervals."""
+"""Prometheus extrapolates a rate to the edge of its window if that is within this many sample intervals."""
 
 
 @dataclass(frozen=True, slots=True)
 class LiveStats:
-    """What KPA reads of its own queue proxies every second; no other policy may."""
+    """The per-second statistics that KPA reads from its queue proxies. No other policy may use them."""
 
     concurrency: Floats
     """Requests in the system, queue included, averaged over each of the last whole seconds, oldest first."""
 
 
 class View:
-    """The service as Prometheus and the API server tell it at `now`.
+    """The service as Prometheus and the API server report it at `now`.
 
-    Values are those of the newest scrape that is at least one scrape interval old; windows end there too.
+    Values come from the newest scrape that is at least one scrape interval old. Windows end at that scrape too.
     """
 
     def __init__(self, state: State, phase: float, *, live: bool) -> None:
@@ -69,9 +69,9 @@ class View:
         self._names: dict[tuple[int, int], Pod] = {}
 
     def at(self, now: float) -> View:
-        """Move to another time, to which the world has been advanced."""
+        """Move the view to the time to which the world has been advanced."""
         self.now = now
-        # A hair of tolerance: decisions and scrapes fall on the same grid.
+        # The tolerance is needed because decisions and scrapes fall on the same grid.
         self._last = min(floor((now - self._phase) / self._step + 1e-6) - 1, int(self._s.ints[c.SCRAPES]) - 1)
         self.observed_at = self._phase + self._last * self._step
         version = int(self._s.ints[c.VERSION])
@@ -83,17 +83,17 @@ class View:
 
     @property
     def replicas(self) -> int:
-        """What the target's spec asks for."""
+        """The replica count in the target's spec."""
         return int(self._s.ints[c.WANTED])
 
     @property
     def ready_replicas(self) -> int:
-        """Ready pods that are not leaving. Fresh, from the API server."""
+        """The current number of ready pods that are not terminating."""
         return sum(pod.ready_at is not None for pod in self._pods)
 
     @property
     def pods(self) -> tuple[Pod, ...]:
-        """Pods that are not leaving, oldest first. Fresh, from the API server."""
+        """The current pods that are not terminating, oldest first."""
         return self._pods
 
     @property
@@ -102,7 +102,7 @@ class View:
         return self._last >= 0
 
     def gauge(self, name: str) -> float | None:
-        """The last value; None when there is none: no scrape yet, or no pod that answered it."""
+        """Return the latest value, or None if there is no scrape yet or no pod responded to it."""
         if self._last < 0:
             return None
         row = self._s.rows[self._last % self._kept]
@@ -111,7 +111,7 @@ class View:
         return float(row[_GAUGE[name]])
 
     def mean(self, name: str, window_seconds: float) -> float | None:
-        """Mean over the samples of the window, as `avg_over_time`."""
+        """Return the mean of the samples in the window, like `avg_over_time`."""
         first = self._first(window_seconds)
         if self._last < 0:
             return None
@@ -120,7 +120,7 @@ class View:
         return float((self._s.rows[self._last % self._kept, sums] - before) / (self._last - first + 1))
 
     def rate(self, name: str, window_seconds: float) -> float | None:
-        """Per second, with Prometheus' extrapolation to the window; None below two samples."""
+        """Return the per-second rate with Prometheus' extrapolation, or None with fewer than two samples."""
         factor, first = self._factor(window_seconds)
         if factor is None:
             return None
@@ -130,7 +130,7 @@ class View:
         return float((rows[self._last % self._kept, column] - start) * factor)
 
     def increases(self, histogram: str, window_seconds: float) -> Floats | None:
-        """New observations in each bucket of a histogram within the window (raw, not extrapolated)."""
+        """Return the increase of each histogram bucket within the window, without extrapolation."""
         factor, first = self._factor(window_seconds)
         if factor is None:
             return None
@@ -140,13 +140,13 @@ class View:
         return np.asarray(rows[self._last % self._kept, part] - rows[first % self._kept, part])
 
     def quantile(self, histogram: str, q: float, window_seconds: float) -> float | None:
-        """`histogram_quantile`; NaN without observations, None below two samples."""
+        """Compute `histogram_quantile`. Return NaN without observations, and None with fewer than two samples."""
         counts = self.increases(histogram, window_seconds)
         return None if counts is None else histogram_quantile(q, counts)
 
     @property
     def live(self) -> LiveStats | None:
-        """One-second statistics for the policy that reads its own proxies."""
+        """Per-second statistics, for a policy that reads its own proxies."""
         if not self._live:
             return None
         n = int(self._s.ints[c.SECONDS_LIVE])
@@ -155,7 +155,7 @@ class View:
         return LiveStats(np.diff(self._s.seconds[at], prepend=0.0 if kept == n else nan)[0 if kept == n else 1 :])
 
     def _first(self, window_seconds: float) -> int:
-        """The oldest sample inside the window, whose own left edge is outside."""
+        """Return the oldest sample in the window, which is open on the left."""
         return max(0, self._last - ceil(window_seconds / self._step - 1e-9) + 1)
 
     def _factor(self, window_seconds: float) -> tuple[float | None, int]:
@@ -189,7 +189,7 @@ class View:
 
 
 def histogram_quantile(q: float, counts: Floats) -> float:
-    """Prometheus' rule on the counts of each bucket: linear inside a bucket, the highest finite bound beyond it."""
+    """Compute a quantile as Prometheus does: linear within a bucket, and capped at the highest finite bound."""
     total = float(counts.sum())
     if total <= 0:
         return nan

@@ -1,4 +1,4 @@
-"""One run in steps: what plots show, and the minutes in which it lost, with the reason."""
+"""One simulation in equal time steps: the data for plots, and its worst minutes with their causes."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ Bools = NDArray[np.bool_]
 
 STEP_SECONDS: Final = 15.0
 LOSS_MINUTES: Final = 10
-"""So many of the worst minutes are told."""
+"""Number of worst minutes to report."""
 RISE: Final = 1.3
-"""A load that grew by less within two minutes is no burst."""
+"""A load must grow by this factor within two minutes to count as a burst."""
 AFTERWARDS_SECONDS: Final = 600.0
-"""A pod that runs out of memory so long after a run came may have taken it along."""
+"""An OOM kill up to this long after a run arrived may be what lost the run."""
 FULL: Final = 0.95
-"""Share of the slots in use from which there are none free: slots of a pod that drains are not seen."""
+"""Utilization from which all slots count as busy. The slots of draining pods are not visible."""
 _GAUGES: Final = frozenset({"running", "queued", "ordered", "ready", "existing", "workers"})
 _VIOLATIONS: Final = ("late", "timed_out", "failed", "killed", "refused")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Steps:
-    """Arrays with one entry for each step. Requests count in the step in which they came."""
+    """Arrays with one entry per step. Requests count in the step in which they arrived."""
 
     step_seconds: float
     arrivals: Floats
@@ -43,15 +43,15 @@ class Steps:
     killed: Floats
     refused: Floats
     unavoidable: Floats
-    """Failed by the provider whatever anybody does; in none of the five above."""
+    """Failed by the provider under any policy. Not included in the five fields above."""
     running: Floats
-    """At the last decision of the step, as all others below."""
+    """This gauge and the following ones are as of the last decision in the step."""
     queued: Floats
     ordered: Floats
-    """Replicas asked for."""
+    """Requested replicas."""
     ready: Floats
     existing: Floats
-    """Pods that are billed: also those that start or drain."""
+    """Billed pods, including those that are starting or draining."""
     workers: Floats
     """Worker limit of a pod."""
     billed_seconds: Floats
@@ -68,7 +68,7 @@ class Steps:
 
     @property
     def violations(self) -> Floats:
-        """All requests that were not served as promised and could have been."""
+        """All requests that missed the objective avoidably."""
         total: Floats = self.late + self.timed_out + self.failed + self.killed + self.refused
         return total
 
@@ -80,13 +80,13 @@ class Steps:
 
 
 def steps(world: World, noted: Timeline, replica_hours: float, step_seconds: float = STEP_SECONDS) -> Steps:
-    """A finished run in equal steps.
+    """Summarize a finished simulation in equal steps.
 
     Args:
-        world: As it ended.
-        noted: What was written down at each decision, at whatever pace.
-        replica_hours: Of the whole run.
-        step_seconds: Of the result.
+        world: The final state.
+        noted: The state at each decision, at any interval.
+        replica_hours: The total of the simulation.
+        step_seconds: The step length of the result.
     """
     s, workload = world.state, world.workload
     n = max(1, ceil(workload.duration_seconds / step_seconds))
@@ -129,7 +129,7 @@ def steps(world: World, noted: Timeline, replica_hours: float, step_seconds: flo
 
 
 def joined(pieces: Sequence[tuple[float, Steps]], total_seconds: float) -> Steps:
-    """Several runs on one axis; between them nothing came, and gauges are NaN.
+    """Put several simulations on one time axis. Between them, counts are 0 and gauges are NaN.
 
     Args:
         pieces: (start in seconds on the axis, run), all with equal steps.
@@ -152,18 +152,18 @@ def joined(pieces: Sequence[tuple[float, Steps]], total_seconds: float) -> Steps
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """One bad minute."""
+    """One minute with violations."""
 
     at_seconds: float
-    """Its beginning, from the start of the trace."""
+    """Its start, in seconds from the start of the trace."""
     violations: int
     share_percent: float
-    """Of all violations of the run."""
+    """Its share of all violations in the simulation."""
     reason: str
 
 
 def losses(t: Steps, most: int = LOSS_MINUTES) -> list[Loss]:
-    """The minutes with the most violations, worst first, each with what was the matter."""
+    """Return the minutes with the most violations, worst first, each with its cause."""
     violations = t.violations
     total = violations.sum()
     if total <= 0:
@@ -185,7 +185,7 @@ def losses(t: Steps, most: int = LOSS_MINUTES) -> list[Loss]:
 
 
 def shortened(t: Steps, most: int) -> Steps:
-    """The same in at most `most` steps: counts are added up, gauges keep their last value, the queue its highest."""
+    """Merge steps until at most `most` remain. Counts add up, gauges keep their last value, the queue its peak."""
     width = -(-len(t.arrivals) // most)
     if width <= 1:
         return t
@@ -204,7 +204,7 @@ def shortened(t: Steps, most: int) -> Steps:
 
 
 def _reason(t: Steps, first: int, last: int) -> str:
-    """What was the matter in the steps from `first` up to `last`."""
+    """Explain the violations in the steps from `first` up to `last`."""
     sums = {name: float(getattr(t, name)[first:last].sum()) for name in _VIOLATIONS}
     worst = max(sums, key=lambda name: sums[name])
     outage = float(t.outage[first:last].max())
@@ -227,7 +227,7 @@ def _provider(outage: float) -> str:
 
 
 def _waiting(t: Steps, first: int, last: int) -> str:
-    """Why requests waited: too few ready pods, and whether that could be seen coming."""
+    """Explain why requests waited."""
     per_minute = max(1, round(60.0 / t.step_seconds))
     now = _rate(t, first, last)
     before = _rate(t, max(0, first - 2 * per_minute), max(first - per_minute, 0))

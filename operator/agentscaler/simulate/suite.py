@@ -1,4 +1,4 @@
-"""The ten public traces of the benchmark, at the scale at which they are run."""
+"""The ten public traces of the benchmark, and the scale at which each is run."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ class Load:
     scale: float = 1.0
     column: str | None = None
     seconds: float | None = None
-    """Only its beginning."""
+    """If set, only this many seconds from the start are used."""
 
     def trace(self, folder: Path, seed: int) -> Trace:
-        """The trace that this seed draws."""
+        """Draw the trace for this seed."""
         found = _recording(folder / self.file).trace(seed=seed, scale=self.scale, column=self.column)
         return found if self.seconds is None else found.first(self.seconds)
 
@@ -46,7 +46,7 @@ FOURTEEN_DAYS = Load("mlarge_14d", "servegen_mlarge_14d_10min.csv.gz", 0.02)
 
 
 def folder() -> Path | None:
-    """The trace collection: `AGENTSCALER_TRACES`, else `../shared/traces`; None where there is none."""
+    """Return the trace collection, `AGENTSCALER_TRACES` or `../shared/traces`, or None if it does not exist."""
     found = Path(os.environ.get("AGENTSCALER_TRACES", "../shared/traces"))
     return found if (found / "agent_calls.csv.gz").exists() else None
 

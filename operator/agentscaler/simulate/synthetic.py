@@ -1,6 +1,6 @@
-"""Loads made by a rule, for runs without recorded traces and for questions that a recording does not ask.
+"""Synthetic loads, for use without recorded traces and for patterns that the recordings lack.
 
-Sizes are such that a service with calls of about ten seconds needs 5 to 10 replicas of 8 workers on average.
+With calls of about ten seconds, each load needs 5 to 10 replicas of 8 workers on average.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ _CALL_SIGMA = 0.93  # of the logarithm; with the median it gives the measured 95
 def step(
     *, low: float = 2.0, high: float = 8.0, at_seconds: int = 1200, duration_seconds: int = HOUR_SECONDS
 ) -> Floats:
-    """`low` requests per second, and from `at_seconds` on `high`."""
+    """Return `low` requests per second, and `high` from `at_seconds` on."""
     return np.where(np.arange(duration_seconds) < at_seconds, low, high)
 
 
 def ramp(*, low: float = 2.0, high: float = 12.0, duration_seconds: int = 2 * HOUR_SECONDS) -> Floats:
-    """Steady for a sixth of the time, then up to `high` over half of it, then steady again."""
+    """Stay at `low` for a sixth of the time, rise to `high` over half of it, and then stay there."""
     share = np.arange(duration_seconds) / duration_seconds
     return np.interp(share, [0.0, 1 / 6, 2 / 3, 1.0], [low, low, high, high])
 
@@ -35,7 +35,7 @@ def ramp(*, low: float = 2.0, high: float = 12.0, duration_seconds: int = 2 * HO
 def bursts(
     *, base: float = 4.0, peak: float = 12.0, length_seconds: int = 60, duration_seconds: int = 2 * HOUR_SECONDS
 ) -> Floats:
-    """`base`, and at 12 moments in no order `peak` for `length_seconds`: the same moments in every run."""
+    """Return `base`, with 12 bursts of `peak` for `length_seconds` at irregular times that never change."""
     rates = np.full(duration_seconds, base)
     moments = np.random.default_rng(20_260).integers(300, duration_seconds - length_seconds, 12)
     for moment in moments:
@@ -44,7 +44,7 @@ def bursts(
 
 
 def diurnal(*, low: float = 2.0, high: float = 9.0, duration_seconds: int = DAY_SECONDS) -> Floats:
-    """One day as a sine: lowest at its start, highest at its middle."""
+    """Return one day as a sine wave that is lowest at the start and highest in the middle."""
     phase = 2.0 * np.pi * np.arange(duration_seconds) / DAY_SECONDS
     rates: Floats = low + (high - low) * (1.0 - np.cos(phase)) / 2.0
     return rates
@@ -58,7 +58,7 @@ def recurring(
     length_seconds: int = 30,
     duration_seconds: int = 2 * HOUR_SECONDS,
 ) -> Floats:
-    """A low base, and a short burst every few minutes: new each time to a policy that forgets in two minutes."""
+    """Return a low base with a short burst every few minutes, which surprises a policy with a two-minute memory."""
     return np.where(np.arange(duration_seconds) % period_seconds < period_seconds - length_seconds, base, peak)
 
 
@@ -72,22 +72,22 @@ SHAPES: dict[str, Callable[[], Floats]] = {
 
 
 def recording(name: str) -> Recording:
-    """The synthetic load of this name, as if it came from a file of rates per second. Raises KeyError."""
+    """Return the named synthetic load as a recording of rates. Raise KeyError if it is unknown."""
     rates = Rates("rps", 1.0, SHAPES[name](), counted=False)
     return Recording(f"synthetic:{name}", (f"synthetic:{name}",), (rates,))
 
 
 def trace(name: str, *, seed: int, scale: float = 1.0) -> Trace:
-    """The requests that this seed draws. Raises KeyError for a name that is not in `SHAPES`."""
+    """Draw the named synthetic load for this seed. Raise KeyError if it is not in `SHAPES`."""
     return recording(name).trace(seed=seed, scale=scale)
 
 
 def with_rate(name: str, rates_per_second: Floats, *, seed: int) -> Trace:
-    """Poisson requests for any rate, one value for each second."""
+    """Draw Poisson requests from one rate per second."""
     rng = np.random.default_rng([seed, 0x7ACE])
     return Trace(name, arrivals.poisson(rates_per_second, 1.0, rng), float(len(rates_per_second)))
 
 
 def call_seconds(count: int, rng: np.random.Generator) -> Floats:
-    """Durations of single model calls where no measured ones are at hand: log-normal, p50 6.1 s and p95 28 s."""
+    """Draw call durations without the measured ones: log-normal, with p50 6.1 s and p95 28 s."""
     return _CALL_MEDIAN_SECONDS * np.exp(_CALL_SIGMA * rng.standard_normal(count))

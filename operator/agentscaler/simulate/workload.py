@@ -1,4 +1,4 @@
-"""What one seed draws from a trace: the same requests, services, memory, failures and start-ups for every policy."""
+"""The random draws of one seed. Every policy gets the same requests, durations, memory, failures and startups."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ from agentscaler.simulate.trace import agent_call_seconds
 DAY_SECONDS = 86_400.0
 BLOCK_TOKENS = 512.0
 STARTS = 4096
-"""Start-up draws; the n-th start of a run takes the n-th one."""
+"""Number of startup times that are drawn. The n-th pod start uses the n-th one."""
 POOL_MEDIAN_SECONDS, POOL_P95_SECONDS, POOL_P99_SECONDS = 6.1, 28.0, 60.0
-"""Of the measured calls, for a machine without the trace collection."""
+"""Quantiles of the measured call durations, used when the trace collection is not available."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Outages:
-    """When the provider fails, and which share of the calls sent then."""
+    """When the provider fails, and which share of calls it fails."""
 
     begin: Floats
     end: Floats
     share: Floats
 
     def share_at(self, times: Floats) -> Floats:
-        """Share of failing calls at these times."""
+        """Return the share of failing calls at these times."""
         if len(self.begin) == 0:
             return np.zeros(len(times))
         at = np.searchsorted(self.begin, times, side="right") - 1
@@ -49,17 +49,17 @@ class Workload:
     seed: int
     duration_seconds: float
     requests: dict[str, Any]
-    """Fields of the kernel's state by name; read-only for all runs, which share them."""
+    """Fields of the kernel's state, by name. Simulations share these arrays and must not change them."""
     outages: Outages
     start_up: Floats
     phase: float
-    """Of decisions and scrapes against the trace, 0..1."""
+    """Offset of decisions and scrapes against the trace, from 0 to 1."""
 
     def __len__(self) -> int:
         return len(self.requests["arrival"])
 
     def held_seconds(self, model: ServiceModel) -> Floats:
-        """How long each request holds its worker when it is sent the moment it arrives."""
+        """Return how long each request holds its worker if it starts on arrival."""
         requests = self.requests
         if len(self.outages.begin) == 0:
             service: Floats = requests["service"]
@@ -68,7 +68,7 @@ class Workload:
         return np.where(requests["doomed"] == 1, failed, requests["service"])
 
     def first_replicas(self, model: ServiceModel) -> int:
-        """Pods that stand ready at the start: 1.3 times the load offered in the first five minutes."""
+        """Return the initial number of ready pods: enough for 1.3 times the load of the first five minutes."""
         until = min(model.first_window_seconds, self.duration_seconds)
         early = self.requests["arrival"] < until
         offered = float(self.held_seconds(model)[early].sum()) / until
@@ -76,13 +76,13 @@ class Workload:
 
 
 def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None) -> Workload:
-    """The workload of a trace under one seed.
+    """Draw the workload of a trace for one seed.
 
     Args:
-        trace: what comes in. Rate traces differ from seed to seed themselves.
-        variant: laws of memory and start-up, and whether there are outages.
-        seed: everything is determined by it and by the trace's name; each quantity has a stream of its own.
-        calls: durations to draw from where the trace has neither durations nor tokens; None: as many log-normal ones.
+        trace: the requests. A trace that was drawn from rates already depends on the seed.
+        variant: the distributions of memory and startup time, and whether there are outages.
+        seed: determines all draws, together with the trace's name. Each quantity has its own random stream.
+        calls: durations to sample if the trace has neither durations nor tokens; None: log-normal durations.
     """
     model, n = variant.model, len(trace)
 
@@ -125,7 +125,7 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
 
 @cache
 def measured_calls(folder: Path) -> Floats | None:
-    """Durations of measured model calls; None without the trace collection."""
+    """Return the durations of measured model calls, or None if the trace collection is not available."""
     return agent_call_seconds(folder) if (folder / "agent_calls.csv.gz").exists() else None
 
 
@@ -148,7 +148,7 @@ def _service(trace: Trace, model: ServiceModel, rng: np.random.Generator, calls:
 
 
 def _looked_up(trace: Trace) -> dict[str, Any]:
-    """What each request asks a cache for: the blocks of its prompt, or its session."""
+    """Return the cache keys of each request: the blocks of its prompt, or its session."""
     n = len(trace)
     given = np.zeros(n) if trace.input_tokens is None else np.ascontiguousarray(trace.input_tokens, dtype=np.float64)
     if trace.blocks is not None:
@@ -173,7 +173,7 @@ def _looked_up(trace: Trace) -> dict[str, Any]:
 
 
 def _first_reply(trace: Trace, service: Floats) -> Floats:
-    """When the provider has answered the first call of a run: a task of many calls learns of an outage early."""
+    """Return when each run's first provider call ends. A task with many calls notices an outage early."""
     if trace.service_seconds is None or trace.session is None:
         return service
     return np.minimum(service, POOL_MEDIAN_SECONDS)
@@ -194,7 +194,7 @@ def _no_outages() -> Outages:
 
 
 def _outages(duration: float, model: ServiceModel, rng: np.random.Generator) -> Outages:
-    """Three a day, each in its own part of the time; one in a shorter trace, of at most a quarter of it."""
+    """Draw three outages per day that do not overlap. In a shorter trace, one covers at most a quarter of it."""
     number = max(1, round(model.outages_per_day * duration / DAY_SECONDS))
     sigma = log(model.outage_p90_seconds / model.outage_median_seconds) / Z90
     lengths = model.outage_median_seconds * np.exp(sigma * rng.standard_normal(number))

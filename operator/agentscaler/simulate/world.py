@@ -1,4 +1,4 @@
-"""One service in virtual time, under one workload: what a policy orders happens here."""
+"""One service under one workload in virtual time. It carries out the orders of a policy."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from agentscaler.simulate.state import Floats
 from agentscaler.simulate.workload import Workload
 
 SCALE_IN = {"idle": IDLE_FIRST, "newest": NEWEST_FIRST, "random": RANDOM}
-"""Which pods go first: by deletion cost, as Kubernetes does without it, or any."""
+"""Which pods are terminated first: by deletion cost, in Kubernetes' default order, or at random."""
 DECISION_SECONDS = 15.0
-"""The phase of scrapes and decisions is drawn within so long."""
+"""The phase of scrapes and decisions is drawn from this interval."""
 
 
 class TooManyPodsError(ValueError):
-    """A policy orders more pods than there is room for."""
+    """A policy requested more pods than the simulator supports."""
 
 
 @dataclass(frozen=True, slots=True)
 class Orders:
-    """What a policy wants. None leaves a knob as it is."""
+    """The settings that a policy requests. None leaves a setting unchanged."""
 
     replicas: int
     workers: int | None = None
@@ -53,12 +53,12 @@ class World:
         """Set up the service.
 
         Args:
-            workload: what comes in.
-            variant: the service's laws.
-            breaker: of all pods at the start; None: no breaker.
+            workload: the requests.
+            variant: the properties of the service.
+            breaker: the initial circuit breaker settings of all pods; None: no breaker.
             scale_in: a key of `SCALE_IN`.
-            live: keep one-second statistics.
-            replicas: ready pods at the start; None: as the benchmark says.
+            live: whether to keep per-second statistics.
+            replicas: the initial number of ready pods; None: derived from the workload.
         """
         self.workload, self.variant = workload, variant
         phase = workload.phase * DECISION_SECONDS
@@ -93,18 +93,18 @@ class World:
         return float(self.state.world[c.NOW])
 
     def advance(self, until: float) -> None:
-        """Let virtual time pass."""
+        """Run the simulation up to the given time."""
         if self.now < self.variant.warm_up_seconds <= until:
             advance(self.state, float(self.variant.warm_up_seconds))
             self.warm_up_pod_seconds = self.billed_seconds()
         advance(self.state, until)
 
     def view(self) -> View:
-        """What a policy may see now. The same object each time, moved on."""
+        """Return what a policy can see now. Each call updates and returns the same object."""
         return self._view.at(self.now)
 
     def order(self, orders: Orders) -> None:
-        """Replicas are ordered at once; the other knobs are in force after the delivery."""
+        """Change replicas at once, and the other settings after the delivery delay."""
         s = self.state
         if orders.replicas != s.ints[c.WANTED]:
             resize(s, orders.replicas, self._scale_in)
@@ -129,7 +129,7 @@ class World:
                 s.world[c.SETTINGS_AT] = self.now + self.variant.model.delivery_seconds
 
     def billed_seconds(self) -> float:
-        """Pod-seconds so far: each pod from its creation to its end."""
+        """Return the pod-seconds so far, counting each pod from its creation to its removal."""
         s = self.state
         alive = s.live[: s.ints[c.LIVE]]
         return float(s.world[c.BILLED] + (self.now - s.pods[alive, c.CREATED]).sum())
