@@ -27,7 +27,7 @@ from benchmarks.control.constants import ABOUT, Configuration, shipped
 from benchmarks.control.loads import AnyLoad, draw, loads
 from benchmarks.control.natures import MADE, NATURES, dispersion
 from benchmarks.control.plan import FREE, FROZEN, HPA, KEDA, KPA, OURS
-from benchmarks.control.table import GATE_PERCENT, Results
+from benchmarks.control.table import SLO_PERCENT, Results
 
 OUT = Path(__file__).parent.parent / "leave-one-out.md"
 VARIANTS = {"workers free": FREE, "workers frozen": FROZEN}
@@ -51,7 +51,7 @@ use typical memory, and frozen workers are 8 per pod. All pods share one queue, 
 """
 PICKED = f"""\
 For each trace, the picked configuration is the cheapest one (geometric mean over traces and variants) that stays within
-the limit on all other traces, or else the one that exceeds it least. The limit is {GATE_PERCENT:g} % of violations, and
+the limit on all other traces, or else the one that exceeds it least. The limit is {SLO_PERCENT:g} % of violations, and
 {RAMP_PERCENT:g} % on {RAMP} with frozen workers.
 """
 
@@ -106,7 +106,7 @@ def left_out(figures: Figures) -> dict[str, Configuration]:
 
 def gate(trace: str, workers: Workers) -> float:
     """Return the limit on violations, as in the targets of the control benchmark."""
-    return RAMP_PERCENT if trace == RAMP and workers is Workers.FROZEN else GATE_PERCENT
+    return RAMP_PERCENT if trace == RAMP and workers is Workers.FROZEN else SLO_PERCENT
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from benchmarks.control.table import Results
 
 WIDTH, HEIGHT, EDGE = 760, 420, 54
 COLOURS = ("#1a73e8", "#d93025", "#f29900", "#188038", "#9334e6", "#00838f", "#5f6368", "#b06000")
-LEAST_PERCENT, MOST_PERCENT = 0.01, 30.0
+MIN_PERCENT, MAX_PERCENT = 0.01, 30.0
 
 
 def pareto(results: Results, trace: str | None = None) -> str:
@@ -29,8 +29,8 @@ def pareto(results: Results, trace: str | None = None) -> str:
         return EDGE + (WIDTH - 200 - EDGE) * (cost - 0.4) / (most - 0.4)
 
     def y(percent: float) -> float:
-        high = log10(MOST_PERCENT / LEAST_PERCENT)
-        return HEIGHT - EDGE - (HEIGHT - 2 * EDGE) * log10(max(percent, LEAST_PERCENT) / LEAST_PERCENT) / high
+        high = log10(MAX_PERCENT / MIN_PERCENT)
+        return HEIGHT - EDGE - (HEIGHT - 2 * EDGE) * log10(max(percent, MIN_PERCENT) / MIN_PERCENT) / high
 
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif">',

@@ -10,7 +10,7 @@ import numpy as np
 from agentscaler.simulate.score import Row
 
 RESAMPLES = 2000
-GATE_PERCENT = 1.0
+SLO_PERCENT = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class Results:
     def late_traces(self, policy: str) -> int:
         """Count the traces on which the policy has more than 1 % of violations."""
         traces = (trace for trace in self.traces if self.of(policy, trace))
-        return sum(self.mean(policy, trace, lambda row: row.violation_percent) > GATE_PERCENT for trace in traces)
+        return sum(self.mean(policy, trace, lambda row: row.violation_percent) > SLO_PERCENT for trace in traces)
 
     def worst(self, policy: str, value: Callable[[Row], float]) -> tuple[str, float]:
         """Return the trace with the highest mean, and that mean."""
@@ -108,7 +108,7 @@ def _summed_up(results: Results, policy: str) -> list[str]:
     return [
         f"{results.geometric(policy).value:.3f}{partial}",
         f"{paired.geometric(policy, lambda row: row.cost_ratio_hindsight or 1.0).value:.3f}" if paired.rows else "-",
-        ", ".join(f"{trace} {percent:.2f}" for trace, percent in late.items() if percent > GATE_PERCENT) or "none",
+        ", ".join(f"{trace} {percent:.2f}" for trace, percent in late.items() if percent > SLO_PERCENT) or "none",
         f"{results.worst(policy, lambda row: row.actions_per_hour)[1]:.1f}",
         f"{results.worst(policy, lambda row: row.reversals_per_hour)[1]:.1f}",
         f"{np.mean(list(late.values())):.2f}",
@@ -150,7 +150,7 @@ def _cell(results: Results, policy: str, trace: str) -> str:
         return "-"
     cost, late = results.cost(policy, trace), results.mean(policy, trace, lambda row: row.violation_percent)
     actions = results.mean(policy, trace, lambda row: row.actions_per_hour)
-    shown = f"{cost:.2f}" if late <= GATE_PERCENT else f"~~{cost:.2f}~~"
+    shown = f"{cost:.2f}" if late <= SLO_PERCENT else f"~~{cost:.2f}~~"
     return f"{shown} @{late:.2f} /{actions:.0f}"
 
 

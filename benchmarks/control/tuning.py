@@ -17,7 +17,7 @@ from benchmarks.control.loads import AnyLoad
 
 SEED = 0
 PAIR = "best fixed pair"
-GATE_PERCENT = 1.0
+SLO_PERCENT = 1.0
 TARGETS = (0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 1.0)
 HPA_WINDOWS = (0, 60, 300)
 KPA_WINDOWS = (60, 120, 300)
@@ -65,14 +65,14 @@ def _holds(search: Search, pair: Pair) -> bool:
     total = 0.0
     for seed in search.seeds:
         total += _row(search, _pair(pair), seed).violation_percent
-        if total > GATE_PERCENT * len(search.seeds):
+        if total > SLO_PERCENT * len(search.seeds):
             return False
     return True
 
 
 def _rank(row: Row) -> tuple[float, float]:
     late = row.violation_percent
-    return (0.0, row.replica_hours) if late <= GATE_PERCENT else (late, row.replica_hours)
+    return (0.0, row.replica_hours) if late <= SLO_PERCENT else (late, row.replica_hours)
 
 
 def _row(search: Search, entry: Entry, seed: int = SEED) -> Row:

@@ -153,7 +153,7 @@ def test_a_history_that_no_server_answers_at_once_is_read_in_parts(
 def test_more_requests_than_memory_holds_are_refused_with_the_mend(
     cluster: ControlPlane, server: Prometheus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backtest_run, "MOST_REQUESTS", 5000)
+    monkeypatch.setattr(backtest_run, "MAX_REQUESTS", 5000)
     result = backtest(cluster, server.url, "--since", "3h")
     assert result.exit_code == 2
     assert "--since that is 2.2 times shorter" in result.stderr

@@ -154,7 +154,7 @@ def test_the_law_of_memory_is_the_line_through_what_was_seen() -> None:
 
 def test_memory_that_says_nothing_of_a_run_kills_nobody_and_frees_no_worker() -> None:
     found = laws(history(workers=NAN), ServiceModel())
-    assert found.model.base_mb + 64 * found.model.heavy_most_mb < 1
+    assert found.model.base_mb + 64 * found.model.heavy_max_mb < 1
     assert not found.memory_known
     assert "assumes 8 workers" in found.notes[0]
     assert "workers stay fixed" in found.notes[1]

@@ -12,7 +12,7 @@ import pytest
 
 from agentscaler.simulate import synthetic
 from agentscaler.simulate.compare import compare, contestant
-from agentscaler.simulate.figures import MOST_POINTS, colours, course, pareto
+from agentscaler.simulate.figures import MAX_POINTS, colours, course, pareto
 from agentscaler.simulate.model import Variant, Workers
 from agentscaler.simulate.report import Course, Report, means
 from agentscaler.simulate.steps import Steps, losses, shortened
@@ -161,7 +161,7 @@ def test_a_name_of_a_trace_cannot_end_the_script() -> None:
 
 def test_long_runs_are_drawn_with_few_points() -> None:
     figure = course({"agentscaler": steady(minutes=1500)}, colours(["agentscaler"]))
-    assert max(len(line["x"]) for line in figure["data"]) <= MOST_POINTS
+    assert max(len(line["x"]) for line in figure["data"]) <= MAX_POINTS
     assert max(figure["data"][0]["x"]) == pytest.approx(25, abs=0.01)
 
 

@@ -19,7 +19,7 @@ from agentscaler.core.policy import Mode, Policy
 from agentscaler.frameworks import choices
 from agentscaler.signals.request import SignalRequest, overrides_of
 from agentscaler.signals.servers import Server
-from agentscaler.simulate.backtest import History, Span, judged, laws, most_requests, together, trace
+from agentscaler.simulate.backtest import History, Span, judged, laws, max_requests, together, trace
 from agentscaler.simulate.compare import Contestant, compare, product
 from agentscaler.simulate.hpa import Hpa
 from agentscaler.simulate.model import ServiceModel, Variant, Workers
@@ -29,7 +29,7 @@ from agentscaler.simulate.steps import Steps, joined
 from agentscaler.simulate.world import TooManyPodsError
 
 NO_LIMIT_BYTES: Final = 2**50
-MOST_REQUESTS: Final = 20_000_000
+MAX_REQUESTS: Final = 20_000_000
 """Limit for one uninterrupted period. Each request takes about 150 bytes."""
 
 
@@ -70,10 +70,10 @@ def run(
     spans = judged(history)
     if not spans:
         raise CliError(_no_history_message(history, when, of))
-    if (requests := most_requests(history, spans)) > MOST_REQUESTS:
+    if (requests := max_requests(history, spans)) > MAX_REQUESTS:
         raise CliError(
             f"The history has {requests / 1e6:.0f} million consecutive requests, which is too many to simulate. Use a "
-            f"--since that is {requests / MOST_REQUESTS:.1f} times shorter.",
+            f"--since that is {requests / MAX_REQUESTS:.1f} times shorter.",
             exit_code=2,
         )
     variant, learned = _variant(of, history, where, base)

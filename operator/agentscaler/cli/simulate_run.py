@@ -12,7 +12,7 @@ from agentscaler.cli.comparison_output import Bar, bar, contestants, screen, tab
 from agentscaler.cli.simulate_options import ServiceOptions
 from agentscaler.cli.simulate_variant import agent_notes, for_trace, routing_note, variant_of
 from agentscaler.simulate.compare import Contestant, compare, hindsight, recording, traces
-from agentscaler.simulate.hindsight import GATE_PERCENT, LIMITS, Pair
+from agentscaler.simulate.hindsight import LIMITS, SLO_PERCENT, Pair
 from agentscaler.simulate.model import Variant
 from agentscaler.simulate.recording import Recording, Trace
 from agentscaler.simulate.report import Course, Report
@@ -20,7 +20,7 @@ from agentscaler.simulate.synthetic import SHAPES
 from agentscaler.simulate.trace import TraceError
 from agentscaler.simulate.world import TooManyPodsError
 
-MOST_NAMED: Final = 3
+MAX_NAMED: Final = 3
 
 
 def run(
@@ -83,14 +83,14 @@ def run(
         write_rows(json_file, rows)
     if report is not None:
         names = list(dict.fromkeys(str(row["trace"]) for row in rows))
-        title = f"Simulated: {', '.join(names[:MOST_NAMED])}" + (", ..." if len(names) > MOST_NAMED else "")
+        title = f"Simulated: {', '.join(names[:MAX_NAMED])}" + (", ..." if len(names) > MAX_NAMED else "")
         note = f"{seeds} seed{'s' if seeds > 1 else ''}, scale {scale:g}. The plots show seed 0."
         write_report(report, Report(title, rows, courses, [note, *notes]))
 
 
 def _pair_note(trace: str, pair: Pair | None) -> str:
     if pair is None:
-        return f"Best fixed pair on {trace}: none keeps violations within {GATE_PERCENT:g} %."
+        return f"Best fixed pair on {trace}: none keeps violations within {SLO_PERCENT:g} %."
     return (
         f"Best fixed pair on {trace}: {pair.limit} workers, and an HPA target of {pair.level} in-flight runs per pod."
     )

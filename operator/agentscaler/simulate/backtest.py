@@ -19,18 +19,18 @@ from agentscaler.simulate.state import Floats
 Bools = NDArray[np.bool_]
 Shares = tuple[tuple[float, float], ...]
 
-LEAST_SPAN_SECONDS: Final = 900.0
+MIN_SPAN_SECONDS: Final = 900.0
 """A shorter period between two gaps is dominated by its initial state, so it is not simulated."""
-LEAST_POINTS: Final = 30
-LEAST_SPREAD_RUNS: Final = 0.4
+MIN_POINTS: Final = 30
+MIN_SPREAD_RUNS: Final = 0.4
 """Standard deviation of runs per pod below which memory per run cannot be fitted."""
 TAIL_FACTOR: Final = 2.0
 """Runs beyond the last bucket's bound are assumed to last up to this multiple of the bound."""
 FIRST_FACTOR: Final = 0.25
 """Runs in the first bucket are assumed to last at least this share of its bound."""
-LEAST_RUN_MB: Final = 1e-3
+MIN_RUN_MB: Final = 1e-3
 """The negligible memory per run that is assumed when the real value is unknown."""
-_OF_A_RUN: Final = ("run_mb", "peak_median_mb", "peak_p90_mb", "typical_most_mb", "heavy_p99_mb", "heavy_most_mb")
+_OF_A_RUN: Final = ("run_mb", "peak_median_mb", "peak_p90_mb", "typical_max_mb", "heavy_p99_mb", "heavy_max_mb")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -134,12 +134,11 @@ def judged(history: History) -> list[Span]:
     return [
         span
         for span in spans(history)
-        if span.steps * history.step_seconds >= LEAST_SPAN_SECONDS
-        and history.completed[span.first : span.last].sum() > 0
+        if span.steps * history.step_seconds >= MIN_SPAN_SECONDS and history.completed[span.first : span.last].sum() > 0
     ]
 
 
-def most_requests(history: History, found: Sequence[Span]) -> float:
+def max_requests(history: History, found: Sequence[Span]) -> float:
     """Estimate the number of requests in the largest of these spans."""
     step = history.step_seconds
     return max((float(history.completed[each.first : each.last].sum()) * step for each in found), default=0.0)
@@ -154,7 +153,7 @@ def trace(history: History, span: Span, seed: int) -> Trace:
     """
     rng = np.random.default_rng([seed, 0xBAC4, span.first])
     step = history.step_seconds
-    times = arrivals.spread(_came(history, span), step, rng)
+    times = arrivals.spread(_arrivals(history, span), step, rng)
     means = _means(history, span)
     seconds = _draws(history.durations, len(times), rng)
     expected = _mean(history.durations) if history.durations else float(synthetic.call_seconds(100_000, rng).mean())
@@ -194,7 +193,7 @@ def laws(history: History, base: ServiceModel) -> Laws:
     line = _memory_line(history)
     if line is None:
         notes.append("The history does not show the memory use per run, so workers stay fixed and no pod is OOMKilled.")
-        nothing: dict[str, Any] = dict.fromkeys(_OF_A_RUN, LEAST_RUN_MB)
+        nothing: dict[str, Any] = dict.fromkeys(_OF_A_RUN, MIN_RUN_MB)
         return Laws(replace(base, base_mb=0.0, **nothing), memory_known=False, notes=tuple(notes))
     pod, run = line
     scale = run / base.run_mb
@@ -211,13 +210,13 @@ def _memory_line(history: History) -> tuple[float, float] | None:
     runs = history.in_flight / np.where(history.pods >= 1, history.pods, np.nan)
     used = history.memory_mean_bytes / MEGABYTE
     both = np.isfinite(runs) & np.isfinite(used)
-    if both.sum() < LEAST_POINTS or np.std(runs[both]) < LEAST_SPREAD_RUNS:
+    if both.sum() < MIN_POINTS or np.std(runs[both]) < MIN_SPREAD_RUNS:
         return None
     slope, start = np.polyfit(runs[both], used[both], 1)
     return (float(max(start, 1.0)), float(slope)) if slope > 0 else None
 
 
-def _came(history: History, span: Span) -> NDArray[np.int64]:
+def _arrivals(history: History, span: Span) -> NDArray[np.int64]:
     """Return the arrivals in each step, rounded so that their sum is preserved."""
     inside = slice(span.first, span.last)
     load = history.load[inside]

@@ -16,7 +16,7 @@ LATE_SHARE = 0.01
 START_UP_SECONDS = 30
 STEPS = 14
 """Steps of the bisection, which finds the factor to within 0.0001."""
-LEAST_FACTOR, MOST_FACTOR, HIGHEST_FACTOR = 0.5, 3.0, 40.0
+MIN_FACTOR, MAX_FACTOR, HIGHEST_FACTOR = 0.5, 3.0, 40.0
 
 
 def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
@@ -33,7 +33,7 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
     arrival, service = workload.requests["arrival"], workload.held_seconds(model)
     load = np.zeros(seconds)
     in_service(arrival, service, load)
-    most_late = int(LATE_SHARE * len(arrival))
+    max_late = int(LATE_SHARE * len(arrival))
     limits = (model.late_after_seconds, model.queue_timeout_seconds)
     first = workload.first_replicas(model)
     best = inf
@@ -44,9 +44,9 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
             need = np.maximum(np.ceil(smooth * factor / model.parallel_runs - 1e-9), 1).astype(np.int64)
             ordered = _held(need)
             pods = (_ready(ordered, first), ordered, np.zeros(seconds + 2, np.int64), model.parallel_runs)
-            return pool_late(arrival, service, pods, limits, most_late)[1] / 3600
+            return pool_late(arrival, service, pods, limits, max_late)[1] / 3600
 
-        low, high = LEAST_FACTOR, MOST_FACTOR
+        low, high = MIN_FACTOR, MAX_FACTOR
         while (cost := billed(high)) == inf and high < HIGHEST_FACTOR:
             low, high = high, 2 * high
         if cost == inf:
@@ -71,13 +71,13 @@ def static_replicas(workload: Workload, model: ServiceModel) -> int:
     """Return the smallest constant replica count with at most 1 % late requests."""
     seconds = int(np.ceil(workload.duration_seconds))
     arrival, service = workload.requests["arrival"], workload.held_seconds(model)
-    most_late = int(LATE_SHARE * len(arrival))
+    max_late = int(LATE_SHARE * len(arrival))
     limits = (model.late_after_seconds, model.queue_timeout_seconds)
 
     def enough(pods: int) -> bool:
         same = np.full(seconds, pods, np.int64)
         _, billed = pool_late(
-            arrival, service, (same, same, np.zeros(seconds + 2, np.int64), model.parallel_runs), limits, most_late
+            arrival, service, (same, same, np.zeros(seconds + 2, np.int64), model.parallel_runs), limits, max_late
         )
         return billed < inf
 

@@ -17,9 +17,9 @@ Row = Mapping[str, Any]
 Span = tuple[float, float]
 """Start and end, in seconds since the start of the trace."""
 
-MOST_POINTS: Final = 2000
+MAX_POINTS: Final = 2000
 """Limit per line. It exceeds the pixel columns of a screen."""
-GATE_PERCENT: Final = 1.0
+SLO_PERCENT: Final = 1.0
 SYMBOLS: Final = ("circle", "square", "diamond", "cross", "x", "triangle-up", "star", "hexagon", "pentagon", "bowtie")
 _PANELS: Final = (
     ("requests/s", 0.80, 1.0),
@@ -92,7 +92,7 @@ def course(
         holes: Periods without metrics.
         started_at: Unix time of the trace's start. Without it, the axis shows hours.
     """
-    short = {policy: shortened(run, MOST_POINTS) for policy, run in runs.items()}
+    short = {policy: shortened(run, MAX_POINTS) for policy, run in runs.items()}
     some = next(iter(short.values()))
     load = some.running + some.queued
     arrivals = np.where(np.isnan(load), np.nan, some.arrivals / some.step_seconds)
@@ -162,7 +162,7 @@ def _frontier(points: Sequence[dict[str, Any]]) -> Figure:
 
 def _objective_line() -> Figure:
     line = {"color": "#999999", "dash": "dash", "width": 1}
-    ends = {"x0": GATE_PERCENT, "x1": GATE_PERCENT, "y0": 0, "y1": 1}
+    ends = {"x0": SLO_PERCENT, "x1": SLO_PERCENT, "y0": 0, "y1": 1}
     return {"type": "line", "yref": "paper", "line": line, "label": {"text": "1 % objective"}, **ends}
 
 

@@ -10,7 +10,7 @@ from agentscaler.simulate.state import Floats, Ints
 
 @compiled
 def pool_late(
-    arrival: Floats, service: Floats, pods: tuple[Ints, Ints, Ints, int], limits: tuple[float, float], most_late: int
+    arrival: Floats, service: Floats, pods: tuple[Ints, Ints, Ints, int], limits: tuple[float, float], max_late: int
 ) -> tuple[int, float]:
     """Serve requests from one pool in FIFO order.
 
@@ -21,7 +21,7 @@ def pool_late(
         service: how long each request holds a worker.
         pods: ready pods and billed pods in each second, a zeroed scratch array (two longer), and workers per pod.
         limits: the waits in seconds after which a request is late, and after which it times out.
-        most_late: the number of late requests at which to stop.
+        max_late: the number of late requests at which to stop.
 
     Returns:
         The number of late or timed-out requests, and the billed pod-seconds, which are infinite after an early stop.
@@ -50,7 +50,7 @@ def pool_late(
             running += 1
             free -= 1
         billed += max(ordered[t], -(-running // workers))
-        if late > most_late:
+        if late > max_late:
             return late, np.inf
     return late + (nxt - first), billed
 

@@ -10,8 +10,8 @@ from typing import Final
 from agentscaler.simulate.score import Row
 
 LIMITS: Final = (8, 10, 12, 14, 16, 20, 24, 28, 32, 40, 48, 64)
-LEAST_LEVEL: Final = 4
-GATE_PERCENT: Final = 1.0
+MIN_LEVEL: Final = 4
+SLO_PERCENT: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,14 +49,14 @@ def best_pair(
         _, limit, level = heappop(found)
         if holds(Pair(limit, level)):
             return Pair(limit, level)
-        if level > LEAST_LEVEL:
+        if level > MIN_LEVEL:
             heappush(found, (run(Pair(limit, level - 1)).replica_hours, limit, level - 1))
     return None
 
 
 def _busiest(run: Callable[[Pair], Row], limit: int) -> tuple[float, int, int] | None:
     """Return replica-hours, limit and level of the busiest level with at most 1 % of violations."""
-    low, high, hours = LEAST_LEVEL - 1, limit + 1, 0.0
+    low, high, hours = MIN_LEVEL - 1, limit + 1, 0.0
     while high - low > 1:
         level = (low + high) // 2
         row = run(Pair(limit, level))
@@ -64,8 +64,8 @@ def _busiest(run: Callable[[Pair], Row], limit: int) -> tuple[float, int, int] |
             low, hours = level, row.replica_hours
         else:
             high = level
-    return (hours, limit, low) if low >= LEAST_LEVEL else None
+    return (hours, limit, low) if low >= MIN_LEVEL else None
 
 
 def _keeps(row: Row) -> bool:
-    return row.violation_percent <= GATE_PERCENT
+    return row.violation_percent <= SLO_PERCENT

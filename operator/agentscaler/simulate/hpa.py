@@ -26,7 +26,7 @@ from agentscaler.simulate.world import Orders
 SYNC_SECONDS = 15.0
 RATE_SECONDS = 60.0
 MAX_REPLICAS = 1000
-MOST_REPLICAS = 2**31 - 1
+INT32_MAX = 2**31 - 1
 CPU_TARGET = 0.8
 IN_FLIGHT_TARGET = 0.7
 
@@ -39,7 +39,7 @@ def rate_limit(current: int, rules: ScalingRules, changes: Sequence[Change], now
     if rules.select_policy is SelectPolicy.DISABLED:
         return current
     if not rules.policies:
-        return MOST_REPLICAS if up else 0
+        return INT32_MAX if up else 0
     limits = []
     for policy in rules.policies:
         start = current - sum(c.amount for c in changes if now - c.at < policy.period_seconds)

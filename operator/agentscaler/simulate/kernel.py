@@ -14,7 +14,7 @@ from agentscaler.simulate.pods import note_wait, outage_share, pod_event, start_
 from agentscaler.simulate.routing import NO_POD, REJECT, route
 from agentscaler.simulate.state import State
 
-SHARED = c.MOST_PODS
+SHARED = c.MAX_PODS
 
 
 @inlined
@@ -208,7 +208,7 @@ def _next_give_up(s: State) -> tuple[float, int]:
 
 
 @inlined
-def _in_pod(s: State, p: int, t: float) -> None:
+def _on_pod_event(s: State, p: int, t: float) -> None:
     """Process a pod event, and give the capacity that it frees to queued requests."""
     pod_event(s, p, t)
     if s.pod_ints[p, c.STATUS] != c.READY and s.queue_length[p] > 0:
@@ -219,7 +219,7 @@ def _in_pod(s: State, p: int, t: float) -> None:
 
 
 @compiled
-def _by_the_clock(s: State, t: float) -> None:
+def _on_timer(s: State, t: float) -> None:
     """Process a timer: pending settings, a scrape, or the per-second statistics."""
     if t == s.world[c.SETTINGS_AT]:
         apply_settings(s, t)
@@ -255,9 +255,9 @@ def advance(s: State, until: float) -> None:
         if t > until:
             return
         if t == pod_at:
-            _in_pod(s, pod, t)
+            _on_pod_event(s, pod, t)
         elif t == clock_at:
-            _by_the_clock(s, t)
+            _on_timer(s, t)
         elif t == queue_at:
             give_up(s, queue, t)
         else:

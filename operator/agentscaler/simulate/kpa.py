@@ -14,7 +14,7 @@ STABLE_SECONDS = 60.0
 PANIC_PERCENT = 10.0
 PANIC_THRESHOLD = 2.0
 TARGET_UTILIZATION = 0.7
-LEAST_TARGET = 0.01
+MIN_TARGET = 0.01
 MAX_REPLICAS = 1000
 
 
@@ -108,7 +108,7 @@ class Kpa:
         """Start with the initial pods."""
         self.fixed_pair = self.workers is not None
         full = variant.model.workers if self.workers is None else self.workers
-        self._decider = Decider(max(LEAST_TARGET, self.target * full), stable_seconds=self.window_seconds)
+        self._decider = Decider(max(MIN_TARGET, self.target * full), stable_seconds=self.window_seconds)
         self._decider.begin(replicas, 0.0)
         self._stable = max(1, round(self.window_seconds))
         self._panic = max(1, round(self.window_seconds * PANIC_PERCENT / 100))

@@ -12,7 +12,7 @@ from agentscaler.simulate.memory import reset_memory, take_samples
 from agentscaler.simulate.routing import drop_connections
 from agentscaler.simulate.state import State
 
-UNKNOWN = c.MOST_WORKERS + 1
+UNKNOWN = c.MAX_WORKERS + 1
 """Stands for the runs of a pod that has not been scraped yet, so that it does not rank as idle."""
 
 
@@ -162,9 +162,9 @@ def _begin(s: State, p: int, t: float) -> None:
 def create_pod(s: State, t: float) -> int:
     """Create a pod that is not ready yet. Return its index, or -1 if the arrays are full."""
     p = 0
-    while p < c.MOST_PODS and s.pod_ints[p, c.STATUS] != c.ABSENT:
+    while p < c.MAX_PODS and s.pod_ints[p, c.STATUS] != c.ABSENT:
         p += 1
-    if p == c.MOST_PODS:
+    if p == c.MAX_PODS:
         return -1
     s.pod_ints[p, :] = 0
     s.pods[p, c.CREATED] = t
@@ -192,7 +192,7 @@ def become_ready(s: State, p: int, t: float) -> None:
 
 
 @compiled
-def die_of_memory(s: State, p: int, t: float) -> None:
+def oom_kill(s: State, p: int, t: float) -> None:
     """OOM-kill the container. It restarts, unless the pod was already terminating."""
     s.ints[c.OOM_KILLS] += 1
     lose_runs(s, p, t)

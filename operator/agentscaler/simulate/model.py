@@ -96,10 +96,10 @@ class ServiceModel:
     """Share of a run's duration that it spends at its peak memory."""
     peak_median_mb: float = 291.0
     peak_p90_mb: float = 441.0
-    typical_most_mb: float = 1000.0
+    typical_max_mb: float = 1000.0
     heavy_p99_mb: float = 2050.0
-    heavy_most_mb: float = 4060.0
-    heavy_most_quantile_z: float = 3.09
+    heavy_max_mb: float = 4060.0
+    heavy_max_quantile_z: float = 3.09
     """The heavy distribution reaches its maximum at this standard normal quantile (99.9 %)."""
     cpu_median_cores: float = 0.09
     cpu_sigma: float = 0.85
@@ -121,8 +121,8 @@ class ServiceModel:
     outages_per_day: float = 3.0
     outage_median_seconds: float = 74 * 60.0
     outage_p90_seconds: float = 301 * 60.0
-    outage_most_seconds: float = 60 * 60.0
-    outage_most_share: float = 0.25
+    outage_max_seconds: float = 60 * 60.0
+    outage_max_share: float = 0.25
     """Largest share of a trace shorter than a day that one outage may cover."""
     outage_failing_shares: tuple[float, float, float] = (0.1, 0.3, 1.0)
     """Share of calls that fail, by severity of the outage."""
@@ -156,7 +156,7 @@ class ServiceModel:
 
     def with_memory(self, base_mb: float, run_mb: float) -> ServiceModel:
         """Return a model whose runs each hold `run_mb`, without peaks. With `run_mb=0` the heap is fixed."""
-        return replace(self, base_mb=base_mb, run_mb=run_mb, typical_most_mb=run_mb, heavy_most_mb=run_mb)
+        return replace(self, base_mb=base_mb, run_mb=run_mb, typical_max_mb=run_mb, heavy_max_mb=run_mb)
 
     def with_cpu(self, run_cores: float) -> ServiceModel:
         """Return a model whose runs each use `run_cores`."""
@@ -164,17 +164,17 @@ class ServiceModel:
 
     def peaks(self, uniform: Floats, law: MemoryLaw) -> Floats:
         """Map uniform draws to the peak memory of runs, in whole megabytes."""
-        if self.typical_most_mb == self.heavy_most_mb == self.run_mb:
+        if self.typical_max_mb == self.heavy_max_mb == self.run_mb:
             return np.full(len(uniform), float(self.run_mb))
         z = _normal(uniform)
         sigma = log(self.peak_p90_mb / self.peak_median_mb) / Z90
         logs = log(self.peak_median_mb) + sigma * z
-        most = self.typical_most_mb
+        most = self.typical_max_mb
         if law is MemoryLaw.HEAVY:
-            points = (Z90, Z99, self.heavy_most_quantile_z)
-            values = np.log([self.peak_p90_mb, self.heavy_p99_mb, self.heavy_most_mb])
+            points = (Z90, Z99, self.heavy_max_quantile_z)
+            values = np.log([self.peak_p90_mb, self.heavy_p99_mb, self.heavy_max_mb])
             logs = np.where(z > Z90, np.interp(z, points, values), logs)
-            most = self.heavy_most_mb
+            most = self.heavy_max_mb
         return np.round(np.clip(np.exp(logs), self.run_mb, most))
 
     def cores(self, uniform: Floats) -> Floats:

@@ -11,10 +11,10 @@ from agentscaler.simulate.compiled import compiled, inlined
 from agentscaler.simulate.lifecycle import (
     become_ready,
     conclude,
-    die_of_memory,
     free_slot,
     lose_runs,
     oldest_run,
+    oom_kill,
     pass_time,
     plan,
     remove_pod,
@@ -23,7 +23,7 @@ from agentscaler.simulate.memory import update_memory
 from agentscaler.simulate.routing import close_if_queued
 from agentscaler.simulate.state import State
 
-LEAST_SECONDS = 0.05
+MIN_SECONDS = 0.05
 
 
 @inlined
@@ -72,7 +72,7 @@ def _set_times(s: State, p: int, k: int) -> None:
         s.world[c.TOKENS_FRESH] += s.input_tokens[r] - spared
         s.world[c.TOKENS_CACHED] += spared
         longer = constants[c.SECONDS_PER_TOKEN] * (s.base_cached[r] - spared)
-        service, share = max(s.service[r] + longer, LEAST_SECONDS), s.peak_start[r]
+        service, share = max(s.service[r] + longer, MIN_SECONDS), s.peak_start[r]
         times[c.REPLY] = now + min(s.reply[r], service)
         times[c.PEAK_ON] = now + share * service
         times[c.PEAK_OFF] = now + (share + constants[c.PEAK_SHARE]) * service
@@ -131,7 +131,7 @@ def start_run(s: State, p: int, r: int, t: float) -> None:
     s.slot_mem[p, k] = s.constants[c.MEM_RUN]
     s.pods[p, c.MEM] += s.constants[c.MEM_RUN]
     if update_memory(s, p):
-        die_of_memory(s, p, t)
+        oom_kill(s, p, t)
     else:
         plan(s, p)
 
@@ -246,7 +246,7 @@ def pod_event(s: State, p: int, t: float) -> None:
     else:
         _run_event(s, p, t)
     if update_memory(s, p):
-        die_of_memory(s, p, t)
+        oom_kill(s, p, t)
     elif s.pod_ints[p, c.STATUS] == c.DRAINING and s.pod_ints[p, c.BUSY] == 0:
         remove_pod(s, p, t)
     else:

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from agentscaler.simulate import arrivals
 from agentscaler.simulate.tracefile import Floats, TraceError
 
-MOST_REQUESTS = 50_000_000
+MAX_REQUESTS = 50_000_000
 SESSION_DAY_SECONDS = 86_400.0  # sessions without a common clock start at random within so long a day
 
 Ints = NDArray[np.int64]
@@ -183,10 +183,10 @@ class Recording:
         return trace.take(np.argsort(trace.arrivals_seconds, kind="stable"))
 
     def _not_too_many(self, requests: float) -> None:
-        if requests > MOST_REQUESTS:
-            problem = f"{requests:.3g} requests are more than {MOST_REQUESTS:.0e}"
+        if requests > MAX_REQUESTS:
+            problem = f"{requests:.3g} requests are more than {MAX_REQUESTS:.0e}"
             raise TraceError(
-                self.file, None, problem, f"use a scale of at most {MOST_REQUESTS / requests:.2g} of this one"
+                self.file, None, problem, f"use a scale of at most {MAX_REQUESTS / requests:.2g} of this one"
             )
 
 

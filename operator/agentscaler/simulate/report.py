@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from agentscaler.simulate.figures import GATE_PERCENT, Row, Span, colours, course, pareto
+from agentscaler.simulate.figures import SLO_PERCENT, Row, Span, colours, course, pareto
 from agentscaler.simulate.page import Cell, figure, heading, note, page, table
 from agentscaler.simulate.steps import Steps, losses
 
@@ -111,7 +111,7 @@ def _summary(rows: Sequence[Row]) -> str:
 def _cell(name: str, value: float | None) -> Cell:
     if value is None:
         return Cell("-")
-    return Cell(number(value), bad=name == "violation_percent" and value > GATE_PERCENT)
+    return Cell(number(value), bad=name == "violation_percent" and value > SLO_PERCENT)
 
 
 def number(value: float) -> str:

@@ -184,7 +184,7 @@ def score(
         wasted_calls_per_outage_minute=int(s.ints[c.WASTED_CALLS]) / minutes if minutes else 0.0,
         tokens_billed_percent=_billed(world),
         healthy_refusals=int(s.ints[c.HEALTHY_REFUSALS]),
-        recovery_seconds=_longest_trouble(world),
+        recovery_seconds=_longest_late_period(world),
         routing=variant.routing.value,
         p50_seconds=p50,
         p95_seconds=p95,
@@ -216,7 +216,7 @@ def _wasted_when_down(world: World) -> int:
     return int((world.workload.outages.share_at(sent) >= 1.0).sum())
 
 
-def _longest_trouble(world: World) -> float:
+def _longest_late_period(world: World) -> float:
     """Return the longest stretch of minutes in which more than 1 % of arrivals waited too long, in seconds."""
     s, arrival = world.state, world.workload.requests["arrival"]
     minute = (arrival // 60).astype(np.int64)

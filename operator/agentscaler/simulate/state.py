@@ -10,8 +10,8 @@ from numpy.typing import NDArray
 Floats = NDArray[np.float64]
 Ints = NDArray[np.int64]
 
-MOST_PODS: Final = 1024
-MOST_WORKERS: Final = 64
+MAX_PODS: Final = 1024
+MAX_WORKERS: Final = 64
 CACHE_PLACES: Final = 12_000_000
 """Capacity of all pods' caches together, in items. Further pods get no cache."""
 CALL_WINDOW: Final = 512
@@ -210,8 +210,8 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     CONSTANTS,
 ) = range(31)
 
-# Settings of a breaker. A window of 0 seconds counts the last `LEAST_CALLS` calls instead.
-THRESHOLD, OPEN_FOR, WINDOW, LEAST_CALLS, TRIALS, BREAKER_FIELDS = range(6)
+# Settings of a breaker. A window of 0 seconds counts the last `MIN_CALLS` calls instead.
+THRESHOLD, OPEN_FOR, WINDOW, MIN_CALLS, TRIALS, BREAKER_FIELDS = range(6)
 
 
 class State(NamedTuple):
@@ -302,10 +302,10 @@ def empty(
         draws: uniform random numbers, of shape (2, DRAWS).
         connections: number of keep-alive connections.
     """
-    n, pods = len(requests["arrival"]), MOST_PODS
+    n, pods = len(requests["arrival"]), MAX_PODS
     rows = int(600 / constants[SCRAPE_EVERY]) + 16
     cached = int(requests["items"].max()) + 2 if constants[ITEM_MB] > 0 and len(requests["items"]) else 1
-    lists = (min(MOST_PODS, max(1, CACHE_PLACES // cached)), cached)
+    lists = (min(MAX_PODS, max(1, CACHE_PLACES // cached)), cached)
     world = np.zeros(WORLD_FLOATS)
     world[SETTINGS_AT] = np.inf
     world[NEXT_SECOND] = np.inf
@@ -329,9 +329,9 @@ def empty(
         older=np.full(lists, -1, np.int32),
         counters=np.zeros((pods, POD_COUNTERS)),
         exported=np.zeros((pods, POD_COUNTERS)),
-        slot_times=np.full((pods, MOST_WORKERS, SLOT_TIMES), np.inf),
-        slot_ints=np.zeros((pods, MOST_WORKERS, SLOT_INTS), np.int64),
-        slot_mem=np.zeros((pods, MOST_WORKERS)),
+        slot_times=np.full((pods, MAX_WORKERS, SLOT_TIMES), np.inf),
+        slot_ints=np.zeros((pods, MAX_WORKERS, SLOT_INTS), np.int64),
+        slot_mem=np.zeros((pods, MAX_WORKERS)),
         call_times=np.zeros((pods, CALL_WINDOW)),
         call_bad=np.zeros((pods, CALL_WINDOW), np.uint8),
         queue_head=np.full(pods + 1, -1, np.int64),

@@ -199,9 +199,9 @@ def _outages(duration: float, model: ServiceModel, rng: np.random.Generator) -> 
     sigma = log(model.outage_p90_seconds / model.outage_median_seconds) / Z90
     lengths = model.outage_median_seconds * np.exp(sigma * rng.standard_normal(number))
     part = duration / number
-    most = model.outage_most_seconds
+    most = model.outage_max_seconds
     if duration < DAY_SECONDS:
-        most = min(most, model.outage_most_share * duration)
+        most = min(most, model.outage_max_share * duration)
     lengths = np.minimum(lengths, min(most, part))
     begin = part * np.arange(number) + rng.random(number) * (part - lengths)
     share = np.array(model.outage_failing_shares)[rng.integers(0, len(model.outage_failing_shares), number)]

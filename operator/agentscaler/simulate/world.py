@@ -112,7 +112,7 @@ class World:
             if int((there != c.DRAINING).sum()) != orders.replicas:
                 raise TooManyPodsError(
                     f"A policy requested {orders.replicas} replicas, but the simulator supports at most "
-                    f"{c.MOST_PODS} pods. Lower the load or the maximum replica count."
+                    f"{c.MAX_PODS} pods. Lower the load or the maximum replica count."
                 )
         new = (
             int(s.ints[c.NEW_WORKERS]) if orders.workers is None else orders.workers,
@@ -120,7 +120,7 @@ class World:
             float(s.world[c.NEW_CACHE_MB]) if orders.cache_bytes is None else orders.cache_bytes / MEGABYTE,
         )
         if new != (int(s.ints[c.NEW_WORKERS]), self.breaker, float(s.world[c.NEW_CACHE_MB])):
-            s.ints[c.NEW_WORKERS] = min(new[0], c.MOST_WORKERS)
+            s.ints[c.NEW_WORKERS] = min(new[0], c.MAX_WORKERS)
             s.world[c.NEW_CACHE_MB] = new[2]
             self.breaker = new[1]
             if self.breaker is not None:
