@@ -196,8 +196,8 @@ def _about_natures(chosen: Sequence[AnyLoad], seed: int = 0) -> str:
     lines = [f"- *{n.name}* ({dispersion(n.trace(seed)):.0f}): {(MADE[n.name].__doc__ or '').strip()}" for n in NATURES]
     return "\n".join(
         [
-            "Parentheses give the burstiness: the variance between adjacent minutes over the mean. It is 1 for",
-            fill(f"Poisson arrivals. For comparison, the traces have: {recorded}.", width=120) + "\n",
+            "Parentheses give the burstiness: the variance between adjacent minutes over the mean, 1 for",
+            fill(f"Poisson arrivals. The traces have: {recorded}.", width=120) + "\n",
             *lines,
         ]
     )
@@ -209,7 +209,7 @@ def _report(arguments: argparse.Namespace, chosen: Sequence[AnyLoad], figures: F
     about = "\n".join(f"- *{name}*: {text}" for name, text in ABOUT.items())
     parts = [
         HEAD.format(command=command, seeds=arguments.seeds, where=where),
-        f"## Leave one out\n\nOne configuration is used for both variants. It consists of these constants:\n\n{about}\n",
+        f"## Leave one out\n\nBoth variants use the same configuration of these constants:\n\n{about}\n",
         PICKED,
         markdown(figures),
         f"\n## Burstier loads\n\nAll policies use their default settings. {_about_natures(chosen)}\n",
