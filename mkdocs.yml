@@ -3,6 +3,7 @@ site_name: Agentscaler
 site_description: A Kubernetes operator that autoscales LLM agent services.
 docs_dir: build/docs # docs/ and the files that it links to: see hack/site_sources.py
 site_dir: build/site
+extra_css: [site.css]
 
 theme:
   font: false # no requests to a font service
@@ -22,7 +23,7 @@ theme:
 # Only syntax that a Git host renders too.
 markdown_extensions:
   - tables
-  - toc: {permalink: true}
+  - toc: {permalink: true, toc_depth: 3}
   - pymdownx.highlight
   - pymdownx.superfences
 

@@ -45,13 +45,18 @@ def values(root: Schema) -> str:
 
 
 def table(root: Schema) -> str:
-    """Render the table of all keys, including those of Prometheus servers.
+    """Render a table for each top-level key that has keys of its own, and one for all other keys.
 
     Args:
         root: The schema.
     """
-    rows = [f"| `{path}` | {kind} | {default} | {text} |\n" for path, kind, default, text in _rows(root, root, "")]
-    return "| value | type | default | meaning |\n|---|---|---|---|\n" + "".join(rows)
+    by_key: dict[str, list[str]] = {}
+    for path, kind, default, text in _rows(root, root, ""):
+        by_key.setdefault(path.partition(".")[0], []).append(f"| `{path}` | {kind} | {default} | {text} |\n")
+    sections = {f"`{key}`": rows for key, rows in by_key.items() if len(rows) > 1}
+    sections["Other values"] = [rows[0] for rows in by_key.values() if len(rows) == 1]
+    header = "| Value | Type | Default | Description |\n|---|---|---|---|\n"
+    return "".join(f"\n## {title}\n\n{header}{''.join(rows)}" for title, rows in sections.items()) + "\n"
 
 
 def document(text: str, rows: str) -> str:
