@@ -72,7 +72,7 @@ def _hash(*parts: object) -> str:
     return sha256("\n".join(map(repr, parts)).encode()).hexdigest()
 
 
-def _code(file: Path) -> str:
+def code_of(file: Path) -> str:
     """Return a module's code without comments and docstrings, so that editing them keeps the cache valid."""
     tree = ast.parse(file.read_bytes())
     for node in ast.walk(tree):
@@ -83,13 +83,13 @@ def _code(file: Path) -> str:
 
 def _sources(folder: str, without: Iterable[str] = ()) -> str:
     files = sorted((FOLDER / folder).rglob("*.py"))
-    return _hash(*(_code(file) for file in files if not any(file.match(name) for name in without)))
+    return _hash(*(code_of(file) for file in files if not any(file.match(name) for name in without)))
 
 
 BASELINES = ("behavior.py",)
 """The modules of the core that the baselines use too."""
-ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *(_code(FOLDER / "core" / name) for name in BASELINES))
-CORE = _hash(_sources("core"), _code(FOLDER / "simulate" / "product.py"))
+ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *(code_of(FOLDER / "core" / name) for name in BASELINES))
+CORE = _hash(_sources("core"), code_of(FOLDER / "simulate" / "product.py"))
 
 
 @cache

@@ -1,4 +1,4 @@
-"""`python -m benchmarks.gate`: the gate, Go's reverse proxy and the direct way, in turns, in one run."""
+"""Compare the gate with Go's reverse proxy and with direct requests to the agent."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ STREAMS = 200
 
 @dataclass
 class Row:
-    """What one way to the agent costs. Medians of all rounds; the machine's own noise is in every row."""
+    """The cost of one path to the agent, as medians over all rounds. Every row includes the machine's own noise."""
 
     way: str
     p50_ms: float = 0.0
@@ -42,7 +42,7 @@ class Row:
 
 
 class Way:
-    """One way to the agent: a proxy, or none."""
+    """One path to the agent: through a proxy, or direct."""
 
     def __init__(self, name: str, port: int, process: Process | None) -> None:
         self.row = Row(name)
@@ -59,7 +59,7 @@ class Way:
 
 
 def measure(way: Way, rounds: int, seconds: float) -> None:
-    """One round of each figure at a time would cost more than it tells: rounds of the latency, then the rest."""
+    """Measure latency and CPU over several rounds, and then the throughput once."""
     row, latencies, cpu = way.row, [], []
     for _ in range(rounds):
         before = way.cpu_seconds
@@ -80,8 +80,8 @@ def follow(way: Way, seconds: float) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.gate", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=10.0, help="of each measurement")
-    parser.add_argument("--json", type=Path, help="write the rows there")
+    parser.add_argument("--seconds", type=float, default=10.0, help="duration of each measurement")
+    parser.add_argument("--json", type=Path, help="write the result rows to this file")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="agentscaler-gate-") as scratch:
         directory = Path(scratch)
@@ -97,7 +97,7 @@ def main() -> None:
             Process([*python, "benchmarks.gate.agent", str(agent)], directory / "agent.log", cwd=ROOT),
             Process(
                 [
-                    *(*python, "agentscaler", "gate", f"--agent={url}", f"--door=127.0.0.1:{gate}"),
+                    *(*python, "agentscaler", "gate", f"--agent={url}", f"--listen=127.0.0.1:{gate}"),
                     *(f"--admin=127.0.0.1:{admin}", "--workers=10000", f"--settings-dir={directory}"),
                 ],
                 directory / "gate.log",

@@ -1,4 +1,4 @@
-"""`python -m benchmarks.gate.outage`: runs that die of a provider's outage, with the SDK alone and behind the line."""
+"""Count the runs that a provider outage fails, with the SDK's own retries and behind the egress proxy."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ OUTAGES: Final = {
     "429, Retry-After: 1": (429, {"Retry-After": "1"}),
     "503": (503, {}),
 }
-"""Names with status and headers. The first is honest about an outage of six seconds, the second is not."""
+"""Status and headers by name. The first Retry-After covers the six-second outage, and the second does not."""
 
 
 ALONE, LINE = "SDK alone", "behind the line"
@@ -40,20 +40,20 @@ ALONE, LINE = "SDK alone", "behind the line"
 
 @dataclass
 class Row:
-    """One outage, met in one way."""
+    """The result for one outage and one path to the provider."""
 
     outage: str
     way: str
     lost: int
     median_seconds: float
-    """Of the runs that were not lost; without an outage they take about 5 s."""
+    """Duration of the runs that succeeded. Without an outage, they take about 5 s."""
     longest_seconds: float
     calls: int
-    """That reached the provider, the failed ones included."""
+    """Calls that reached the provider, including failed ones."""
 
 
 class Provider:
-    """A model provider that is away for a while, from its first call on."""
+    """A model provider that has one outage, shortly after its first call."""
 
     def __init__(self, status: int, headers: dict[str, str], outage_seconds: float, seed: int) -> None:
         self._status = status
@@ -99,15 +99,15 @@ async def measure(outage: str, way: str, python: Path, directory: Path, args: ar
 
 
 def start_gate(stack: ExitStack, provider: str, directory: Path, open_seconds: int) -> str:
-    """The provider's address behind the line of a new gate, whose agent does nothing."""
+    """Start a gate without an agent, and return the provider's URL through its egress proxy."""
     breaker = {"waitDurationInOpenStateSeconds": open_seconds}
     (directory / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": breaker}))
     line, door, admin = (free_port() for _ in range(3))
     gate = Process(
         [
             *(sys.executable, "-m", "agentscaler", "gate", f"--settings-dir={directory}"),
-            *(f"--line=127.0.0.1:{line}", f"--provider=openai={provider}"),
-            *(f"--door=127.0.0.1:{door}", f"--admin=127.0.0.1:{admin}"),
+            *(f"--egress-listen=127.0.0.1:{line}", f"--provider=openai={provider}"),
+            *(f"--listen=127.0.0.1:{door}", f"--admin=127.0.0.1:{admin}"),
         ],
         directory / "gate.log",
         cwd=ROOT,
@@ -133,9 +133,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.gate.outage", description=__doc__)
     parser.add_argument("--runs", type=int, default=30)
     parser.add_argument("--outage-seconds", type=float, default=6.0)
-    parser.add_argument("--open-seconds", type=int, default=30, help="of the line's breaker")
+    parser.add_argument("--open-seconds", type=int, default=30, help="how long the proxy's breaker stays open")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--json", type=Path, help="write the rows there")
+    parser.add_argument("--json", type=Path, help="write the result rows to this file")
     args = parser.parse_args()
     rows = [asdict(row) for row in asyncio.run(measure_all(args))]
     table = Table(*rows[0])

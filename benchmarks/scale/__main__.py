@@ -1,4 +1,4 @@
-"""`python -m benchmarks.scale --objects 1000`: prints a table, and writes one row a phase as JSON."""
+"""`python -m benchmarks.scale --objects 1000`: print a table, and write one JSON row per phase."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ SMALL_REST_SECONDS = 60.0
 
 
 def main() -> None:
-    """The command line."""
-    parser = argparse.ArgumentParser(prog="benchmarks.scale", description="How the operator does with many objects.")
-    parser.add_argument("--objects", type=int, default=1000, help="AgentDeployments, with one pod each")
-    parser.add_argument("--json", type=Path, help="file for the rows")
-    parser.add_argument("--rest-seconds", type=float, default=300.0, help="how long to watch them at rest")
-    parser.add_argument("--only", action="store_true", help=f"leave out the {SMALL_OBJECTS} objects that come first")
-    parser.add_argument("--log", type=Path, help="keep the operator's log here")
+    """Run the benchmark."""
+    parser = argparse.ArgumentParser(prog="benchmarks.scale", description="Measure the operator with many objects.")
+    parser.add_argument("--objects", type=int, default=1000, help="number of AgentDeployments, with one pod each")
+    parser.add_argument("--json", type=Path, help="write the result rows to this file")
+    parser.add_argument("--rest-seconds", type=float, default=300.0, help="duration of the rest phase")
+    parser.add_argument("--only", action="store_true", help=f"skip the first run with {SMALL_OBJECTS} objects")
+    parser.add_argument("--log", type=Path, help="write the operator's log to this file")
     arguments = parser.parse_args()
     console = Console()
     rows: list[Row] = []

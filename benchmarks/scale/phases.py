@@ -47,7 +47,7 @@ def _create(stage: Stage, tell: Tell) -> Row:
         posted_seconds = time.monotonic() - began
         wait_until(lambda: ready.holding == len(stage.agents), READY_SECONDS, "all objects Ready")
         all_ready_seconds = time.monotonic() - began
-    tell(f"all posted in {posted_seconds:.1f} s, all Ready after {all_ready_seconds:.1f} s")
+    tell(f"all created in {posted_seconds:.1f} s, all Ready after {all_ready_seconds:.1f} s")
     return _told(window, window.row("create", all_ready_seconds=round(all_ready_seconds, 1)), tell)
 
 
@@ -58,9 +58,9 @@ def _settle(stage: Stage, tell: Tell) -> None:
         try:
             wait_until(lambda: window.quiet_seconds >= QUIET_SECONDS, MOST_SETTLE_SECONDS, "the end of writes")
         except TimeoutError:
-            tell(f"writes have not ended within {MOST_SETTLE_SECONDS:g} s after all were Ready")
+            tell(f"writes did not stop within {MOST_SETTLE_SECONDS:g} s after all were Ready")
         else:
-            tell(f"quiet {max(0.0, time.monotonic() - began - QUIET_SECONDS):.0f} s after all were Ready")
+            tell(f"writes stopped {max(0.0, time.monotonic() - began - QUIET_SECONDS):.0f} s after all were Ready")
     tell(f"writes until then: {window.said.total()}")
 
 
@@ -96,7 +96,7 @@ def _react(stage: Stage, tell: Tell) -> Row:
 
 def _told(window: Window, row: Row, tell: Tell) -> Row:
     others = ", ".join(f"{name} {cores:.2f}" for name, cores in window.others_cores.items())
-    tell(f"{row.phase}: cores of the other parts: {others}; of the whole machine: {window.machine_cores:.2f}")
+    tell(f"{row.phase}: cores used by other components: {others}; by the whole machine: {window.machine_cores:.2f}")
     if window.disagreement:
-        tell(f"{row.phase}: writes counted differently (the larger number is in the table): {window.disagreement}")
+        tell(f"{row.phase}: write counts differ (the table shows the larger one): {window.disagreement}")
     return row

@@ -1,4 +1,4 @@
-"""The table, with the bar beside each figure and what KEDA needs for the same."""
+"""The result table, with each figure's target and KEDA's figures for comparison."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ BAR_OBJECTS = 1000
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """The most that a figure may be."""
+    """The target for one figure."""
 
     phase: str
     field: str
-    most: float
+    maximum: float
 
 
 BARS = (
@@ -33,10 +33,10 @@ BARS = (
 )
 
 KEDA = (
-    ("create", "all Ready", "not within 420 s (294 were)", "164 s"),
-    ("rest", "writes to the API server", "1,191 a minute (KEDA) + 535 (HPA)", "4,479 a minute (KEDA) + 598 (HPA)"),
-    ("rest", "queries to Prometheus", "1,100 a minute", "1,571 a minute"),
-    ("rest", "CPU", "2.8 s + adapter 2.0 s + HPA's share a minute", "7.1 s + adapter 2.4 s + HPA's share a minute"),
+    ("create", "all Ready", "not within 420 s (294 were Ready)", "164 s"),
+    ("rest", "writes to the API server", "1,191 per minute (KEDA) + 535 (HPA)", "4,479 per minute (KEDA) + 598 (HPA)"),
+    ("rest", "queries to Prometheus", "1,100 per minute", "1,571 per minute"),
+    ("rest", "CPU", "2.8 s + adapter 2.0 s + HPA, per minute", "7.1 s + adapter 2.4 s + HPA, per minute"),
     ("rest", "memory", "178 MiB + adapter 125 MiB", "251 MiB + adapter 127 MiB"),
     ("react", "replicas patched, median (max)", "18.5 s (23.6 s), of the 294", "50.7 s (85.5 s)"),
 )
@@ -44,26 +44,26 @@ KEDA = (
 
 
 def missed(rows: Sequence[Row]) -> list[str]:
-    """The bars that figures at the bar's number of objects are above."""
+    """List the missed targets, which apply only at `BAR_OBJECTS` objects."""
     return [
-        f"{bar.phase}: {bar.field} is {value}, the bar is {bar.most:g}"
+        f"{bar.phase}: {bar.field} is {value}, the target is {bar.maximum:g}"
         for bar in BARS
         for row in rows
         if row.objects == BAR_OBJECTS and row.phase == bar.phase
         for value in [getattr(row, bar.field)]
-        if value is not None and value > bar.most
+        if value is not None and value > bar.maximum
     ]
 
 
 def show(rows: Sequence[Row], console: Console) -> None:
-    """Print all rows side by side, the bars, and KEDA's figures."""
+    """Print all rows side by side, with the targets and KEDA's figures."""
     console.print(_figures(rows), _keda())
     for line in missed(rows):
-        console.print(f"[red]above the bar[/red]: {line}")
+        console.print(f"[red]missed[/red]: {line}")
 
 
 def plain(rows: Sequence[Row]) -> list[dict[str, object]]:
-    """The rows as they are written to JSON."""
+    """Return the rows as they are written to JSON."""
     return [asdict(row) for row in rows]
 
 
@@ -75,14 +75,14 @@ def _figures(rows: Sequence[Row]) -> Table:
     table.add_column("figure")
     for size in sizes:
         table.add_column(f"{size} objects", justify="right")
-    table.add_column(f"bar at {BAR_OBJECTS}", justify="right")
+    table.add_column(f"target at {BAR_OBJECTS}", justify="right")
     phases = list(dict.fromkeys(row.phase for row in rows))
     for phase in phases:
         for field in fields(Row)[2:]:
             values = [getattr(found.get((size, phase)), field.name, None) for size in sizes]
             if all(value is None for value in values):
                 continue
-            bar = next((each.most for each in BARS if (each.phase, each.field) == (phase, field.name)), None)
+            bar = next((each.maximum for each in BARS if (each.phase, each.field) == (phase, field.name)), None)
             cells = [
                 _cell(value, bar if size == BAR_OBJECTS else None) for size, value in zip(sizes, values, strict=True)
             ]

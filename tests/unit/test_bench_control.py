@@ -1,16 +1,23 @@
-"""The control benchmark's tables and its bar, on rows made by hand."""
+"""The tables, targets, scenarios and cache of the control benchmark."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
 
 import pytest
 
+from agentscaler.simulate.policies import Static
+from agentscaler.simulate.run import simulate
 from agentscaler.simulate.score import Row
-from benchmarks.control import bars, plot, table
+from benchmarks.control import bars, cells, plot, scenario_report, table
 from benchmarks.control.bars import Bar
+from benchmarks.control.bench import Only
+from benchmarks.control.plan import OURS, PARTS
+from benchmarks.control.scenario_report import Outcome
+from benchmarks.control.scenarios import SCENARIOS
 from benchmarks.control.table import Results
 
 
@@ -47,7 +54,7 @@ def results(rows: Iterable[Row]) -> Results:
     return Results("variant", tuple(rows))
 
 
-def told(lines: list[bars.Line]) -> dict[str, bool]:
+def met(lines: list[bars.Line]) -> dict[str, bool]:
     return {line.text.removeprefix("variant: "): line.met for line in lines}
 
 
@@ -72,7 +79,7 @@ def test_a_cost_above_the_gate_is_struck_out() -> None:
 def test_violations_on_one_trace_are_not_averaged_away() -> None:
     found = results([row("a", "agentscaler", 0, 1.0, late=1.8), row("b", "agentscaler", 0, 1.0)])
     lines = bars.judge(found, Bar(cost=1.25, target=0.9))
-    assert told(lines) == {
+    assert met(lines) == {
         "violations at most 1 % on every trace": False,
         "cost at most 1.25 x clairvoyant": True,
         "stretch target for cost of 0.9 x clairvoyant": False,
@@ -130,3 +137,53 @@ def test_a_plot_is_a_picture_with_a_point_for_each_policy_and_trace() -> None:
     found = results([row("a", "x", 0, 1.2), row("b", "x", 0, 1.3, late=3.0), row("a", "y & z", 0, 1.5)])
     picture = ET.fromstring(plot.pareto(found))
     assert len(picture.findall("{http://www.w3.org/2000/svg}circle")) == 3 + 2
+
+
+def test_a_target_can_allow_late_traces() -> None:
+    found = results(row(trace, "agentscaler", 0, 1.0, late=2.0) for trace in "ab")
+    assert [bars.judge(found, Bar(late_traces=allowed))[0].met for allowed in (1, 2)] == [False, True]
+
+
+@pytest.mark.parametrize(("our_late", "rival", "cheaper"), [(2.0, "medium", False), (0.0, "safe", True)])
+def test_the_rival_is_the_cheapest_one_that_is_as_punctual(our_late: float, rival: str, cheaper: bool) -> None:
+    # "safe" is late on one trace, so it is the rival in the second case only because no rival is as punctual.
+    policies = {"agentscaler": (1.5, (our_late, our_late, 0.0)), "risky": (1.0, (2.0, 2.0, 2.0))}
+    policies |= {"medium": (1.4, (2.0, 2.0, 0.0)), "safe": (2.0, (2.0, 0.0, 0.0))}
+    found = results(
+        row(trace, name, 0, cost, late)
+        for name, (cost, lates) in policies.items()
+        for trace, late in zip("abc", lates, strict=True)
+    )
+    line = bars.judge(found, Bar(rivals=("risky", "medium", "safe")))[1]
+    assert (f"; {rival}:" in line.measured, line.met) == (True, cheaper)
+
+
+def test_scenario_targets_are_relative_to_the_reference() -> None:
+    ours = [row("t", "p", 0, 1.0, p95_seconds=p95, mean_pods=12.0, failed_percent=0.4) for p95 in (11.0, 14.0)]
+    by_hand = [row("t", "p", 0, 1.0, p95_seconds=10.0, mean_pods=10.0)]
+    lines = scenario_report.judge(Outcome(SCENARIOS["pool-of-4"], ours, by_hand))
+    assert [(line.measured[:6], line.met) for line in lines] == [("0.40 %", True), ("1.25 x", True), ("1.20 x", False)]
+
+
+@pytest.mark.parametrize(("name", "pods"), [("pool-of-4", 5), ("pool-of-10", 4), ("one-core", 5)])
+def test_ceiling_scenarios_saturate_where_littles_law_says(name: str, pods: int) -> None:
+    case = SCENARIOS[name].case(0)
+    assert simulate(case, Static(pods - 1, 64)).failed_percent > 15
+    ample = simulate(case, Static(4 * pods, 64))
+    assert ample.failed_percent == 0
+    assert ample.p95_seconds == pytest.approx(10.0, rel=0.04)  # The 95th percentile of the run durations.
+
+
+def test_operator_and_baseline_cells_partition_a_part() -> None:
+    for part in PARTS:
+        ours, theirs = (only.select(part) for only in Only)
+        assert (ours.entries, ours.tuned) == ((OURS,), ())
+        assert ((OURS, *theirs.entries), theirs.tuned) == (part.entries, part.tuned)
+
+
+def test_the_cache_key_ignores_comments_but_not_code(tmp_path: Path) -> None:
+    keys = []
+    for source in ('"""A."""\nX = 1\n', '"""B."""\nX = 1  # Why.\n"""What."""\n', '"""A."""\nX = 2\n'):
+        (tmp_path / "module.py").write_text(source)
+        keys.append(cells.code_of(tmp_path / "module.py"))
+    assert keys[0] == keys[1] != keys[2]
