@@ -16,8 +16,9 @@ from typer.testing import CliRunner, Result
 
 from agentscaler.cli import app, simulate_run
 from agentscaler.cli.simulate import TakesSeveralValues
-from agentscaler.cli.simulate_options import RoutingChoice
+from agentscaler.cli.simulate_options import RoutingChoice, ValuesChoice
 from agentscaler.simulate.model import Routing
+from agentscaler.simulate.tracecolumns import Values
 from tests.api_corpus import owned
 
 FIELDS = [
@@ -181,6 +182,20 @@ def test_flags_reach_the_simulator(
     assert [expected(variant) for variant in variants] == [True]
 
 
+def test_flags_settle_an_ambiguous_file_and_the_reading_is_printed(tmp_path: Path) -> None:
+    assert list(map(str, ValuesChoice)) == list(map(str, Values))
+    file = tmp_path / "export.csv"
+    file.write_text("Time;Chat;Search\n2026-01-01 10:00;1,200;5\n2026-01-01 10:01;1,100;5\n")
+    flags: list[str] = []
+    for needed in (["--column", "Chat"], ["--decimal-mark", "point"]):
+        result = invoke("--trace", file, *flags)
+        assert (result.exit_code, needed[0] in result.stderr) == (2, True)
+        flags += needed
+    _, text = simulated(file, *flags, "--values", "per-minute")
+    assert "export.csv: 2,300 requests in 120 s." in text
+    assert "Column Chat is requests per minute. Ignored columns: Search." in text
+
+
 def test_a_manifest_is_a_policy_of_its_own(load: Path, tmp_path: Path) -> None:
     spec = owned() | {"tuning": {"replicas": {"min": 4, "max": 4}}}
     body = {
@@ -240,7 +255,7 @@ def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Pat
         (["--trace", "{load}", "--heap-percent", "85", "--memory", "heavy"], "independent of runs"),
         (["--trace", "{load}", "--scale", "0"], "scale above 0"),
         (["--trace", "{load}", "--report", "/does/not/exist/out.html"], "directory does not exist"),
-        (["--trace", "/does/not/exist.csv"], "check the path"),
+        (["--trace", "/does/not/exist.csv"], "Check the path"),
     ],
 )
 def test_wrong_input_exits_2_and_says_what_to_write(load: Path, arguments: list[str], said: str) -> None:
@@ -249,7 +264,7 @@ def test_wrong_input_exits_2_and_says_what_to_write(load: Path, arguments: list[
     assert said in result.stderr
 
 
-def test_a_wrong_row_of_a_trace_is_named_with_its_mend(tmp_path: Path) -> None:
+def test_a_wrong_row_of_a_trace_is_named_with_its_row(tmp_path: Path) -> None:
     file = tmp_path / "bad.csv"
     file.write_text("t_seconds,rps\n0,1\n60,nan\n120,1\n")
     result = invoke("--trace", file)

@@ -92,7 +92,7 @@ def test_counts_rates_and_lists_of_requests_are_read(tmp_path: Path) -> None:
 
 def test_a_file_with_several_rates_asks_for_one(tmp_path: Path) -> None:
     file = written(tmp_path / "two.csv", "t_seconds,a_rps,b_rps", *(f"{t},1,{t}" for t in range(600)))
-    with pytest.raises(CliError, match=r"set COLUMN to one of: a_rps, b_rps"):
+    with pytest.raises(CliError, match=r"Set COLUMN to one of: a_rps, b_rps"):
         load(file, None)
     assert load(file, "b_rps").trace == "two:b_rps"
     with pytest.raises(CliError, match="there is no rate column named c"):

@@ -1,4 +1,4 @@
-"""Trace files: what is read of each format, what a seed draws, and the complaint about every kind of bad file."""
+"""Trace files: their formats, the requests that a seed draws, and the errors for invalid files."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_each_rate_column_is_a_trace_of_its_own(tmp_path: Path) -> None:
     path = write(tmp_path, "t_seconds,calm_rps,busy_rps\n0,1,9\n1,1,9\n2,1,9\n")
     assert [t.name for t in read(path).traces(seed=1)] == ["load:calm_rps", "load:busy_rps"]
     assert load(path, seed=1, column="busy_rps").name == "load:busy_rps"
-    with pytest.raises(TraceError, match="name one of calm_rps, busy_rps"):
+    with pytest.raises(TraceError, match="Choose one of calm_rps, busy_rps"):
         load(path, seed=1)
 
 
@@ -127,44 +127,55 @@ BAD = {
         "no request for 89941 s",
         "cut the file there",
     ),
-    "an empty cell": ("t_seconds,rps\n0,1\n1,\n2,1\n", 3, "rps is '', not a number", "drop the row"),
+    "an empty cell": ("t_seconds,rps\n0,1\n1,\n2,1\n", 3, "rps is '', not a number", "remove the row"),
     "rates out of order": ("t_seconds,rps\n0,1\n2,1\n1,1\n", 4, "time 1 comes after 2", "sort the file by t_seconds"),
     "requests out of order": ("t_seconds,output_tokens\n5,1\n3,1\n", 3, "time 3 comes after 5", "sort the file"),
     "a negative time": ("t_seconds,rps\n-1,1\n0,1\n1,1\n", 2, "time -1 is negative", "from the start of the file"),
     "NaN": ("t_seconds,rps\n0,1\n1,nan\n2,1\n", 3, "rps is 'nan'", "finite"),
     "NaN time": ("t_seconds,rps\n0,1\nNaN,1\n2,1\n", 3, "t_seconds is 'NaN'", "finite"),
     "infinity": ("t_seconds,rps\n0,1\n1,inf\n2,1\n", 3, "rps is 'inf'", "finite"),
-    "a negative rate": ("t_seconds,rps\n0,1\n1,-4\n2,1\n", 3, "rps is -4", "least is 0"),
+    "a negative rate": ("t_seconds,rps\n0,1\n1,-4\n2,1\n", 3, "rps is -4", "at least 0"),
     "a word": ("t_seconds,rps\n0,1\n1,many\n", 3, "rps is 'many'", "number"),
-    "no time column": ("rps\n1\n2\n", 1, "column t_seconds is missing", "add a column t_seconds"),
-    "time by another name": ("t_ms,rps\n0,1\n1000,2\n", 1, "column t_seconds is missing", "rename t_ms"),
-    "a date": ("t_seconds,rps\n2026-01-01,1\n", 2, "not a number", "seconds from the start of the file"),
-    "semicolons": ("t_seconds;rps\n0;1\n1;2\n", 1, "not separated by commas", "with commas"),
+    "no time column": ("rps\n1\n2\n", 1, "none of the columns holds the time", "add a column t_seconds"),
+    "two time columns": ("date,time,rps\n2026-01-01,10:00,1\n", 1, "could hold the time: date, time", "rename"),
+    "a local date": ("time,rps\n03/11/2026 09:00,1\n", 2, "not a known time format", "ISO 8601"),
     "half of a format": ("t_seconds,llm_s\n0,1\n", 1, "column tool_s is missing", "the file has t_seconds, llm_s"),
-    "which rate": ("t_seconds,a,b\n0,1,2\n1,1,2\n", 1, "which of a, b is the rate?", "name the rate rps"),
+    "which rate": ("t_seconds,a,b\n0,1,2\n1,1,2\n", 1, "which column holds the load: a, b", "--column"),
     "zero rates": ("t_seconds,rps\n0,0\n1,0\n", None, "zero requests", "with load"),
     "no rows": ("t_seconds,rps\n", None, "zero requests", "at least one row"),
     "nothing": ("", None, "the file is empty", "header"),
-    "epoch milliseconds": ("t_seconds,rps\n1700000000000,1\n1700000001000,1\n", 2, "milliseconds", "divide by 1000"),
-    "epoch seconds": (
-        "t_seconds,rps\n1700000000,1\n1700000001,1\n",
-        2,
-        "seconds since 1970",
-        "subtract the first time",
-    ),
-    "milliseconds": ("t_seconds,output_tokens\n0,1\n3600000,1\n", None, "look like milliseconds", "by 1000"),
-    "a time twice": ("t_seconds,rps\n0,1\n1,1\n1,1\n2,1\n", 4, "time 1 stands twice", "one row for each time"),
-    "uneven steps": ("t_seconds,rps\n0,1\n10,1\n20,1\n25,1\n35,1\n", 5, "a row 5 s after the last", "resample"),
-    "one rate": ("t_seconds,rps\n0,1\n", None, "one row has no step", "two rows"),
-    "a short row": ("t_seconds,rps\n0,1\n1\n", 3, "1 cells where the header has 2", "complete the row"),
-    "a column twice": ("t_seconds,rps,rps\n0,1,1\n", 1, "stands twice in the header", "rename"),
+    "milliseconds": ("t_seconds,output_tokens\n0,1\n3600000,1\n", None, "span 42 days", "rename t_seconds to t_ms"),
+    "a time twice": ("t_seconds,rps\n0,1\n1,1\n1,1\n2,1\n", 4, "time 1 appears twice", "one row for each time"),
+    "uneven steps": ("t_seconds,rps\n0,1\n10,1\n20,1\n25,1\n35,1\n", 5, "5 s after the previous one", "resample"),
+    "one rate": ("t_seconds,rps\n0,1\n", None, "does not define a time step", "two rows"),
+    "a short row": ("t_seconds,rps\n0,1\n1\n", 3, "has 2 columns, but this row has 1", "complete the row"),
+    "a column twice": ("t_seconds,rps,RPS\n0,1,1\n", 1, "appears twice in the header", "rename"),
     "blocks": ("t_seconds,output_tokens,block_ranges\n0,1,0-x\n", 2, "block_ranges is '0-x'", "ids and ranges"),
+    "a row after skipped lines": ("sep=;\n\nt_seconds;rps\n;\n0;1\n1;x\n", 6, "rps is 'x'", "number"),
+    "comma or thousands": ("t_seconds;rps\n0;900\n1;1,200\n", 3, "decimals or thousands", "--decimal-mark"),
+    "mixed decimal marks": ("t_seconds;rps\n0;1,5\n1;2.5\n", 3, "rps is '2.5'", "number"),
+    "mixed units": ("t_seconds,runs\n0,1 req/s\n1,60 req/m\n", 3, "runs is '60 req/m'", "number"),
+    "not a rate": ("t_seconds,runs\n0,1.2 MB\n1,1.3 MB\n", 2, "runs is '1.2 MB'", "number"),
+    "concurrency": ("t_seconds,concurrency\n0,4\n1,5\n", 1, "looks like concurrency", "export the request rate"),
+    "no unit": ("t_seconds,duration\n0,4\n1,5\n", 1, "column duration has no unit", "--values seconds"),
+    "counter or ramp": ("time,runs\n1793696400,5\n1793696460,9\n", None, "never decreases", "--values counter"),
+    "a scaled query": ("time,sum(rate(x[1m])) * 60\n0,5\n60,4\n", 1, "unit of the query", "--values"),
+    "other JSON": ('{"data": [1]}', None, "not the result of a range query", "query_range"),
+    "JSON lines": ('{"type": "Point"}\n{"type": "Point"}\n', 2, "not one JSON document", "CSV"),
+    "no series": ('{"data": {"result": []}}', None, "no samples", "check the query"),
+    "two series": (
+        '{"data": {"result": [{"metric": {"pod": "a"}, "values": [[1, "1"]]}, {"metric": {}, "values": []}]}}',
+        None,
+        "2 series",
+        "sum()",
+    ),
+    "k6 without HTTP": ("metric_name,timestamp,metric_value\nvus,1793696400,1\n", None, "http_req_duration", "export"),
 }
 
 
-@pytest.mark.parametrize(("text", "row", "problem", "mend"), BAD.values(), ids=BAD.keys())
-def test_a_bad_file_is_named_with_its_row_and_its_mend(
-    tmp_path: Path, text: str, row: int | None, problem: str, mend: str
+@pytest.mark.parametrize(("text", "row", "problem", "remedy"), BAD.values(), ids=BAD.keys())
+def test_a_bad_file_is_named_with_its_row_and_its_remedy(
+    tmp_path: Path, text: str, row: int | None, problem: str, remedy: str
 ) -> None:
     path = write(tmp_path, text)
     with pytest.raises(TraceError) as caught:
@@ -172,7 +183,7 @@ def test_a_bad_file_is_named_with_its_row_and_its_mend(
     error = caught.value
     assert (error.file, error.row) == (str(path), row)
     assert problem in error.problem
-    assert mend in error.mend
+    assert remedy in error.remedy
     assert str(path) in str(error)
     assert "\n" not in str(error)
 
@@ -183,7 +194,7 @@ def test_a_file_that_is_no_text_a_cut_archive_and_no_file_are_named(tmp_path: Pa
     (tmp_path / "cut.csv.gz").write_bytes(whole[: len(whole) // 2])
     for name, problem in [
         ("picture.csv", "not UTF-8"),
-        ("cut.csv.gz", "cut or damaged"),
+        ("cut.csv.gz", "truncated or damaged"),
         ("none.csv", "cannot be read"),
     ]:
         with pytest.raises(TraceError, match=problem):
@@ -200,7 +211,7 @@ def test_a_scale_that_leaves_no_request_or_far_too_many_is_refused(tmp_path: Pat
     path = write(tmp_path, rates(1, [1.0] * 100))
     with pytest.raises(TraceError, match="zero requests"):
         load(path, seed=1, scale=1e-9)
-    with pytest.raises(TraceError, match="use a scale of at most"):
+    with pytest.raises(TraceError, match="Multiply --scale by"):
         load(path, seed=1, scale=1e9)
 
 

@@ -10,7 +10,15 @@ from typer.core import TyperCommand
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.common_options import fail
-from agentscaler.cli.simulate_options import ConnectionClose, RoutingChoice, RoutingOption, ServiceOptions
+from agentscaler.cli.simulate_options import (
+    ConnectionClose,
+    DecimalMark,
+    RoutingChoice,
+    RoutingOption,
+    ServiceOptions,
+    TraceOptions,
+    ValuesChoice,
+)
 from agentscaler.cli.simulation_extra import extra
 
 JsonFile = Annotated[
@@ -25,14 +33,18 @@ def _agent_option(*names: str, **settings: Any) -> Any:
     return typer.Option(*names, rich_help_panel="Simulated agent", **settings)
 
 
+def _file_option(**settings: Any) -> Any:
+    return typer.Option(rich_help_panel="Trace files", **settings)
+
+
 def simulate(
     *,
     trace: Annotated[
         list[str],
         typer.Option(
             metavar="FILE...",
-            help="Load traces: CSV files with a column t_seconds and a column rps or requests, or synthetic:NAME "
-            "(step, ramp, bursts, diurnal, recurring).",
+            help="Load traces: CSV files with a time column and a load column, exports of Grafana, Prometheus, k6 or "
+            "Locust, or synthetic:NAME (step, ramp, bursts, diurnal, recurring).",
         ),
     ],
     policy: Annotated[
@@ -54,6 +66,21 @@ def simulate(
     freeze_workers: Annotated[
         bool, typer.Option("--freeze-workers", help="Keep the concurrency limit at 8 workers per pod.")
     ] = False,
+    column: Annotated[
+        str | None, _file_option(metavar="NAME", help="Column that holds the load, if that is ambiguous.")
+    ] = None,
+    values: Annotated[
+        ValuesChoice | None,
+        _file_option(
+            metavar="KIND",
+            help="What the load column holds. per-second, per-minute, per-hour: a request rate. count: requests per "
+            "row. counter: a cumulative count. seconds, milliseconds: the duration of one request per row. Default: "
+            "detected from the column's name and unit.",
+        ),
+    ] = None,
+    decimal_mark: Annotated[
+        DecimalMark | None, _file_option(metavar="point|comma", help="Decimal mark, for numbers such as 1,200.")
+    ] = None,
     memory: Annotated[
         str, _agent_option(metavar="typical|heavy", help="Distribution of memory use per run.")
     ] = "typical",
@@ -135,9 +162,10 @@ def simulate(
         slow_provider=slow_provider,
         dependency_limit=dependency_limit,
     )
+    traces = TraceOptions(trace, scale, column, values, decimal_mark)
     try:
         extra("agentscaler.cli.simulate_run").run(
-            trace, policy or [], options, scale=scale, seeds=seeds, pairs=hindsight, json_file=json_file, report=report
+            traces, policy or [], options, seeds=seeds, pairs=hindsight, json_file=json_file, report=report
         )
     except CliError as error:
         fail(error)

@@ -1,4 +1,4 @@
-"""The options of `simulate` and `backtest` that describe the simulated service."""
+"""The options of `simulate` and `backtest` that describe the simulated service and the trace files."""
 
 from __future__ import annotations
 
@@ -18,6 +18,25 @@ class RoutingChoice(StrEnum):
     SHARED = "shared"
 
 
+class ValuesChoice(StrEnum):
+    """The values of `simulate.tracecolumns.Values`, which cannot be imported without the optional extra."""
+
+    PER_SECOND = "per-second"
+    PER_MINUTE = "per-minute"
+    PER_HOUR = "per-hour"
+    COUNT = "count"
+    COUNTER = "counter"
+    SECONDS = "seconds"
+    MILLISECONDS = "milliseconds"
+
+
+class DecimalMark(StrEnum):
+    """The character that separates decimals in a trace file."""
+
+    POINT = "point"
+    COMMA = "comma"
+
+
 RoutingOption = Annotated[
     RoutingChoice,
     typer.Option(
@@ -34,6 +53,17 @@ ConnectionClose = Annotated[
         help="With --routing pinned: a pod that has a queue closes connections, as the gate sidecar does.",
     ),
 ]
+
+
+@dataclass(frozen=True, slots=True)
+class TraceOptions:
+    """The trace files and what the user said about them. Each field is named after its flag."""
+
+    trace: list[str]
+    scale: float
+    column: str | None
+    values: ValuesChoice | None
+    decimal_mark: DecimalMark | None
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.comparison_output import Bar, bar, contestants, screen, table, writable, write_report, write_rows
-from agentscaler.cli.simulate_options import ServiceOptions
+from agentscaler.cli.simulate_options import DecimalMark, ServiceOptions, TraceOptions
 from agentscaler.cli.simulate_variant import agent_notes, for_trace, routing_note, variant_of
 from agentscaler.simulate.compare import Contestant, compare, hindsight, recording, traces
 from agentscaler.simulate.hindsight import LIMITS, SLO_PERCENT, Pair
@@ -18,17 +18,17 @@ from agentscaler.simulate.recording import Recording, Trace
 from agentscaler.simulate.report import Course, Report
 from agentscaler.simulate.synthetic import SHAPES
 from agentscaler.simulate.trace import TraceError
+from agentscaler.simulate.tracecolumns import Hints, Values
 from agentscaler.simulate.world import TooManyPodsError
 
 MAX_NAMED: Final = 3
 
 
 def run(
-    sources: Sequence[str],
+    files: TraceOptions,
     policies: Sequence[str],
     options: ServiceOptions,
     *,
-    scale: float,
     seeds: int,
     pairs: bool,
     json_file: str | None,
@@ -37,10 +37,9 @@ def run(
     """Run the simulations, print the table and write the output files.
 
     Args:
-        sources: Trace files, or `synthetic:NAME`.
+        files: The traces.
         policies: Policy names or manifest files.
         options: The simulated service.
-        scale: Factor for the load.
         seeds: Number of seeds, starting at 0.
         pairs: Whether to search for the best fixed pair on each trace.
         json_file: File for the result rows; `-` is standard output.
@@ -51,7 +50,7 @@ def run(
     """
     writable(json_file, report)
     service = variant_of(options)
-    chosen, recordings = contestants(policies), [_recording(source) for source in dict.fromkeys(sources)]
+    chosen, recordings = contestants(policies), [_recording(source, files) for source in dict.fromkeys(files.trace)]
     rows: list[dict[str, Any]] = []
     courses: list[Course] = []
     loads = sum(len(each.names) for each in recordings)
@@ -60,7 +59,7 @@ def run(
         try:
             for found in recordings:
                 for seed in range(seeds):
-                    for trace in traces(found, seed=seed, scale=scale):
+                    for trace in traces(found, seed=seed, scale=files.scale):
                         variant = for_trace(service, options, trace.duration_seconds)
                         plots = report is not None and seed == 0
                         if pairs and trace.name not in found_pairs:
@@ -75,7 +74,8 @@ def run(
             raise CliError(str(error), exit_code=2) from error
     output = screen(json_file)
     output.print(table(rows))
-    notes = [routing_note(service), *agent_notes(options), *(_pair_note(*each) for each in found_pairs.items())]
+    notes = [routing_note(service), *agent_notes(options), *(each.summary() for each in recordings)]
+    notes += [_pair_note(*each) for each in found_pairs.items()]
     output.print()
     for note in notes:
         output.print(note)
@@ -84,7 +84,7 @@ def run(
     if report is not None:
         names = list(dict.fromkeys(str(row["trace"]) for row in rows))
         title = f"Simulated: {', '.join(names[:MAX_NAMED])}" + (", ..." if len(names) > MAX_NAMED else "")
-        note = f"{seeds} seed{'s' if seeds > 1 else ''}, scale {scale:g}. The plots show seed 0."
+        note = f"{seeds} seed{'s' if seeds > 1 else ''}, scale {files.scale:g}. The plots show seed 0."
         write_report(report, Report(title, rows, courses, [note, *notes]))
 
 
@@ -122,9 +122,11 @@ def _show_progress(shown: Bar, where: str, what: str) -> None:
     shown.describe(f"{where}: {what}")
 
 
-def _recording(source: str) -> Recording:
+def _recording(source: str, files: TraceOptions) -> Recording:
+    mark = files.decimal_mark and {DecimalMark.POINT: ".", DecimalMark.COMMA: ","}[files.decimal_mark]
+    hints = Hints(files.column, None if files.values is None else Values(files.values.value), mark)
     try:
-        return recording(source)
+        return recording(source, hints)
     except TraceError as error:
         raise CliError(str(error), exit_code=2) from error
     except KeyError as error:

@@ -19,7 +19,7 @@ from agentscaler.simulate.recording import Recording, Trace
 from agentscaler.simulate.run import Case, Timeline, play, prepare, simulate
 from agentscaler.simulate.score import Row, score
 from agentscaler.simulate.steps import Steps, steps
-from agentscaler.simulate.trace import read
+from agentscaler.simulate.trace import NO_HINTS, Hints, read
 from agentscaler.simulate.workload import measured_calls
 
 USUAL: Final = ("agentscaler", "hpa-cpu", "hpa-inflight", "keda", "kpa")
@@ -96,14 +96,16 @@ def usual() -> list[Contestant]:
     return [contestant(name) for name in USUAL if name in policies.names()]
 
 
-def recording(source: str) -> Recording:
+def recording(source: str, hints: Hints = NO_HINTS) -> Recording:
     """Load a file in any known format, or `synthetic:NAME`.
 
     Raises:
         TraceError: The file is invalid.
         KeyError: No synthetic load has that name.
     """
-    return synthetic.recording(source.removeprefix(SYNTHETIC)) if source.startswith(SYNTHETIC) else read(source)
+    if source.startswith(SYNTHETIC):
+        return synthetic.recording(source.removeprefix(SYNTHETIC))
+    return read(source, hints)
 
 
 def traces(found: Recording, *, seed: int, scale: float) -> Iterator[Trace]:

@@ -1,4 +1,4 @@
-"""A workload as it was recorded, and the requests that a seed draws from it."""
+"""A recorded load, and the requests that a seed draws from it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from agentscaler.simulate import arrivals
 from agentscaler.simulate.tracefile import Floats, TraceError
 
 MAX_REQUESTS = 50_000_000
-SESSION_DAY_SECONDS = 86_400.0  # sessions without a common clock start at random within so long a day
+SESSION_DAY_SECONDS = 86_400.0  # Sessions without a common clock start at random times within this period.
 
 Ints = NDArray[np.int64]
 
@@ -27,12 +27,12 @@ class Blocks:
     last: Ints
 
     def of(self, index: int) -> Ints:
-        """The block ids of one request, in order."""
+        """Return the block ids of one request, in order."""
         ranges = range(int(self.offsets[index]), int(self.offsets[index + 1]))
         return np.concatenate([np.arange(self.first[r], self.last[r] + 1) for r in ranges] or [np.empty(0, np.int64)])
 
     def take(self, indices: Ints) -> Blocks:
-        """The blocks of these requests, in this order."""
+        """Select the blocks of these requests, in this order."""
         sizes = np.diff(self.offsets)[indices]
         offsets = np.concatenate([[0], np.cumsum(sizes)]).astype(np.int64)
         rows = np.repeat(self.offsets[indices] - offsets[:-1], sizes) + np.arange(offsets[-1])
@@ -41,18 +41,18 @@ class Blocks:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Trace:
-    """Requests in the order in which they come. All arrays have one entry for each request, or are None.
+    """Requests in order of arrival. Each array has one entry per request, or is None.
 
     Attributes:
-        name: the file's stem, and the rate column where the file has several.
+        name: the file's stem, plus the rate column if the file has several.
         arrivals_seconds: sorted, from 0 up to `duration_seconds`.
-        duration_seconds: how long the recording lasts.
-        service_seconds: how long each request holds a worker, where that was recorded.
-        input_tokens: of the prompt, the repeated prefix included.
-        cached_tokens: of the prompt, those that repeat a prefix if the session stays on its replica.
-        output_tokens: of the answer.
-        session: which session a request belongs to.
-        blocks: prompt blocks for a cache that keeps blocks.
+        duration_seconds: the length of the recording.
+        service_seconds: how long each request holds a worker, if that was recorded.
+        input_tokens: tokens of the prompt, including a repeated prefix.
+        cached_tokens: prompt tokens that repeat a prefix if the session stays on its replica.
+        output_tokens: tokens of the response.
+        session: the session of each request.
+        blocks: prompt blocks, for a block cache.
     """
 
     name: str
@@ -69,7 +69,7 @@ class Trace:
         return len(self.arrivals_seconds)
 
     def take(self, indices: Ints) -> Trace:
-        """The requests of these indices, in this order."""
+        """Select the requests with these indices, in this order."""
         return replace(
             self,
             arrivals_seconds=self.arrivals_seconds[indices],
@@ -82,7 +82,7 @@ class Trace:
         )
 
     def first(self, seconds: float) -> Trace:
-        """The beginning of the trace."""
+        """Return the beginning of the trace."""
         if seconds >= self.duration_seconds:
             return self
         until = int(np.searchsorted(self.arrivals_seconds, seconds))
@@ -91,23 +91,25 @@ class Trace:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Rates:
-    """A recording of rates: `values` per second, or counted requests per step where `counted`."""
+    """A recording of rates: `values` are requests per second, or requests per step if `counted`."""
 
     name: str
     step_seconds: float
     values: Floats
     counted: bool
     cvs: Floats | None = None
+    service_seconds: Floats | None = None
+    """The duration of the requests in each step, if the file has it."""
 
     @property
     def expected_requests(self) -> float:
-        """How many requests the recording stands for."""
+        """The expected number of requests in the recording."""
         return float(self.values.sum()) * (1.0 if self.counted else self.step_seconds)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Recording:
-    """A file that was read and found good; traces are drawn from it, one for each seed."""
+    """A valid trace file. Each seed draws its own trace from it."""
 
     file: str
     names: tuple[str, ...]
@@ -115,34 +117,52 @@ class Recording:
     requests: Trace | None = None
     jitter_seconds: float = 0.0
     sessions_drawn: bool = False
+    reading: str = ""
+    """Sentences that tell the user how the file was interpreted."""
+
+    def summary(self) -> str:
+        """Say how the file was interpreted, and how much load it holds before scaling."""
+        if self.requests is not None:
+            counts, seconds = f"{len(self.requests):,}", self.requests.duration_seconds
+            timed = self.requests.service_seconds is not None or (
+                self.requests.input_tokens is not None and self.requests.output_tokens is not None
+            )
+        else:
+            first = self.rates[0]
+            counts = " and ".join(f"{rates.expected_requests:,.0f}" for rates in self.rates)
+            seconds, timed = first.step_seconds * len(first.values), first.service_seconds is not None
+        drawn = "" if timed else "Durations are drawn from typical model calls."
+        return " ".join(filter(None, (f"{self.file}: {counts} requests in {seconds:,.0f} s.", self.reading, drawn)))
 
     def trace(self, *, seed: int, scale: float = 1.0, column: str | None = None) -> Trace:
-        """The requests that this seed draws.
+        """Draw the requests for this seed.
 
         Args:
             seed: the same seed gives the same requests.
-            scale: 0.5 keeps half of the requests (whole sessions where the file knows them), 2 doubles them.
-            column: which rate of the file; needed where it has several.
+            scale: 0.5 keeps half of the requests (whole sessions if the file has them), and 2 doubles them.
+            column: the rate column; required if the file has several.
 
         Raises:
-            TraceError: for a scale that leaves no request or too many, or a column that is not there.
+            TraceError: the scale leaves no requests or too many, or the column does not exist.
         """
         if not (isfinite(scale) and scale > 0.0):
-            raise TraceError(self.file, None, f"scale {scale:g} leaves no requests", "give a scale above 0")
+            raise TraceError(self.file, None, f"scale {scale:g} leaves no requests", "use a finite --scale above 0")
         rng = np.random.default_rng([seed, 0x7ACE])
         if self.requests is not None:
             if column is not None:
-                raise TraceError(self.file, 1, f"{column} is not a rate", "name no column: the file lists requests")
+                raise TraceError(
+                    self.file, 1, f"{column} is not a rate column", "omit the column for a file of requests"
+                )
             self._not_too_many(len(self.requests) * scale)
             trace = self._requests(self.requests, scale, rng)
         else:
             trace = self._rates(self._column(column), scale, rng)
         if len(trace) == 0:
-            raise TraceError(self.file, None, f"zero requests at scale {scale:g}", "raise the scale or give more load")
+            raise TraceError(self.file, None, f"scale {scale:g} leaves zero requests", "raise --scale, or add load")
         return trace
 
     def traces(self, *, seed: int, scale: float = 1.0) -> Iterator[Trace]:
-        """One trace for each rate column, or the one trace of a file of requests."""
+        """Draw one trace per rate column, or the single trace of a file of requests."""
         for rates in self.rates:
             yield self.trace(seed=seed, scale=scale, column=rates.name)
         if self.requests is not None:
@@ -155,8 +175,8 @@ class Recording:
             if rates.name == column:
                 return rates
         have = ", ".join(rates.name for rates in self.rates)
-        problem = "the file has several rates" if column is None else f"no rate is called {column}"
-        raise TraceError(self.file, 1, problem, f"name one of {have}")
+        problem = "the file has several rate columns" if column is None else f"there is no rate column {column}"
+        raise TraceError(self.file, 1, problem, f"choose one of {have}")
 
     def _rates(self, rates: Rates, scale: float, rng: np.random.Generator) -> Trace:
         self._not_too_many(rates.expected_requests * scale)
@@ -168,7 +188,8 @@ class Recording:
         else:
             times = arrivals.poisson(rates.values * scale, step, rng)
         name = self.names[self.rates.index(rates)]
-        return Trace(name, times, step * len(rates.values))
+        steps = np.minimum((times / step).astype(np.int64), len(rates.values) - 1)
+        return Trace(name, times, step * len(rates.values), service_seconds=_maybe(rates.service_seconds, steps))
 
     def _requests(self, trace: Trace, scale: float, rng: np.random.Generator) -> Trace:
         if self.sessions_drawn and trace.session is not None:
@@ -184,14 +205,12 @@ class Recording:
 
     def _not_too_many(self, requests: float) -> None:
         if requests > MAX_REQUESTS:
-            problem = f"{requests:.3g} requests are more than {MAX_REQUESTS:.0e}"
-            raise TraceError(
-                self.file, None, problem, f"use a scale of at most {MAX_REQUESTS / requests:.2g} of this one"
-            )
+            problem = f"{requests:.3g} requests exceed the limit of {MAX_REQUESTS:,}"
+            raise TraceError(self.file, None, problem, f"multiply --scale by {MAX_REQUESTS / requests:.2g} or less")
 
 
 def _start_sessions(trace: Trace, rng: np.random.Generator) -> Trace:
-    """Starts drawn over the day; what runs past midnight comes at the day's beginning, so that no hour is thin."""
+    """Start sessions at random times of day. Requests after midnight wrap around, so that the load stays even."""
     assert trace.session is not None
     _, member = np.unique(trace.session, return_inverse=True)
     starts = SESSION_DAY_SECONDS * rng.random(int(member.max()) + 1)

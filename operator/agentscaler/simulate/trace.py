@@ -1,90 +1,131 @@
-"""Files of workloads: which format a file has follows from its columns.
+"""Load a trace file. Its format follows from its content and its columns.
 
-Known are the files of the trace collection (requests with tokens, requests with durations, rates, sessions), and any
-CSV with `t_seconds` and a rate: `rps` or another single column is a rate per second, `requests` a count per step.
+A file holds rates or counts in equal time steps, or one row per request, or sessions that have no common clock.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from math import floor
 from pathlib import Path
 
 import numpy as np
 
+from agentscaler.simulate import traceexports as exports
 from agentscaler.simulate.recording import SESSION_DAY_SECONDS, Blocks, Ints, Rates, Recording, Trace
-from agentscaler.simulate.tracefile import TIME, Floats, Table, TraceError, even_step, no_hole, read_table
+from agentscaler.simulate.tracecolumns import (
+    DURATIONS,
+    MEANINGS,
+    Hints,
+    LoadColumn,
+    Values,
+    duration_column,
+    load_columns,
+)
+from agentscaler.simulate.tracefile import TIME, Floats, Table, TraceError, parse_table, read_text
+from agentscaler.simulate.tracenumbers import numbers, rate_unit
+from agentscaler.simulate.tracetimes import Times, even_step, read_times, reject_gap
 
-__all__ = ["Rates", "Recording", "Trace", "TraceError", "agent_call_seconds", "load", "read"]
+__all__ = ["NO_HINTS", "Hints", "Rates", "Recording", "Trace", "TraceError", "agent_call_seconds", "load", "read"]
 
-JITTER_SECONDS = 3.0  # recordings with block ids have times rounded to about this
-_RATES = ("rps", "rate", "requests_per_second", "rate_per_second")
-_COUNTS = ("requests", "count")
+NO_HINTS = Hints()
+JITTER_SECONDS = 3.0
+"""Recordings with block ids have their times rounded to about this."""
 _CV = "rate_weighted_cv"
-_REQUEST_COLUMNS = ("input_tokens", "output_tokens", "service_seconds", "llm_s")
+_PERIODS = {Values.PER_SECOND: 1.0, Values.PER_MINUTE: 60.0, Values.PER_HOUR: 3600.0}
+_OF_REQUESTS = ("input_tokens", "prefix_tokens", "output_tokens", "session_instance", "block_ranges")
 
 
 def load(path: str | Path, *, seed: int, scale: float = 1.0, column: str | None = None) -> Trace:
-    """The trace that this seed draws from a file. To draw several seeds, `read` once. Raises TraceError."""
+    """Read a file and draw its trace for one seed. To draw several seeds, call `read` once. Raises TraceError."""
     return read(path).trace(seed=seed, scale=scale, column=column)
 
 
-def read(path: str | Path) -> Recording:
-    """The recording in a file of any known format, gzipped or plain. Raises TraceError."""
-    table = read_table(Path(path))
-    name = Path(path).name.removesuffix(".gz").removesuffix(".csv")
-    if TIME not in table.columns and "sess" in table.columns:
-        return _sessions(name, table)
-    times = table.times()
-    rate_columns = _rate_columns(table)
-    if not rate_columns:
-        return _listed(name, table, times)
-    step = even_step(table, times)
-    cvs = table.numbers(_CV) if _CV in table.columns else None
-    several = len(rate_columns) > 1
-    rates = tuple(_rates(c, step, table.numbers(c), cvs) for c in rate_columns)
-    for r in rates:
-        if r.expected_requests <= 0.0:
-            raise TraceError(table.file, None, f"{r.name} is 0 in every row: zero requests", "give a file with load")
-    return Recording(table.file, tuple(f"{name}:{c}" if several else name for c in rate_columns), rates)
+def read(path: str | Path, hints: Hints = NO_HINTS) -> Recording:
+    """Read a plain or gzipped file in any known format. Raises TraceError."""
+    file, text = str(Path(path)), read_text(Path(path))
+    name = Path(path).name.removesuffix(".gz").removesuffix(".csv").removesuffix(".json")
+    table = exports.prometheus_table(file, text) if text.lstrip().startswith(("{", "[")) else parse_table(file, text)
+    recording = _recording(name, replace(table, decimal_mark=hints.decimal_mark), hints)
+    for rates in recording.rates:
+        if rates.expected_requests <= 0.0:
+            raise TraceError(file, None, f"column {rates.name} gives zero requests", "pass a file with load")
+    return recording
 
 
 def agent_call_seconds(folder: Path) -> Floats:
-    """Measured durations of single model calls out of the trace collection, for traces that only know rates."""
-    table = read_table(folder / "agent_calls.csv.gz")
-    measured = table.numbers("api_imputed") == 0.0
-    seconds: Floats = table.numbers("api_s")[measured]
+    """Return the measured durations of model calls in the trace collection, for traces that have only rates."""
+    path = folder / "agent_calls.csv.gz"
+    table = parse_table(str(path), read_text(path))
+    seconds: Floats = numbers(table, "api_s")[numbers(table, "api_imputed") == 0.0]
     return seconds
 
 
-def _rate_columns(table: Table) -> list[str]:
-    known = [c for c in table.columns if c in _RATES or c in _COUNTS or c.endswith("_rps")]
-    if known or any(c in table.columns for c in _REQUEST_COLUMNS):
-        return known
-    others = [c for c in table.columns if c != TIME]
-    if len(others) > 1:
-        mend = "name the rate rps (per second) or requests (per step), or drop the other columns"
-        raise TraceError(table.file, 1, f"which of {', '.join(others)} is the rate?", mend)
-    return others
+def _recording(name: str, table: Table, hints: Hints) -> Recording:
+    for matches, reader in (
+        (exports.is_k6(table), exports.k6_recording),
+        (exports.is_locust(table), exports.locust_recording),
+        (TIME not in table.columns and "sess" in table.columns, _sessions),
+    ):
+        if matches:
+            if hints.column is not None or hints.values is not None:
+                raise TraceError(table.file, None, "this format has fixed columns", "remove --column and --values")
+            return reader(name, table)
+    times = read_times(table)
+    columns = load_columns(table, times, hints)
+    if columns and columns[0].values not in DURATIONS:
+        return _series(name, table, times, columns)
+    return _requests(name, table, times, columns[0] if columns else duration_column(table))
 
 
-def _rates(column: str, step: float, values: Floats, cvs: Floats | None) -> Rates:
-    """Counts are whole requests per step; a column of counts with fractions holds means, so rates."""
-    if column not in _COUNTS:
-        return Rates(column, step, values, counted=False, cvs=cvs)
+def _series(name: str, table: Table, times: Times, columns: list[LoadColumn]) -> Recording:
+    """Read a file with one row per time step."""
+    step, duration = even_step(table, times), duration_column(table)
+    cvs = numbers(table, _CV) if _CV in table.columns else None
+    durations = None if duration is None else _durations(table, duration)
+    rates = tuple(replace(_rates(table, column, step, cvs), service_seconds=durations) for column in columns)
+    sentences = [f"Rows are {step:g} s apart.", *(_meaning(table, column) for column in columns)]
+    used = [_CV, *(column.key for column in columns)]
+    if duration is not None:
+        sentences.append(f"Column {table.label(duration.key)} is the duration of every request in its step.")
+        used.append(duration.key)
+    names = tuple(f"{name}:{each.name}" if len(rates) > 1 else name for each in rates)
+    return Recording(table.file, names, rates, reading=_reading(table, times, sentences, used))
+
+
+def _rates(table: Table, column: LoadColumn, step: float, cvs: Floats | None) -> Rates:
+    label, unit = table.label(column.key), rate_unit(table, column.key)
+    values = numbers(table, column.key, unit=unit[0] if unit else "")
+    if column.values in _PERIODS:
+        return Rates(label, step, values / _PERIODS[column.values], counted=False, cvs=cvs)
+    if column.values is Values.COUNTER:
+        # As in Prometheus, a decrease is a reset to 0.
+        values = np.where(np.diff(values) < 0, values[1:], np.diff(values))
+        cvs = None if cvs is None else cvs[:-1]
+    # Counts with fractions are means, and so describe a rate.
     if cvs is not None or bool(np.any(values % 1.0)):
-        return Rates(column, step, values / step, counted=False, cvs=cvs)
-    return Rates(column, step, values, counted=True)
+        return Rates(label, step, values / step, counted=False, cvs=cvs)
+    return Rates(label, step, values, counted=True)
 
 
-def _listed(name: str, table: Table, times: Floats) -> Recording:
-    no_hole(table, times)
-    service = _optional(table, "service_seconds")
+def _requests(name: str, table: Table, times: Times, duration: LoadColumn | None) -> Recording:
+    """Read a file with one row per request."""
+    reject_gap(table, times.seconds)
+    sentences, used, service = ["Each row is one request."], list(_OF_REQUESTS), None
     if "llm_s" in table.columns:
-        service = table.numbers("llm_s") + table.numbers("tool_s")
+        service = numbers(table, "llm_s") + numbers(table, "tool_s")
+        sentences.append("Its duration is llm_s plus tool_s.")
+        used += ["llm_s", "tool_s"]
+    elif duration is not None:
+        service = _durations(table, duration)
+        sentences.append(_meaning(table, duration))
+        used.append(duration.key)
+    elif {"input_tokens", "output_tokens"} <= table.columns.keys():
+        sentences.append("Its duration is estimated from its tokens.")
     trace = Trace(
         name,
-        times,
-        floor(float(times[-1])) + 1.0,
+        times.seconds,
+        floor(float(times.seconds[-1])) + 1.0,
         service_seconds=service,
         input_tokens=_optional(table, "input_tokens"),
         cached_tokens=_optional(table, "prefix_tokens"),
@@ -92,18 +133,35 @@ def _listed(name: str, table: Table, times: Floats) -> Recording:
         session=_integers(table, "session_instance"),
         blocks=_blocks(table) if "block_ranges" in table.columns else None,
     )
-    return Recording(table.file, (name,), requests=trace, jitter_seconds=JITTER_SECONDS if trace.blocks else 0.0)
+    jitter, reading = JITTER_SECONDS if trace.blocks else 0.0, _reading(table, times, sentences, used)
+    return Recording(table.file, (name,), requests=trace, jitter_seconds=jitter, reading=reading)
+
+
+def _durations(table: Table, column: LoadColumn) -> Floats:
+    return numbers(table, column.key) * DURATIONS[column.values]
+
+
+def _meaning(table: Table, column: LoadColumn) -> str:
+    if column.assumed:
+        return f"Column {table.label(column.key)} is assumed to be {MEANINGS[column.values]}; if not, pass --values."
+    return f"Column {table.label(column.key)} is {MEANINGS[column.values]}."
+
+
+def _reading(table: Table, times: Times, sentences: list[str], used: list[str]) -> str:
+    ignored = [key for key in table.columns if key != times.key and key not in used]
+    last = [f"Ignored columns: {table.listed(ignored)}."] if ignored else []
+    return " ".join([f"Column {table.label(times.key)} holds {times.form}.", *sentences, *last])
 
 
 def _sessions(name: str, table: Table) -> Recording:
-    """Sessions that know only their own time: each seed draws when they start."""
+    """Read sessions whose times are relative to their own start. Each seed draws when they start."""
     session = _integers(table, "sess")
     assert session is not None
     if "t_rel" in table.columns:
-        begin, service = table.numbers("t_rel"), table.numbers("api_s")
+        begin, service = numbers(table, "t_rel"), numbers(table, "api_s")
     else:
-        service = table.numbers("llm_s") + table.numbers("tool_s")
-        begin = _since_start(session, table.numbers("user_gap_s"), service)
+        service = numbers(table, "llm_s") + numbers(table, "tool_s")
+        begin = _since_start(session, numbers(table, "user_gap_s"), service)
     trace = Trace(
         name,
         begin,
@@ -114,11 +172,12 @@ def _sessions(name: str, table: Table) -> Recording:
         output_tokens=_optional(table, "output_tokens"),
         session=session,
     )
-    return Recording(table.file, (name,), requests=trace, sessions_drawn=True)
+    reading = "Each row is one request of a session. Sessions start at random times within a day."
+    return Recording(table.file, (name,), requests=trace, sessions_drawn=True, reading=reading)
 
 
 def _since_start(session: Ints, gap: Floats, service: Floats) -> Floats:
-    """When each task of a session begins: all gaps up to it and all tasks before it."""
+    """Return when each task begins within its session: the sum of its gap and all earlier gaps and tasks."""
     total = np.cumsum(gap + service)
     fresh = np.concatenate([[True], session[1:] != session[:-1]])
     before = np.concatenate([[0.0], total[:-1]])
@@ -146,8 +205,8 @@ def _blocks(table: Table) -> Blocks:
 
 
 def _optional(table: Table, name: str) -> Floats | None:
-    return table.numbers(name) if name in table.columns else None
+    return numbers(table, name) if name in table.columns else None
 
 
 def _integers(table: Table, name: str) -> Ints | None:
-    return table.numbers(name).astype(np.int64) if name in table.columns else None
+    return numbers(table, name).astype(np.int64) if name in table.columns else None

@@ -1,13 +1,15 @@
-"""Reading a trace file: its table, and every complaint about it with the row and the mend."""
+"""Read a trace file as a table of text, in any common encoding and CSV dialect."""
 
 from __future__ import annotations
 
+import codecs
 import csv
 import gzip
 import io
+import re
 import zlib
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import numpy as np
@@ -16,199 +18,136 @@ from numpy.typing import NDArray
 Floats = NDArray[np.float64]
 
 TIME = "t_seconds"
-LONGEST_SECONDS = 31 * 86_400.0
-HOLE_SECONDS = 600.0  # a shorter silence is never called a hole
-HOLE_RATIO = 30.0  # a hole is this many times as long as the second longest silence
-_EPOCH_SECONDS = 1e8
-_UNITS = ((1e17, "nanoseconds", "1e9"), (1e14, "microseconds", "1e6"), (1e11, "milliseconds", "1000"))
+SEPARATORS = ",;\t|"
+_SEPARATOR_LINE = re.compile(r'"?sep=(.)"?\n')
+"""The first line of a CSV file that was exported for Excel."""
 
 
 class TraceError(Exception):
     """A trace that cannot be simulated as it is.
 
     Attributes:
-        file: the path as it was given.
-        row: the line in the file, the header being line 1; None where the whole file is meant.
-        problem: what is wrong.
-        mend: what to do about it.
+        file: the path as the user gave it.
+        row: the line in the file, counted from 1; None if the error concerns the whole file.
+        problem: what is wrong, as a sentence fragment.
+        remedy: what to do about it, as a sentence fragment.
     """
 
-    def __init__(self, file: str, row: int | None, problem: str, mend: str) -> None:
+    def __init__(self, file: str, row: int | None, problem: str, remedy: str) -> None:
         where = file if row is None else f"{file}, row {row}"
-        super().__init__(f"{where}: {problem}; {mend}")
+        super().__init__(f"{where}: {problem}. {remedy[:1].upper()}{remedy[1:]}.")
         self.file = file
         self.row = row
         self.problem = problem
-        self.mend = mend
+        self.remedy = remedy
+
+
+def column_key(name: str) -> str:
+    """Normalize a column name, so that letter case, spaces and punctuation do not matter."""
+    return re.sub(r"[\s()\[\]-]+", "_", name.lower().replace("/", "_per_")).strip("_")
 
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """The text of a trace file by column, and the line at which each row stands."""
+    """The cells of a trace file, by `column_key`."""
 
     file: str
     columns: dict[str, list[str]]
-    lines: list[int]
+    lines: list[int] | None = None
+    """The line of each row; None if the file has no lines, as with JSON."""
+    labels: dict[str, str] = field(default_factory=dict)
+    """The column names as the file spells them."""
+    header_line: int | None = None
+    decimal_mark: str | None = None
+    """As the user gave it. None: detect it in each column."""
 
-    def text(self, name: str) -> list[str]:
-        """A column as it is written. Raises TraceError where it is missing."""
-        if name not in self.columns:
-            mend = f"add the column {name}; the file has {', '.join(self.columns)}"
-            raise TraceError(self.file, 1, f"column {name} is missing", mend)
-        return self.columns[name]
+    def label(self, key: str) -> str:
+        """Return the name of a column as the file spells it."""
+        return self.labels.get(key, key)
 
-    def numbers(self, name: str, *, least: float | None = 0.0) -> Floats:
-        """A column of finite numbers, none below `least`. Raises TraceError with the first row that is not so."""
-        text = self.text(name)
-        try:
-            values = np.array(text, dtype=np.float64)
-        except ValueError:
-            at = next(i for i, cell in enumerate(text) if not _is_number(cell))
-            what = "seconds from the start of the file" if name == TIME else "a number"
-            raise self.at(at, f"{name} is {text[at]!r}, not a number", f"write {what} or drop the row") from None
-        if len(bad := np.flatnonzero(~np.isfinite(values))):
-            raise self.at(int(bad[0]), f"{name} is {text[bad[0]]!r}", "write a finite number or drop the row")
-        if least is not None and len(bad := np.flatnonzero(values < least)):
-            mend = "count time from the start of the file" if name == TIME else f"the least is {least:g}"
-            raise self.at(int(bad[0]), f"{name} is {values[bad[0]]:g}", mend)
-        return values
+    def listed(self, keys: Sequence[str] | None = None) -> str:
+        """List these columns, or all of them, for a message."""
+        return ", ".join(map(self.label, self.columns if keys is None else keys))
 
-    def at(self, index: int, problem: str, mend: str) -> TraceError:
-        """The error for the row of this index."""
-        return TraceError(self.file, self.lines[index], problem, mend)
+    def text(self, key: str) -> list[str]:
+        """Return the cells of a column. Raise TraceError if it is missing."""
+        if key not in self.columns:
+            raise self.in_header(f"column {key} is missing", f"add it; the file has {self.listed()}")
+        return self.columns[key]
 
-    def times(self) -> Floats:
-        """The column `t_seconds`: seconds from the start of the file, in order. Raises TraceError otherwise."""
-        if TIME not in self.columns:
-            raise self._no_times()
-        times = self.numbers(TIME, least=None)
-        _not_another_unit(self.file, times)
-        if len(bad := np.flatnonzero(times < 0)):
-            raise self.at(int(bad[0]), f"time {times[bad[0]]:g} is negative", "count time from the start of the file")
-        if len(bad := np.flatnonzero(np.diff(times) < 0)):
-            at = int(bad[0]) + 1
-            problem = f"time {times[at]:g} comes after {times[at - 1]:g}"
-            raise self.at(at, problem, f"sort the file by {TIME}")
-        if times[-1] - times[0] > LONGEST_SECONDS:
-            problem = f"times span {(times[-1] - times[0]) / 86400:.0f} days, more than 31: they look like milliseconds"
-            raise TraceError(self.file, None, problem, f"divide {TIME} by 1000, or cut the file")
-        return times
+    def at(self, index: int, problem: str, remedy: str) -> TraceError:
+        """Create the error for the row with this index."""
+        return TraceError(self.file, None if self.lines is None else self.lines[index], problem, remedy)
 
-    def _no_times(self) -> TraceError:
-        if len(self.columns) == 1 and any(mark in next(iter(self.columns)) for mark in (";", "\t")):
-            problem = "the columns are not separated by commas"
-            return TraceError(self.file, 1, problem, f"write a CSV with commas and a column {TIME}")
-        near = [name for name in self.columns if name.lower().startswith(("t_", "time", "timestamp", "ts"))]
-        if near:
-            mend = f"rename {near[0]} to {TIME}, in seconds from the start of the file"
-        else:
-            mend = f"add a column {TIME}, in seconds from the start of the file"
-        return TraceError(self.file, 1, f"column {TIME} is missing", mend)
+    def in_header(self, problem: str, remedy: str) -> TraceError:
+        """Create an error about the columns."""
+        return TraceError(self.file, self.header_line, problem, remedy)
+
+    def where(self, key: str, value: str) -> Table:
+        """Select the rows that have this value in a column. Raise TraceError if there are none."""
+        kept = [index for index, cell in enumerate(self.text(key)) if cell == value]
+        if not kept:
+            raise TraceError(
+                self.file, None, f"no row has {value} in column {self.label(key)}", "export those rows too"
+            )
+        return replace(
+            self,
+            columns={name: [cells[index] for index in kept] for name, cells in self.columns.items()},
+            lines=self.lines and [self.lines[index] for index in kept],
+        )
 
 
-def read_table(path: Path) -> Table:
-    """The table in a CSV file, gzipped or plain. Raises TraceError."""
-    return parse_table(str(path), _text(path))
-
-
-def parse_table(file: str, text: str) -> Table:
-    """The table in a text with a header line. Raises TraceError for rows that do not fit the header."""
-    reader = csv.reader(io.StringIO(text))
-    try:
-        header = [name.strip().removeprefix("\ufeff") for name in next(reader, [])]
-        if not any(header):
-            raise TraceError(file, None, "the file is empty", f"give a CSV with a header and a column {TIME}")
-        if len(set(header)) < len(header):
-            twice = next(name for name in header if header.count(name) > 1)
-            raise TraceError(file, 1, f"column {twice!r} stands twice in the header", "rename one of them")
-        rows, lines = _rows(file, reader, len(header))
-    except csv.Error as error:
-        raise TraceError(file, reader.line_num, f"not CSV: {error}", "write plain CSV") from None
-    if not rows:
-        raise TraceError(file, None, "no rows, so zero requests", "give a file with at least one row below the header")
-    return Table(file, dict(zip(header, map(list, zip(*rows, strict=True)), strict=True)), lines)
-
-
-def even_step(table: Table, times: Floats) -> float:
-    """Seconds between the rows of rates. Raises TraceError where a row is missing, twice there or out of step."""
-    if len(times) < 2:
-        raise TraceError(table.file, None, "one row has no step", "give a rate trace at least two rows")
-    steps = np.diff(times)
-    step = float(np.median(steps))
-    if len(bad := np.flatnonzero(steps <= 0.0)):
-        raise table.at(int(bad[0]) + 1, f"time {times[bad[0] + 1]:g} stands twice", "keep one row for each time")
-    off = np.abs(steps - step) > 0.01 * step
-    if len(bad := np.flatnonzero(off)):
-        at = int(bad[0]) + 1
-        if steps[at - 1] > step:
-            problem = f"a gap of {steps[at - 1]:g} s where rows are {step:g} s apart"
-            mend = "fill it with the rates of that time (0 if there was no traffic), or cut the file there"
-        else:
-            problem = f"a row {steps[at - 1]:g} s after the last where rows are {step:g} s apart"
-            mend = "resample the file to one step"
-        raise table.at(at, problem, mend)
-    return step
-
-
-def no_hole(table: Table, times: Floats) -> None:
-    """Refuses a trace of requests with one silence that is out of all proportion: more likely a hole in the recording.
-
-    Raises:
-        TraceError: with the row after the hole.
-    """
-    gaps = np.diff(times, prepend=0.0)
-    if len(gaps) < 3:
-        return
-    at = int(np.argmax(gaps))
-    second = float(np.max(np.delete(gaps, at)))
-    if gaps[at] >= HOLE_SECONDS and gaps[at] > HOLE_RATIO * second:
-        problem = f"no request for {gaps[at]:.0f} s, while the next longest silence is {second:.1f} s"
-        mend = "cut the file there, count time from its first request, or write it as rates with zeros if it was calm"
-        raise table.at(at, problem, mend)
-
-
-def _text(path: Path) -> str:
+def read_text(path: Path) -> str:
+    """Read a plain or gzipped file in UTF-8 or UTF-16, with any line endings. Raise TraceError if that fails."""
+    file = str(path)
     try:
         raw = path.read_bytes()
         if raw[:2] == b"\x1f\x8b":
             raw = gzip.decompress(raw)
-        return raw.decode()
+        text = raw.decode(_encoding(raw))
+    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+        raise TraceError(file, None, f"the gzip file is truncated or damaged ({error})", "download it again") from None
     except OSError as error:
-        if isinstance(error, gzip.BadGzipFile):
-            raise TraceError(str(path), None, f"not gzip: {error}", "give gzip or plain CSV") from None
-        raise TraceError(str(path), None, f"cannot be read: {error.strerror or error}", "check the path") from None
-    except (EOFError, zlib.error) as error:
-        raise TraceError(str(path), None, f"the gzip file is cut or damaged: {error}", "fetch it again") from None
-    except UnicodeDecodeError as error:
-        raise TraceError(str(path), None, f"not UTF-8 text: {error.reason}", "give gzip or plain CSV") from None
+        raise TraceError(file, None, f"the file cannot be read ({error.strerror or error})", "check the path") from None
+    except UnicodeDecodeError:
+        raise TraceError(file, None, "the file is not UTF-8 or UTF-16 text", "save it as CSV in UTF-8") from None
+    return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def _rows(file: str, reader: Iterable[list[str]], width: int) -> tuple[list[list[str]], list[int]]:
-    rows: list[list[str]] = []
-    lines: list[int] = []
-    for number, row in enumerate(reader, start=2):
-        if not row:
-            continue
-        if len(row) != width:
-            problem = f"{len(row)} cells where the header has {width} columns"
-            raise TraceError(file, number, problem, "complete the row or drop it")
-        rows.append(row)
-        lines.append(number)
-    return rows, lines
+def _encoding(raw: bytes) -> str:
+    if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return "utf-16"
+    # Without a byte order mark, UTF-16 shows in the zero byte of the first character.
+    return {0: "utf-16-be", 1: "utf-16-le"}.get(raw[:2].find(0), "utf-8-sig")
 
 
-def _is_number(cell: str) -> bool:
+def parse_table(file: str, text: str) -> Table:
+    """Parse CSV text with a header, and skip empty rows. Raise TraceError if a row does not fit the header."""
+    if declared := _SEPARATOR_LINE.match(text):
+        separator, text = declared[1], "\n" + text[declared.end() :]
+    else:
+        unquoted = re.sub(r'"[^"]*"', "", text.lstrip().partition("\n")[0])
+        separator = max(SEPARATORS, key=unquoted.count)
+    reader = csv.reader(io.StringIO(text), delimiter=separator, skipinitialspace=True)
     try:
-        float(cell)
-    except ValueError:
-        return False
-    return True
-
-
-def _not_another_unit(file: str, times: Floats) -> None:
-    first = abs(float(times[0]))
-    if first < _EPOCH_SECONDS:
-        return
-    unit, divisor = next(((u, d) for bound, u, d in _UNITS if first > bound), ("seconds", ""))
-    mend = f"subtract the first time{f' and divide by {divisor}' if divisor else ''}"
-    raise TraceError(file, 2, f"times look like {unit} since 1970", mend)
+        rows = [(reader.line_num, row) for row in reader if any(map(str.strip, row))]
+    except csv.Error as error:
+        raise TraceError(file, reader.line_num, f"the file is not valid CSV ({error})", "save it as CSV") from None
+    if not rows:
+        raise TraceError(file, None, "the file is empty", f"pass a CSV file with a header and a column {TIME}")
+    (header_line, header), body = rows[0], rows[1:]
+    for line, row in body:
+        if len(row) != len(header):
+            problem = f"the header has {len(header)} columns, but this row has {len(row)}"
+            raise TraceError(file, line, problem, "complete the row or remove it, and quote cells that contain commas")
+    if not body:
+        raise TraceError(file, None, "the file has no rows, so zero requests", "add at least one row below the header")
+    columns: dict[str, list[str]] = {}
+    labels: dict[str, str] = {}
+    for name, cells in zip(header, zip(*(row for _, row in body), strict=True), strict=True):
+        if not (key := column_key(name)):
+            continue  # An unnamed column is a row index, or the result of a trailing separator.
+        if key in columns:
+            raise TraceError(file, header_line, f"column {name!r} appears twice in the header", "rename one of them")
+        columns[key], labels[key] = list(cells), name.strip()
+    return Table(file, columns, [line for line, _ in body], labels, header_line)
