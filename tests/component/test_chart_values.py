@@ -71,7 +71,7 @@ def test_generated_values_are_up_to_date(
     monkeypatch.setattr(generator, "DOCUMENT", copy)
     monkeypatch.setattr("sys.argv", ["values", "--check"])
     assert generator.main() == 1
-    assert "generate it again" in capsys.readouterr().err
+    assert "is out of date: run `make generate`" in capsys.readouterr().err
 
 
 def test_the_schema_is_complete() -> None:
