@@ -39,7 +39,6 @@ RETIRED_TERMS: Final = {
 }
 """Nonstandard terms, and what to write instead. They may appear as API names, in code or in quotation marks."""
 TERMS_NOT_CHECKED: Final = {
-    "docs/concepts/scaling.md",
     "docs/development/constants.md",
     "docs/reference/cli.md",
     "docs/reference/conditions.md",

@@ -151,14 +151,15 @@ class Service:
         until = self.now + seconds
         while self.now < until:
             self._arrive()
-            active = sum(min(len(pod.running), self.agent.pool) for pod in self.pods)
-            for pod in list(self.pods):
+            for pod in self.pods:
                 self._admit(pod)
                 self._use_memory(pod)
-                self._work(pod, min(1.0, self.agent.shared / max(active, 1)))
-                self._drain(pod)
             if self.now >= self._next_scrape:
                 self._scrape()
+            active = sum(min(len(pod.running), self.agent.pool) for pod in self.pods)
+            for pod in list(self.pods):
+                self._work(pod, min(1.0, self.agent.shared / max(active, 1)))
+                self._drain(pod)
             if self.now >= self._next_decision and len(self._scrapes) > 1:
                 self._decide()
             self.now += self.step
@@ -358,6 +359,10 @@ class Service:
 
     def _histogram(self, name: str, window: float) -> list[float]:
         return [self._rate((name, bucket), window) for bucket in range(len(BUCKETS) + 1)]
+
+
+def least_loaded(pods: Sequence[Replica]) -> Replica:
+    return min(pods, key=lambda pod: len(pod.running) + len(pod.queue))
 
 
 def _ratio(part: float, whole: float) -> float | None:

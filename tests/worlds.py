@@ -8,7 +8,7 @@ from typing import Any
 from agentscaler.api.conditions import Condition, ConditionType
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Learned, Memory, Moments
+from agentscaler.core.memory import Capacity, Learned, Memory, Moments
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import (
     Behavior,
@@ -55,6 +55,7 @@ LEARNED = Learned(
         yy=(150**2 + 190**2 + 230**2) * 10 * MEBIBYTE**2,
     )
 )
+PROVEN = Capacity(baseline_seconds=0.5, proven_concurrency=1e9)
 
 
 def without_hold(policy: Policy = POLICY) -> Policy:
@@ -100,13 +101,21 @@ def blind(now: float = START, health: Health = Health.EMPTY) -> Observation:
 
 @dataclass
 class Loop:
-    """A target that obeys every decision at once."""
+    """A target that obeys every decision at once.
+
+    Its signals are written by hand and need not obey Little's law, so its pods count as proven at any concurrency.
+    `tests.closed_loop` has pods whose capacity has to be measured.
+    """
 
     policy: Policy = POLICY
     target: Target = TARGET
     memory: Memory = field(default_factory=Memory)
     now: float = START
     decisions: list[Decision] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        if self.memory.capacity == Capacity():
+            self.memory = replace(self.memory, capacity=PROVEN)
 
     def tick(self, observation: Observation | None = None, *, seconds: float = 5.0, **values: Any) -> Decision:
         """One decision; values as in `observe`."""

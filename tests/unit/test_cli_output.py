@@ -25,6 +25,7 @@ from agentscaler.core.policy import Policy
 from agentscaler.core.target import Target
 from agentscaler.kube.stored import stored_memory
 from agentscaler.kube.stored.decision_records import DecisionRecord, to_json
+from tests.worlds import PROVEN
 
 NOW = 1_800_000_000.0
 AT = "2027-01-15T08:00:00Z"
@@ -75,7 +76,7 @@ def a_decision(runs: float = 8.0, queued: float = 30.0, replicas: int = 2) -> De
         SignalName.LATENCY: Signal(9.0, Health.STALE, NOW - 90),
         SignalName.CACHE_BYTES: Signal(0.0, Health.FRESH, NOW - 3),
     }
-    return decide(Policy(), Target(replicas, replicas), Observation(NOW - 1, seen), Memory(), NOW)
+    return decide(Policy(), Target(replicas, replicas), Observation(NOW - 1, seen), Memory(capacity=PROVEN), NOW)
 
 
 def a_record(decision: Decision) -> dict[str, Any]:

@@ -21,7 +21,7 @@ def large(errors: float = 0.0, minutes: int = 10) -> Loop:
 def test_while_both_windows_burn_nothing_shrinks() -> None:
     loop = large(errors=0.02)
     before = loop.target.replicas
-    decision = loop.ticks(30, error_ratio=0.02)
+    decision = loop.ticks(60, error_ratio=0.02)  # until workers have stopped growing
     assert decision.settings.replicas == before
     assert decision.reason is Reason.HOLDING_ERRORS
     assert "than the error objective allows" in decision.summary

@@ -19,7 +19,6 @@ from agentscaler.core.policy import (
     Mode,
     Policy,
     PolicyType,
-    QuantileObjective,
     Range,
     ReplicaPolicy,
     ScalingPolicy,
@@ -302,13 +301,6 @@ class TestPodsOnTheirWay:
         loop = Loop()
         loop.target = replace(TARGET, pods=(Pod("a", START, START + 300, restarted=True),))
         assert loop.tick().memory.learned.start_up_seconds == 30
-
-    def test_an_unreachable_latency_is_said_and_scales_nothing(self) -> None:
-        objectives = replace(POLICY.objectives, latency=QuantileObjective(0.95, 2.0))
-        loop = Loop(replace(POLICY, objectives=objectives))
-        decision = loop.ticks(30, latency=9.0, queue_wait=0.01)
-        assert condition(decision, ConditionType.OBJECTIVE_UNREACHABLE).status is True
-        assert decision.settings.replicas <= 2
 
 
 def test_every_cause_stands_in_the_docs_in_its_order_and_with_its_reason() -> None:

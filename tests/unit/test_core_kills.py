@@ -109,7 +109,8 @@ def test_where_settings_come_by_a_restart_a_cut_waits_until_the_last_one_is_in_f
     loop.target = replace(loop.target, restart_delivery=True)
     assert [die(loop) for _ in range(3)] == [12, 12, 12]
     live(loop, 300)
-    assert die(loop) < 12
+    recovered = workers(loop.decisions[-1])
+    assert die(loop) < 0.7 * recovered
 
 
 def test_workers_that_are_switched_off_stay() -> None:

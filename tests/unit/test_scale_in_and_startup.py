@@ -12,7 +12,7 @@ from agentscaler.core.decision import Decision
 from agentscaler.core.drain import idle_pods
 from agentscaler.core.learn import look_around
 from agentscaler.core.target import Pod
-from tests.closed_loop import HOUR, Agent, Service
+from tests.closed_loop import HOUR, Agent, Service, least_loaded
 from tests.worlds import FLOOD, POLICY, START, TARGET, Loop, condition, observe, without_hold
 
 UP_TO_20 = {"tuning": {"replicas": {"max": 20}}}
@@ -61,6 +61,7 @@ def test_pending_pods_are_removed_regardless_of_the_grace_period() -> None:
         spec = {"tuning": {"replicas": {"max": 20}, "workers": {"max": 8}}}
         agent = Agent(seconds=120, grace=grace, timeout=300)
         service = Service(agent, spec, rate=lambda at: 7 if 300 <= at < 360 else 0.1, pods=3, step=3, node_capacity=4)
+        service.route = least_loaded  # random routing would need the Pending pods as headroom
         assert service.run(420).last.settings.replicas >= 8
         seconds = seconds_until_at_most(service, 4)
         assert not [run for run in service.run(60).ended if run.outcome == "cut"]

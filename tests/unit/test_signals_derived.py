@@ -14,7 +14,7 @@ from agentscaler.core.policy import Mode, WorkerPolicy
 from agentscaler.core.target import Target
 from agentscaler.signals.derived import running_work, work_by_pod
 from agentscaler.signals.templates import ANSWERING, REQUEST_RATES
-from tests.worlds import POLICY, START, without_hold
+from tests.worlds import POLICY, PROVEN, START, without_hold
 
 
 def seen(took: float, **rates: float) -> dict[SignalName, Signal]:
@@ -84,7 +84,7 @@ class Waves:
     now: float = 0.0
     ends: list[float] = field(default_factory=list)
     target: Target = field(default_factory=lambda: Target(replicas=1, ready_replicas=1))
-    memory: Memory = field(default_factory=Memory)
+    memory: Memory = field(default_factory=lambda: Memory(capacity=PROVEN))
     sizes: list[tuple[float, int]] = field(default_factory=list)
 
     def play(self, seconds: float, *, busy: bool = True) -> None:

@@ -1205,6 +1205,14 @@ spec:
                   maxConcurrentCalls:
                     type: integer
                     description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
+              capacity:
+                description: Measured capacity of a pod. Omitted if no limit has been found.
+                type: object
+                properties:
+                  concurrencyCeiling:
+                    type: integer
+                    description: Concurrent runs above which a pod only gets slower. Workers are capped there, except during
+                      a retest.
               effective:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true

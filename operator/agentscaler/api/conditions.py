@@ -49,8 +49,11 @@ class ConditionType(StrEnum):
     message names it. During a conflict the operator never scales in. It emits a Warning event when the condition
     becomes True and a Normal event when it clears."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
-    """True when runs exceed the latency SLO even without queueing, so more capacity cannot help. The operator emits a
-    Warning event when it becomes True and a Normal event when it clears."""
+    """True when runs exceed the latency SLO and more pods were seen not to help. The operator emits a Warning event
+    when it becomes True and a Normal event when it clears."""
+    UNEVEN_LOAD = "UnevenLoad"
+    """True when runs stay queued at some pods while other pods are idle. The operator does not add pods that would get
+    no traffic. It emits a Warning event when the condition becomes True and a Normal event when it clears."""
     BYPASSED = "Bypassed"
     """True when clients connect to the agent directly instead of through the gate (the sidecar proxy). Present only
     when `spec.gate` is set."""
@@ -379,12 +382,39 @@ class Reason(StrEnum):
     CACHE_EXPIRING = "CacheExpiring"
     """On decisions. Expired entries account for many cache misses, so the operator raised the TTL. To cap it, set
     `spec.tuning.cache.ttlSeconds.max`."""
+
+    # Capacity, latency and load balancing
+    CONSOLIDATING = "Consolidating"
+    """On decisions. The load would fit into fewer pods, but pods have not been seen to serve that concurrency yet. The
+    operator removes them in steps and checks run time after each step. No action is needed."""
+    CAPACITY_TRIAL = "CapacityTrial"
+    """On decisions. Runs are slow or miss the latency SLO, and the operator added pods for a few minutes to see whether
+    that helps. It also appears while the operator retests a concurrency ceiling. No action is needed."""
+    CONCURRENCY_CEILING = "ConcurrencyCeiling"
+    """On decisions. A pod only gets slower above `status.capacity.concurrencyCeiling` concurrent runs, so workers are
+    capped there. To run fewer pods, enlarge the agent's thread or connection pool, or give it more processes."""
+    SHARED_BOTTLENECK = "SharedBottleneck"
+    """On `ScalingLimited` (True), and on decisions. More pods did not complete more runs, so the operator stopped
+    adding them. It tries again every few minutes. Check what all pods share, such as a database or the model
+    provider."""
+    LATENCY_OBJECTIVE = "LatencyObjective"
+    """On decisions. The service runs more pods than its load alone needs, because they were seen to lower latency
+    towards `spec.objectives.latency`. Relax the SLO to run fewer pods."""
     SERVICE_TIME = "ServiceTime"
-    """On `ObjectiveUnreachable` (True). Runs take longer than `spec.objectives.latency` allows, although they spend
-    almost no time in the queue. Make the runs faster, or relax the SLO."""
+    """On `ObjectiveUnreachable` (True). Runs take longer than `spec.objectives.latency` allows, and more pods did not
+    make them faster. Make the runs faster, or relax the SLO."""
+    NOT_TESTED = "NotTested"
+    """On `ObjectiveUnreachable` (Unknown). The latency SLO is missed, and the operator cannot add pods to see whether
+    that helps. Raise `spec.tuning.replicas.max`, or check the mode, pauses and the `Conflict` condition."""
     REACHABLE = "Reachable"
-    """On `ObjectiveUnreachable` (False). There is no latency SLO, or the duration of the runs alone does not violate
-    it. No action is needed."""
+    """On `ObjectiveUnreachable` (False). There is no latency SLO, it is met, or more pods may still help. No action is
+    needed."""
+    PINNED_CLIENTS = "PinnedClients"
+    """On `UnevenLoad` (True), on `ScalingLimited` (True), and on decisions. Runs stay queued at some pods while others
+    are idle, usually because clients keep their connections or the Service has session affinity. Limit the lifetime of
+    client connections, turn session affinity off, or use a load balancer that balances requests."""
+    BALANCED = "Balanced"
+    """On `UnevenLoad` (False). No long queue stands next to idle pods. No action is needed."""
 
     # No longer emitted; kept so that stored decision records can be read
     CREDITED = "Credited"

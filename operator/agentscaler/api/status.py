@@ -83,6 +83,13 @@ class GateStatus(Model):
     template. For an adopted Deployment without a gate, it is the image that `agentscaler gate --patch` would add."""
 
 
+class CapacityStatus(Model):
+    """Measured capacity of a pod."""
+
+    concurrency_ceiling: int | None = None
+    """Concurrent runs above which a pod only gets slower. Workers are capped there, except during a retest."""
+
+
 class SignalStatus(Model):
     """A signal (a metric read from Prometheus) at the time of the last status update."""
 
@@ -139,6 +146,8 @@ class AgentDeploymentStatus(Model):
     """Settings that are applied or being delivered to the pods."""
     recommended: Settings | None = None
     """Settings that the operator would apply in mode Auto. Omitted if they equal the current settings."""
+    capacity: CapacityStatus | None = None
+    """Measured capacity of a pod. Omitted if no limit has been found."""
     effective: Annotated[dict[str, Any], _OPEN] | None = None
     """The effective configuration: the spec with all defaults filled in."""
     applied_generation: int | None = None

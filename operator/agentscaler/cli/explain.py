@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,7 +13,8 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
-from agentscaler.core.memory import Memory, PodLimit
+from agentscaler.core.memory import Capacity, Memory, PodLimit
+from agentscaler.core.routing import SEPARATE_QUEUES
 from agentscaler.kube.stored import stored_memory
 
 _KNOBS = ("replicas", "workers", "cache", "circuitBreaker")
@@ -24,6 +25,7 @@ _NORMAL_IS_FALSE = {
     "ScalingLimited",
     "Conflict",
     "ObjectiveUnreachable",
+    "UnevenLoad",
     "Bypassed",
     "LineUnused",
     "RunsInBackground",
@@ -259,7 +261,24 @@ def _learned(state: Memory) -> list[tuple[str, str]]:
         rows.append(("Memory spike", f"up to {_bytes(learned.memory_excess_bytes)} more than expected in one pod"))
     if state.pod_limit.most_workers < PodLimit.most_workers:
         rows.append(("Worker cap", f"{int(state.pod_limit.most_workers)} per pod, because pods were OOMKilled"))
-    return [*rows, ("Pod startup", f"{learned.start_up_seconds:.0f} s{default}")]
+    if state.routing.stranded_share >= SEPARATE_QUEUES:
+        rows.append(("Routing", "runs queue at one pod while others have idle workers, so each pod gets more headroom"))
+    return [*_capacity(state.capacity), *rows, ("Pod startup", f"{learned.start_up_seconds:.0f} s{default}")]
+
+
+def _capacity(capacity: Capacity) -> Iterator[tuple[str, str]]:
+    """Describe what the pods have been seen to deliver."""
+    retest = " (being retested)" if capacity.retesting else ""
+    if capacity.ceiling is not None:
+        yield "Concurrency ceiling", f"{capacity.ceiling} runs per pod; above that, runs only get slower{retest}"
+    elif capacity.baseline_seconds:
+        yield "Concurrency ceiling", f"none found up to {capacity.proven_concurrency:.1f} runs per pod"
+    if capacity.baseline_seconds:
+        yield "Usual run time", f"{capacity.baseline_seconds:.3g} s"
+    if capacity.latency_concurrency is not None:
+        yield "Latency objective", f"needs at most {capacity.latency_concurrency:.1f} runs per pod on average{retest}"
+    if capacity.trial is not None:
+        yield "Trial in progress", f"testing whether {capacity.trial.replicas} replicas make runs faster"
 
 
 def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:

@@ -1,15 +1,16 @@
 """One decision.
 
-    workers  = the most runs that surely fit into a pod: always open, since a slot that is idle costs nothing
-    replicas = the work that will be there when a new pod is ready, with a reserve, over the runs of a pod
+    workers  = the most runs that fit into a pod's memory, up to the concurrency at which the pod only gets slower
+    replicas = the load expected when a new pod is ready, plus headroom, divided by the runs that a pod can serve
 
-Both inside the limits of `limits.py`, which is also the list of answers to "why did it not scale?". The cache has what
-workers leave, and the circuit breaker trips early while most calls fail.
+Capacity is what pods have been seen to deliver (`capacity.py`). Both results stay inside the constraints of
+`limits.py`. The cache gets the memory that workers leave, and the circuit breaker trips early while most provider calls
+fail.
 
 Invariants, whatever the signals say:
-- no knob is moved out of the user's bounds, and zero replicas mean zero;
-- what is not known may hold or raise capacity, never lower it; memory alone may lower workers and cache;
-- a pause, a mode or a conflict is obeyed by every knob that it names;
+- no setting leaves the user's bounds, and zero replicas mean zero;
+- missing data may hold or raise capacity, never lower it; only memory may lower workers and cache in that state;
+- a pause, a mode or a conflict applies to every setting that it names;
 - the same inputs give the same decision, bit for bit.
 """
 
@@ -52,7 +53,9 @@ def decide(policy: Policy, target: Target, observation: Observation, memory: Mem
     s = look_around(heed_schedules(policy, target.replicas, now), target, observation, memory, now)
     d = Draft(s.live)
     if s.is_stopped:
-        return _concluded(s, d.set("zero", Knob.REPLICAS, 0, Reason.SCALED_TO_ZERO, "no pods, and tuning stops"))
+        return _concluded(
+            s, d.set("zero", Knob.REPLICAS, 0, Reason.SCALED_TO_ZERO, "the service is scaled to zero, so tuning stops")
+        )
     found = limits(s)
     d = within(size_pods(s, d), Knob.WORKERS, found)
     d = within(tune_cache(s, d), Knob.CACHE, found)

@@ -22,6 +22,7 @@ class Diagnosis(StrEnum):
     DEPENDENCY_BOUND = "DependencyBound"
     MEMORY_BOUND = "MemoryBound"
     OVERSIZED = "Oversized"
+    UNEVEN = "Uneven"
 
 
 @dataclass(frozen=True, slots=True)

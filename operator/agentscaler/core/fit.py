@@ -12,7 +12,15 @@ from __future__ import annotations
 
 from math import sqrt
 
-from agentscaler.core.footprint import TAIL_HALF_LIFE_SECONDS, Line, fitted_line, grown_run, load_moves, steepest
+from agentscaler.core.footprint import (
+    TAIL_HALF_LIFE_SECONDS,
+    Line,
+    fitted_line,
+    grown_run,
+    load_moves,
+    steepest,
+    unresponsive_run,
+)
 from agentscaler.core.memory import Memory, PodLimit
 from agentscaler.core.observation import SignalName
 from agentscaler.core.policy import Mode
@@ -32,22 +40,56 @@ TAIL_FACTOR, TAIL_SHARE = 2.25, 0.62
 """A run that is rarer than the worst seen may take so many times as much; above this share of the room only if seen."""
 TAIL_SHOWS_SECONDS = 1800.0
 """A rare run takes about so long to show. Until then one of that share is reckoned with, and less every minute."""
+RUN_SHARE = 0.33
+"""Share of the memory above an idle pod's that runs may always use, even if that exceeds the objective. Without it,
+workers would fall to one as an idle pod approaches the objective."""
 
 
 def fit(s: Scene, *, surely: bool = False) -> int | None:
-    """The most runs that fit into a pod, once the cache has given way; None while that is not known.
+    """Return the most runs that fit into a pod once the cache has shrunk, or None while that is unknown."""
+    estimated, seen = _estimated_fit(s, surely=surely), _seen_to_fit(s)
+    return None if estimated is None else max(estimated, seen)
 
-    The CPU may stop growth and takes nothing of the present workers: how much runs take changes by the minute.
-    """
-    most, line, budget = s.memory.pod_limit.most_workers, _line_of_now(s), s.memory_budget_bytes
+
+def is_memory_fixed(s: Scene) -> bool:
+    """Return whether fewer workers cannot bring memory down to the objective, because runs do not cause it."""
+    budget = s.memory_budget_bytes
+    return budget is not None and (_seen_to_fit(s) > 0 or (tolerated_bytes(s) or 0.0) > budget)
+
+
+def tolerated_bytes(s: Scene) -> float | None:
+    """Return the memory that workers are sized for: the objective, or more if an idle pod leaves too little of it."""
+    budget, line, limit = s.memory_budget_bytes, fitted_line(s.memory.learned), s.target.memory_limit_bytes
+    if budget is None or line is None or limit is None:
+        return budget
+    return max(budget, line.base + RUN_SHARE * (limit - line.base))
+
+
+def _seen_to_fit(s: Scene) -> int:
+    """Return the recent peak concurrency if fewer runs were seen to free no memory, else 0. It undoes such a cut."""
+    worst, fullest = s.value(SignalName.MEMORY_MAX_BYTES), s.amount(SignalName.IN_FLIGHT_MAX)
+    line, limit, peak = _line_of_now(s), s.target.memory_limit_bytes, s.memory.learned.memory_response.peak_runs
+    if worst is None or limit is None:
+        return 0
+    run = unresponsive_run(s, line.run if line else worst / max(peak, 1.0))
+    if run is None:
+        return 0
+    return int(max(min(peak + 0.5, fullest + (limit - worst) / run, s.memory.pod_limit.most_workers), 0.0))
+
+
+def _estimated_fit(s: Scene, *, surely: bool) -> int | None:
+    """Estimate the fit from the memory line. CPU can stop growth but never lowers workers, since its use fluctuates."""
+    most, line, budget = s.memory.pod_limit.most_workers, _line_of_now(s), tolerated_bytes(s)
     if budget is None or line is None:
         return _fit_without_a_line(s)
     free, given = budget - _least_cache(s), s.policy.workers.initial
-    if free - line.base < line.run:  # no fewer runs reach the objective: they can only keep a pod below its limit
+    lines = (line, steepest(s, line)) if surely else (line,)
+    fits = min((free - base) / run for base, run in lines)
+    if (s.memory_budget_bytes or 0.0) - _least_cache(s) - line.base < line.run:
+        # No number of runs meets the objective, so fewer of them can only keep a pod below its limit.
         left = (s.target.memory_limit_bytes or 0) - line.base - min(_least_cache(s), s.amount(SignalName.CACHE_BYTES))
-        return max(int(min(most, given / 2 if given else min(s.workers_in_force, left / line.run))), 1)
-    lines = (line, steepest(line, s.memory.learned)) if surely else (line,)
-    most = min(most, *((free - base) / run for base, run in lines))
+        fits = max(fits, given / 2 if given else min(s.workers_in_force, left / line.run), 1.0)
+    most = min(most, fits)
     cores, running = s.amount(SignalName.CPU_CORES), s.amount(SignalName.IN_FLIGHT)
     if s.target.cpu_limit_cores and cores and running >= 1:
         most = min(most, max(CPU_SHARE * s.target.cpu_limit_cores * running / cores, s.workers_in_force))
@@ -67,7 +109,8 @@ def _fit_without_a_line(s: Scene) -> int | None:
     if budget is not None:
         sure = int(min(budget * running / s.serving_pods / mean, p.max)) if mean else 0
         if sure and mean > budget:
-            return int(min(most, sure))  # runs hold too much, whatever a pod without them holds
+            # Runs may hold too much. Until the line shows that they do, half of the peak concurrency stays.
+            return int(min(most, max(sure, min(s.memory.learned.memory_response.peak_runs / 2, s.workers_in_force))))
         tight = s.current.replicas > max(s.policy.replicas.min, 1) or fullest + sqrt(fullest) >= s.workers_in_force
         wanted = wanted or (p.mode is Mode.AUTO and (tight or load_moves(s.memory.learned.memory)))
     # Memory may have taken some of `initial`: after the start, workers go up to it only as far as they surely fit.
@@ -96,7 +139,7 @@ def room(s: Scene, workers: int, *, surely: bool) -> int | None:
     if line is None or budget is None:
         return None
     grown = line.base + min(s.amount(SignalName.IN_FLIGHT_MAX), workers) * grown_run(s)
-    lines = (line, steepest(line, s.memory.learned)) if surely else (line,)
+    lines = (line, steepest(s, line)) if surely else (line,)
     return int(budget - max(grown, *(base + workers * run for base, run in lines)))
 
 

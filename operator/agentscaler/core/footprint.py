@@ -8,7 +8,7 @@ from __future__ import annotations
 from math import sqrt
 from typing import NamedTuple
 
-from agentscaler.core.memory import LASTING_SECONDS, Learned, Memory, Moments, Sample
+from agentscaler.core.memory import LASTING_SECONDS, Learned, Memory, MemoryResponse, Moments, Sample
 from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS, SignalName
 from agentscaler.core.scene import Scene
 from agentscaler.core.values import replace
@@ -21,6 +21,12 @@ GROWN, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
 """Where pods hold so many times what the line says, runs have grown: fewer fit. After them that fades."""
 DRIFT_SAMPLES = 16.0
 """For the size of runs a scrape weighs as much as so many samples: runs change sooner than what a pod holds idle."""
+LEAST_RESPONSES, UNRESPONSIVE = 3.0, 0.5
+"""Memory does not follow runs if, over this many samples, it moved by less than this share of what was expected."""
+RESPONSE_HALF_LIFE_SECONDS, RESPONSE_HALF_LIFE_RISE = 180.0, 0.1
+"""Those samples lose half of their weight in this time, and whenever memory rises by this share."""
+MEMORY_LAG_SECONDS = 15.0
+"""cAdvisor samples memory at its own pace, so a sample can be about this much older than the count of runs."""
 
 
 class Line(NamedTuple):
@@ -39,17 +45,24 @@ def fitted_line(learned: Learned) -> Line | None:
     """Least squares; None while the samples say too little. Under a steady load only the base is learned anew."""
     m, slope = learned.memory, learned.run_bytes
     if load_moves(m):
-        slope = (m.xy - m.x * m.y / m.n) / (m.xx - m.x * m.x / m.n)
+        slope = max((m.xy - m.x * m.y / m.n) / (m.xx - m.x * m.x / m.n), LEAST_RUN_BYTES)
     known = m.n >= LEAST_SAMPLES and slope >= LEAST_RUN_BYTES
     return Line(max((m.y - slope * m.x) / m.n, 0.0), slope) if known else None
 
 
-def steepest(line: Line, learned: Learned) -> Line:
-    """The steepest line that noise may hide; it meets the other one at the usual runs."""
-    m, slope = learned.memory, learned.run_bytes or line.run
+def steepest(s: Scene, line: Line) -> Line:
+    """Return the steepest line that noise or late memory samples may hide. Both lines meet at the usual concurrency.
+
+    A late sample belongs to other runs than those counted, which flattens the line the more the shorter runs are. It
+    leaves the spread of memory intact, so the ratio of the two spreads bounds the true slope.
+    """
+    m, slope = s.memory.learned.memory, s.memory.learned.run_bytes or line.run
     xx, xy, yy = m.xx - m.x * m.x / m.n, m.xy - m.x * m.y / m.n, m.yy - m.y * m.y / m.n
     unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (m.n - 2.0)
     more = BY_CHANCE * sqrt(unexplained / max(m.n * LEAST_SPREAD_RUNS**2, xx))
+    if load_moves(m) and (run_seconds := s.value(SignalName.SERVICE_TIME)):
+        late = (slope + more) * (1.0 + MEMORY_LAG_SECONDS / run_seconds)
+        more += max(min(late, sqrt(max(yy, 0.0) / xx)) - slope, 0.0)
     return Line(line.base - more * m.x / m.n, line.run + more)
 
 
@@ -67,7 +80,40 @@ def learn_footprint(s: Scene) -> Learned:
     line = fitted_line(replace(learned, memory=sums))
     above = worst - cache - line.base - _run_of_now(s, line) * fullest if line else 0.0
     tail = max(learned.memory_excess_bytes * 0.5 ** (s.elapsed / TAIL_HALF_LIFE_SECONDS), above)
-    return replace(learned, memory=sums, run_bytes=line.run if line else 0.0, memory_excess_bytes=tail)
+    learned = replace(learned, memory=sums, run_bytes=line.run if line else 0.0, memory_excess_bytes=tail)
+    return replace(learned, memory_response=_responded(s, fullest, worst - cache))
+
+
+def _responded(s: Scene, runs: float, held: float) -> MemoryResponse:
+    """Take in how memory and concurrency have changed since the previous sample."""
+    old = s.memory.learned.memory_response
+    at = s.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or s.scraped_at
+    peak = max(old.peak_runs * 0.5 ** (s.elapsed / TAIL_HALF_LIFE_SECONDS), runs)
+    then, runs_then, held_then = old.last or (at, runs, held)
+    count, run_squares, byte_squares = old.samples, old.run_squares, old.byte_squares
+    runs_moved, bytes_moved = runs - runs_then, held - held_then
+    if at > then:
+        # Evidence holds for the level at which it was seen: runs that have grown may respond differently.
+        risen = max(bytes_moved, 0.0) / max(held, 1.0)
+        fade = 0.5 ** (min(at - then, RATE_SECONDS) / RESPONSE_HALF_LIFE_SECONDS + risen / RESPONSE_HALF_LIFE_RISE)
+        run_squares = fade * run_squares + runs_moved * runs_moved
+        count, byte_squares = fade * count + 1, fade * byte_squares + bytes_moved * bytes_moved
+    return MemoryResponse(
+        count, run_squares, byte_squares, old.last if old.last and at == then else (at, runs, held), peak
+    )
+
+
+def unresponsive_run(s: Scene, expected_bytes: float) -> float | None:
+    """Return the most bytes that the end of a run has been seen to free, if that is far less than expected.
+
+    Changes between scrapes are immune to what misleads the line: a heap or page cache that grows slowly, memory that
+    is never returned, and new pods that hold less than old ones.
+    """
+    response = s.memory.learned.memory_response
+    if response.samples < LEAST_RESPONSES or response.run_squares < 1.0:
+        return None
+    seen = sqrt(response.byte_squares / response.run_squares)
+    return max(seen, LEAST_RUN_BYTES) if seen < UNRESPONSIVE * expected_bytes else None
 
 
 def _turned(learned: Learned, runs: float, held: float) -> Learned:
@@ -104,7 +150,8 @@ def _run_of_now(s: Scene, line: Line) -> float:
     if running - fullest >= pods - 1 > 0:
         groups.append((pods - 1, running - fullest, mean * pods - worst))
     grown = all(held > GROWN * ((line.base + cache) * count + line.run * runs) for count, runs, held in groups)
-    return (mean - line.base - cache) / (running / pods) if grown else line.run
+    run = (mean - line.base - cache) / (running / pods)
+    return run if grown and unresponsive_run(s, run - line.run) is None else line.run
 
 
 def watch_growth(s: Scene) -> Memory:

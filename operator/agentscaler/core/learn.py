@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agentscaler.core.capacity import learn_capacity
 from agentscaler.core.fit import learn_kills
 from agentscaler.core.footprint import learn_footprint, watch_growth
 from agentscaler.core.memory import Memory, Sample, with_last_minutes
@@ -12,6 +13,7 @@ from agentscaler.core.pods import learn_start_up
 from agentscaler.core.policy import Policy
 from agentscaler.core.provider import watch_provider
 from agentscaler.core.replicas import note_needs, note_outage
+from agentscaler.core.routing import learn_routing
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Target
@@ -32,7 +34,7 @@ def look_around(policy: Policy, target: Target, seen: Observation, memory: Memor
         s = replace(s, memory=replace(s.memory, learned=learn(s)))
     # In this order: an order or the end of an outage makes past work void, and what follows `measure_work` reads it.
     notes = (_note_knowledge, learn_kills, count_ended, heed_orders, watch_provider, note_outage, measure_work)
-    for note in (*notes, watch_growth, note_needs):
+    for note in (*notes, watch_growth, learn_routing, learn_capacity, note_needs):
         s = replace(s, memory=note(s))
     return s
 
@@ -94,4 +96,10 @@ def restore(
         s = look_around(policy, replace(target, ready_replicas=ready, pods=()), past, memory, past.evaluated_at)
         memory = replace(with_last_minutes(stored, s.memory), decided_at=s.now, partial_since=s.memory.partial_since)
     needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
-    return replace(with_last_minutes(stored, memory), needs=needs, known_since=None, recalled_since=memory.known_since)
+    return replace(
+        with_last_minutes(stored, memory),
+        needs=needs,
+        measurement=None,
+        known_since=None,
+        recalled_since=memory.known_since,
+    )

@@ -12,14 +12,16 @@ from enum import Enum
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core import provider
+from agentscaler.core import provider, trials
 from agentscaler.core.behavior import allowed
+from agentscaler.core.capacity import consolidation_floor, worker_cap
 from agentscaler.core.drain import cut_runs, idle_pods
-from agentscaler.core.fit import fit
+from agentscaler.core.fit import fit, is_memory_fixed
 from agentscaler.core.objectives import budget_burns
 from agentscaler.core.observation import SignalName
 from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
+from agentscaler.core.routing import reached_replicas
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import window
 from agentscaler.core.settings import Knob, in_mebibytes, size_of
@@ -48,9 +50,9 @@ class Cause(Enum):
     SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {least} replicas would leave no headroom for recent peak load"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "the change is within the scaling tolerance"
     STILL_FITS = Reason.WITHIN_TOLERANCE, "the load still fits, and scale-out starts when almost all workers are busy"
-    RUNNING_RUNS = (
-        Reason.DRAINING,
-        "removing a busy pod would interrupt about {runs:.3g} runs (terminationGracePeriodSeconds is {grace:.0f})",
+    CONSOLIDATION = (
+        Reason.CONSOLIDATING,
+        "pods are removed in steps, and each step waits until runs are seen to keep their speed",
     )
     FAILING_PROVIDER = (
         Reason.HOLDING_DEPENDENCY,
@@ -63,6 +65,26 @@ class Cause(Enum):
         "Scale-out is limited because the model provider is returning HTTP 429. Raise your quota or reduce the load.",
     )
     FAILING_RUNS = Reason.HOLDING_ERRORS, "more runs fail than the error objective allows, so capacity is not reduced"
+    UNEVEN_LOAD = (
+        Reason.PINNED_CLIENTS,
+        "runs are queued at some pods while others are idle, so more pods would get no traffic",
+        "Scale-out is limited because some pods get no traffic. The UnevenLoad condition lists the remedies.",
+    )
+    SHARED_BOTTLENECK = (
+        Reason.SHARED_BOTTLENECK,
+        "more pods did not complete more runs, so a dependency that they share is the bottleneck",
+        (
+            "Scale-out is limited because more pods did not complete more runs. "
+            "Check the dependencies that all pods share, such as a database or the model provider."
+        ),
+    )
+    TRIAL = Reason.CAPACITY_TRIAL, "runs are slow, so the operator is testing whether more pods make them faster"
+    CEILING = Reason.CONCURRENCY_CEILING, "a pod only gets slower above {ceiling} concurrent runs"
+    RETEST = Reason.CAPACITY_TRIAL, "the operator is retesting the concurrency ceiling of {ceiling} with {most} workers"
+    RUNNING_RUNS = (
+        Reason.DRAINING,
+        "removing a busy pod would interrupt about {runs:.3g} runs (terminationGracePeriodSeconds is {grace:.0f})",
+    )
     UNKNOWN_DEMAND = Reason.HOLDING_UNKNOWN, "load metrics are missing or incomplete, so capacity is not reduced"
     UNKNOWN_BACKLOG = Reason.HOLDING_UNKNOWN, "the external demand metric is unavailable, so scale-in is blocked"
     UNKNOWN_TARGET = (
@@ -114,6 +136,14 @@ class Cause(Enum):
         Reason.MEMORY_PRESSURE,
         "memory use is above the objective, so the cache shrinks and no workers are added",
         "Memory use is above the objective. Raise the memory limit, lower the minimum cache size, or check for a leak.",
+    )
+    FIXED_MEMORY = (
+        Reason.MEMORY_PRESSURE,
+        "memory use is above the objective, but fewer workers would not lower it",
+        (
+            "Memory use is above the objective, but runs do not cause it, so fewer workers would not help. "
+            "Raise the container's memory limit or spec.objectives.memory.targetPercent, or check for a leak."
+        ),
     )
     PAUSED = Reason.PAUSED, "tuning is paused"
     SCHEDULE = (
@@ -175,6 +205,20 @@ def _nothing_less(s: Scene, cause: Cause, **numbers: object) -> Iterator[Limit]:
     yield Limit(cause, least=s.current.workers, knob=Knob.WORKERS, numbers=numbers)
 
 
+def consolidation(s: Scene) -> Iterator[Limit]:
+    """Remove pods in steps, because a pod may saturate at a concurrency that it has not had yet."""
+    yield Limit(Cause.CONSOLIDATION, least=consolidation_floor(s))
+
+
+def useless_pods(s: Scene) -> Iterator[Limit]:
+    """Do not keep pods that get no traffic or add no throughput, even while runs fail."""
+    if (reached := reached_replicas(s)) is not None:
+        yield Limit(Cause.UNEVEN_LOAD, most=reached, tells=True)
+    if (replicas := s.memory.capacity.bottleneck) is not None:
+        yield Limit(Cause.SHARED_BOTTLENECK, most=replicas, tells=True)
+        yield Limit(Cause.SHARED_BOTTLENECK, most=s.current.workers, knob=Knob.WORKERS)
+
+
 def running_runs(s: Scene) -> Iterator[Limit]:
     """Limit scale-in to the budget of interrupted runs. Removing a pod without runs costs nothing."""
     if each := cut_runs(s):
@@ -195,6 +239,16 @@ def failures(s: Scene) -> Iterator[Limit]:
         yield Limit(Cause.UNKNOWN_DEMAND, least=min(before, now))
     elif budget_burns(s):
         yield from _nothing_less(s, Cause.FAILING_RUNS)
+
+
+def saturation(s: Scene) -> Iterator[Limit]:
+    """Keep the pods of a trial, and cap workers at the concurrency ceiling, even while runs time out."""
+    capacity = s.memory.capacity
+    if capacity.trial is not None:
+        yield Limit(Cause.TRIAL, capacity.trial.replicas, trials.replica_cap(s, capacity.trial))
+    if s.policy.workers.mode is not Mode.OFF and (most := worker_cap(s)) is not None:
+        cause = Cause.RETEST if capacity.retesting else Cause.CEILING
+        yield Limit(cause, most=most, knob=Knob.WORKERS, numbers={"ceiling": capacity.ceiling})
 
 
 def unknown(s: Scene) -> Iterator[Limit]:
@@ -265,7 +319,8 @@ def memory(s: Scene) -> Iterator[Limit]:
         yield Limit(cause, most=fits, knob=Knob.WORKERS, numbers={"runs": max(fits, least)})
         yield Limit(Cause.LEAST_WORKERS, least=least, knob=Knob.WORKERS, tells=True)
     if excess := s.bytes_above_objective:
-        yield Limit(Cause.MEMORY_PRESSURE, most=s.current.workers, knob=Knob.WORKERS)
+        if not is_memory_fixed(s):
+            yield Limit(Cause.MEMORY_PRESSURE, most=s.current.workers, knob=Knob.WORKERS)
         if (held := s.value(SignalName.CACHE_BYTES)) is not None:
             yield Limit(Cause.MEMORY_PRESSURE, most=max(int(held - excess), 0), knob=Knob.CACHE)
 
@@ -290,8 +345,11 @@ def bounds(s: Scene) -> Iterator[Limit]:
 
 _SIZES = (Knob.REPLICAS, Knob.WORKERS, Knob.CACHE)
 GUARDS: tuple[Callable[[Scene], Iterator[Limit]], ...] = (
-    running_runs,
+    consolidation,
     failures,
+    useless_pods,
+    saturation,
+    running_runs,
     unknown,
     missing_pods,
     behavior,

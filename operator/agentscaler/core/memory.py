@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from agentscaler.core.measurement import Measurement
 from agentscaler.core.settings import Settings
 from agentscaler.core.values import replace
 
@@ -71,6 +72,21 @@ class Work:
     certain: bool
     """False where a part was not reported: then it is a lower bound, good for growing only."""
     at: float = 0.0
+    pods: float = 1.0
+    """The pods that reported these runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryResponse:
+    """How far the highest memory use moves between scrapes when the highest concurrency does, as decayed sums."""
+
+    samples: float = 0.0
+    run_squares: float = 0.0
+    byte_squares: float = 0.0
+    last: tuple[float, float, float] | None = None
+    """The previous sample: its time, the runs of the busiest pod, and the bytes of the largest one."""
+    peak_runs: float = 0.0
+    """The highest recent concurrency of any pod."""
 
 
 @dataclass(frozen=True)
@@ -88,6 +104,7 @@ class Learned:
     """What a run holds, as last learned, for while the load is too steady to tell it; 0 while it is not known."""
     memory_excess_bytes: float = 0.0
     """How far the worst pod stood above the line through memory: a slowly decaying maximum (the tail)."""
+    memory_response: MemoryResponse = MemoryResponse()
 
 
 @dataclass(frozen=True)
@@ -104,6 +121,67 @@ class PodLimit:
 
 
 @dataclass(frozen=True)
+class Trial:
+    """Pods that were added to a slow service to see whether they help."""
+
+    before: Measurement
+    replicas: int
+    started_at: float
+    ready_at: float = 0.0
+    best_goodput: float = 0.0
+    """The most successful runs per second that a pod delivered before this trial and those that led to it."""
+
+
+@dataclass(frozen=True)
+class Capacity:
+    """What the pods have been seen to deliver. A time or duration of 0 means none."""
+
+    image: str = ""
+    """The image of the agent that this was learned for."""
+    baseline_seconds: float = 0.0
+    """Mean time of a run that does not wait inside the agent."""
+    dispersion: float = 1.0
+    """The variance of measured run time, as a multiple of what steady random arrivals would cause."""
+    doubtful: bool = False
+    """Whether the service was overloaded before the baseline was known, so that the baseline may include waiting."""
+    proven_concurrency: float = 0.0
+    """The highest mean concurrency of a pod at which runs kept that speed."""
+    verified_at: float = 0.0
+    """Start of the last measurement in which runs kept that speed."""
+    ceiling: int | None = None
+    """The concurrency above which a pod only gets slower."""
+    latency_concurrency: float | None = None
+    """The mean concurrency that pods are sized for to meet the latency objective."""
+    bottleneck: int | None = None
+    """The replica count beyond which pods added no throughput, while that lasts."""
+    unreachable: bool = False
+    """Whether more pods were seen not to help a missed latency objective."""
+    trial: Trial | None = None
+    trial_at: float = 0.0
+    """The earliest time of the next trial for slow runs."""
+    latency_trial_at: float = 0.0
+    """The earliest time of the next trial for the latency objective."""
+    latency_pause: float = 0.0
+    retest_at: float = 0.0
+    retest_interval: float = 0.0
+    retesting: bool = False
+    """Whether the ceiling and the latency concurrency are relaxed, which lasts until runs get slow again."""
+
+
+@dataclass(frozen=True)
+class Routing:
+    """What is known about how the load balancer spreads runs."""
+
+    stranded_share: float = 0.0
+    """Of recent scrapes with a full pod next to idle workers, the share in which runs were queued."""
+    stuck: Sample | None = None
+    """Since when a long queue has stood next to idle pods, and its length at that time."""
+    uneven: bool = False
+    """Whether that has lasted too long to be chance."""
+    scraped_at: float = 0.0
+
+
+@dataclass(frozen=True)
 class Memory:
     """Carried from one decision to the next. It stands in status, but for the fields of `LAST_MINUTES`."""
 
@@ -115,6 +193,8 @@ class Memory:
     changes: tuple[Change, ...] = ()
     learned: Learned = Learned()
     pod_limit: PodLimit = PodLimit()
+    capacity: Capacity = Capacity()
+    routing: Routing = Routing()
     ended: Ended = Ended()
     cut_tokens: float = 0.0
     """Runs that scale-in may cut now."""
@@ -153,9 +233,21 @@ class Memory:
     """Since when pods have held more than their runs explain, and the bytes of a run once that is sure; else 0."""
     starting_pods: tuple[str, ...] = ()
     """Names of the pods that had never been ready at the last decision."""
+    measurement: Measurement | None = None
+    """The measurement of capacity that is in progress."""
 
 
-LAST_MINUTES = ("known_since", "recalled_since", "work", "peaks", "needs", "called_at", "grown", "starting_pods")
+LAST_MINUTES = (
+    "known_since",
+    "recalled_since",
+    "work",
+    "peaks",
+    "needs",
+    "called_at",
+    "grown",
+    "starting_pods",
+    "measurement",
+)
 """What a restart reads from Prometheus again, or begins anew."""
 
 

@@ -105,6 +105,8 @@ class Observation:
     """Run durations as (upper bound in seconds, share of runs at or below it), rising; empty when not known."""
     problems: tuple[tuple[str, str], ...] = ()
     """(reason, message) of what makes signals untrusted, for the condition MetricsAvailable; reasons are `Reason`s."""
+    rate_seconds: float = RATE_SECONDS
+    """The window of the shortest rates, which is longer than usual if Prometheus scrapes rarely."""
 
     def signal(self, name: SignalName) -> Signal:
         """The signal, or an Empty one."""

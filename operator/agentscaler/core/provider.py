@@ -55,6 +55,11 @@ def is_throttled(s: Scene) -> bool:
     return shares(s)[1] >= ILL_SHARE
 
 
+def is_failing(s: Scene) -> bool:
+    """Return whether calls to the provider are seen to fail. Failed runs alone do not show it: they may be timeouts."""
+    return s.memory.upstream_bad_since is not None or is_throttled(s)
+
+
 def refuses(s: Scene, seconds: float) -> bool:
     """Whether breakers have refused a good part of the runs for so long; where nobody counts, whether one is open."""
     refused, ended = s.value(SignalName.REJECTED_BREAKER_RATE), s.amount(SignalName.REQUEST_RATE_60)

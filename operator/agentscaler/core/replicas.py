@@ -12,10 +12,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator
 from math import ceil, exp, inf, sqrt
+from statistics import fmean
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core import provider
 from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
+from agentscaler.core.capacity import latency_concurrency
 from agentscaler.core.draft import Draft
 from agentscaler.core.footprint import GROWN, grown_run
 from agentscaler.core.limits import Cause, Limit
@@ -23,6 +25,7 @@ from agentscaler.core.memory import RECENT_SECONDS, Memory, Sample, Work
 from agentscaler.core.objectives import CAUTION, caution
 from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
+from agentscaler.core.routing import safe_concurrency
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.settings import Knob
 from agentscaler.core.values import replace
@@ -46,10 +49,10 @@ TURN_BAND, TURN_SECONDS = 0.5, 300.0
 def size_fleet(s: Scene, d: Draft) -> Draft:
     """Replicas for the work that is ahead, and the weak limits that keep them from following each need at once."""
     p, work, now, outside = s.policy.replicas, s.work, s.current.replicas, _external_replicas(s)
-    d = d.set("restart-from-size", Knob.REPLICAS, now, Reason.RESTARTED_FROM_SIZE, "spec.replicas names this size")
+    d = d.set("restart-from-size", Knob.REPLICAS, now, Reason.RESTARTED_FROM_SIZE, "spec.replicas was changed")
     idle = work is not None and work.certain and work.running + work.queued == 0
     if p.min == 0 and outside == 0 and (now == 0 or (idle and s.value(SignalName.REQUEST_RATE_600) == 0)):
-        why = "nothing runs, and the schedule allows no pods"
+        why = "the service is idle, and a schedule allows zero replicas"
         return replace(d, needed=0).set("rest", Knob.REPLICAS, 0, Reason.SCHEDULED, why)
     outside = outside or 0
     why = f"external demand needs {outside} replicas at {p.external_target or 0:g} each"
@@ -62,13 +65,25 @@ def size_fleet(s: Scene, d: Draft) -> Draft:
     asked = slots(s, work) * growth
     need, roomy = max(_replicas_for(max(asked, work.ahead), workers), outside), _replicas_for(asked, each)
     if need > outside or need == 1:
-        why = f"{work.running:.0f} runs and {work.queued:.0f} waiting need {need} replicas with {workers} workers each"
+        why = _explain_need(work, need, workers, max(asked, work.ahead))
     reason = Reason.BURST if work.surge else Reason.EXTERNAL_DEMAND if need == outside else Reason.DEMAND
+    if (for_latency := _latency_replicas(s)) > need:
+        need, reason = for_latency, Reason.LATENCY_OBJECTIVE
+        why = (
+            f"the latency objective needs {need} replicas with about {latency_concurrency(s):.2g} concurrent runs each"
+        )
     limits = [Limit(Cause.RARE_RUN, least=roomy, numbers={"runs": each}), *_steadied(s, max(need, roomy), each, work)]
-    fits = _with_reserve(s, work) * growth <= each * now and work.ahead <= workers * now and outside <= now
+    least_slots = max(_with_reserve(s, work), _for_separate_queues(s, work) / (1.0 + HPA_TOLERANCE))
+    fits = least_slots * growth <= each * now and work.ahead <= workers * now and max(outside, for_latency) <= now
     if fits and now and p.behavior is None:
         limits.append(Limit(Cause.STILL_FITS, most=now))
     return replace(d, needed=need, limits=tuple(limits)).set("plan", Knob.REPLICAS, need, reason, why)
+
+
+def _explain_need(work: Work, replicas: int, workers: int, slots_needed: float) -> str:
+    load = f"{work.running:.0f} running and {work.queued:.0f} queued runs"
+    total = f"{min(slots_needed, MOST_REPLICAS):.0f} with forecast and headroom"
+    return f"{load} ({total}) need {replicas} replicas with {workers} workers each"
 
 
 def _replicas_for(runs: float, each: float, least: int = 1) -> int:
@@ -83,7 +98,19 @@ def _external_replicas(s: Scene) -> int | None:
 
 def slots(s: Scene, work: Work) -> float:
     """Slots that the work of now asks for."""
-    return _with_spare(s, _with_reserve(s, work))
+    return max(_with_spare(s, _with_reserve(s, work)), _for_separate_queues(s, work))
+
+
+def _for_separate_queues(s: Scene, work: Work) -> float:
+    """Return the slots at which each pod keeps the queue-wait objective on its own, or 0 if the pods share a queue."""
+    concurrency = safe_concurrency(s, sized_for(s, s.current.workers))
+    return 0.0 if concurrency is None else work.lasting / concurrency * usual_runs(s, s.current.workers)
+
+
+def _latency_replicas(s: Scene) -> int:
+    """Return the replicas that the latency objective was seen to need for the current load, or 0."""
+    concurrency = latency_concurrency(s)
+    return _replicas_for(fmean(each.running for each in s.memory.work), concurrency) if concurrency else 0
 
 
 def _with_reserve(s: Scene, work: Work) -> float:
@@ -183,7 +210,7 @@ def note_needs(s: Scene) -> Memory:
     memory, work, longest = s.memory, s.work, max(RECENT_SECONDS, *_windows(s))
     if work is None:
         return memory
-    asked, size, peaks = slots(s, work), _external_replicas(s) or 0, _held(s, longest)
+    asked, size, peaks = slots(s, work), max(_external_replicas(s) or 0, _latency_replicas(s)), _held(s, longest)
     if s.knowledge is Knowledge.PARTIAL and peaks and asked < peaks[-1].value:
         return memory  # a lower bound is no smaller need
     if s.policy.replicas.behavior is not None:

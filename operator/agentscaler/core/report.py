@@ -6,9 +6,10 @@ from math import ceil
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
+from agentscaler.core.capacity import worker_cap
 from agentscaler.core.decision import Diagnosis, Step
 from agentscaler.core.draft import Draft
-from agentscaler.core.fit import fit
+from agentscaler.core.fit import fit, is_memory_fixed
 from agentscaler.core.limits import Cause
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Health, SignalName
@@ -18,9 +19,8 @@ from agentscaler.core.provider import hides_demand
 from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import unknown_zone
 from agentscaler.core.settings import Settings, describe, moved
+from agentscaler.core.trials import can_add_pods
 
-QUEUE_SHARE = 0.1
-"""Below this share of the latency, waiting is not what makes it long."""
 IDLE_SHARE = 0.4
 """Of the slots: with fewer runs the service is oversized."""
 QUIET = {
@@ -32,6 +32,7 @@ QUIET = {
     Diagnosis.WORKER_BOUND: "all workers are busy",
     Diagnosis.REPLICA_BOUND: "all workers of all replicas are busy",
     Diagnosis.DEPENDENCY_BOUND: "the model provider is failing or rate limiting",
+    Diagnosis.UNEVEN: "runs are queued at some pods while others are idle",
     Diagnosis.MEMORY_BOUND: "memory use is above the objective",
 }
 
@@ -45,10 +46,12 @@ def diagnose(s: Scene) -> Diagnosis:
         return Diagnosis.DEAD
     if work is None:
         return Diagnosis.UNKNOWN
-    if s.memory.replicas_before_outage and hides_demand(s):
+    if s.memory.capacity.bottleneck is not None or (s.memory.replicas_before_outage and hides_demand(s)):
         return Diagnosis.DEPENDENCY_BOUND
+    if s.memory.routing.uneven:
+        return Diagnosis.UNEVEN
     if work.surge:
-        more = min(fit(s, surely=True) or 0, s.policy.workers.max) > workers
+        more = min(fit(s, surely=True) or 0, s.policy.workers.max, worker_cap(s) or s.policy.workers.max) > workers
         return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
     if work.running == 0 and s.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
         return Diagnosis.IDLE
@@ -57,7 +60,8 @@ def diagnose(s: Scene) -> Diagnosis:
 
 def conditions(s: Scene, d: Draft, memory: Memory) -> tuple[Condition, ...]:
     """The conditions that follow from the decision alone. Messages hold no number that drifts."""
-    found = (_scaling_active(s, d), _metrics_available(s), _scaling_limited(s, d, memory), _objective_unreachable(s))
+    found: tuple[Condition, ...] = (_scaling_active(s, d), _metrics_available(s), _scaling_limited(s, d, memory))
+    found += (_objective_unreachable(s), _uneven_load(s))
     if late := late_pod(s):
         why = f"Requested pods are not becoming ready ({late.problem_kind}). Run `kubectl describe pod` for details."
         return *found, Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
@@ -67,8 +71,13 @@ def conditions(s: Scene, d: Draft, memory: Memory) -> tuple[Condition, ...]:
 
 def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
     kind = ConditionType.SCALING_LIMITED
-    if memory.open_order is not None or s.bytes_above_objective:
-        cause = Cause.MEMORY_PRESSURE if memory.open_order is None else Cause.NAMED_SIZE
+    lasting = (
+        (memory.open_order is not None, Cause.NAMED_SIZE),
+        (memory.capacity.bottleneck is not None, Cause.SHARED_BOTTLENECK),
+        (s.bytes_above_objective and is_memory_fixed(s), Cause.FIXED_MEMORY),
+        (s.bytes_above_objective, Cause.MEMORY_PRESSURE),
+    )
+    if cause := next((cause for applies, cause in lasting if applies), None):
         return Condition(kind, True, cause.reason, cause.steady_words)
     if told := [limit for limit in d.limiting if limit.tells]:
         return Condition(kind, True, told[-1].cause.reason, told[-1].condition)
@@ -128,15 +137,35 @@ def _metrics_available(s: Scene) -> Condition:
 
 
 def _objective_unreachable(s: Scene) -> Condition:
-    kind, objective = ConditionType.OBJECTIVE_UNREACHABLE, s.policy.objectives.latency
-    latency, wait = s.amount(SignalName.LATENCY), s.value(SignalName.QUEUE_WAIT)
-    if objective and latency > objective.target_seconds and wait is not None and wait < QUEUE_SHARE * latency:
+    kind, objective, capacity = ConditionType.OBJECTIVE_UNREACHABLE, s.policy.objectives.latency, s.memory.capacity
+    if objective is None or s.amount(SignalName.LATENCY) <= objective.target_seconds:
+        return Condition(kind, False, Reason.REACHABLE, "No latency objective is known to be out of reach.")
+    if capacity.unreachable:
         why = (
-            "the runs themselves take longer than objectives.latency allows; "
-            "no capacity mends that: make runs shorter or the objective longer"
+            "Runs take longer than spec.objectives.latency allows, and more pods did not make them faster. "
+            "Make the runs faster, or relax the objective."
         )
         return Condition(kind, True, Reason.SERVICE_TIME, why)
-    return Condition(kind, False, Reason.REACHABLE, "no latency objective is broken by the service time alone")
+    if capacity.trial is None and not can_add_pods(s, s.current.replicas):
+        why = (
+            "The latency objective is missed, and the operator cannot add pods to test whether that helps. "
+            "Check spec.tuning.replicas.max, the mode, pauses and the Conflict condition."
+        )
+        return Condition(kind, None, Reason.NOT_TESTED, why)
+    return Condition(kind, False, Reason.REACHABLE, "No latency objective is known to be out of reach.")
+
+
+def _uneven_load(s: Scene) -> Condition:
+    kind = ConditionType.UNEVEN_LOAD
+    if s.memory.routing.uneven:
+        why = (
+            "Runs stay queued at some pods while other pods are idle, so more pods would not help. "
+            "Clients probably keep their connections, or the Service has session affinity. "
+            "Limit the lifetime of client connections, turn session affinity off, "
+            "or use a load balancer that balances requests instead of connections."
+        )
+        return Condition(kind, True, Reason.PINNED_CLIENTS, why)
+    return Condition(kind, False, Reason.BALANCED, "No long queue has been seen next to idle pods.")
 
 
 def reason_and_summary(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> tuple[Reason, str]:
@@ -166,6 +195,7 @@ def _what_holds(s: Scene, d: Draft, diagnosis: Diagnosis) -> Reason:
         (s.target.conflict, Reason.HOLDING_CONFLICT),
         (s.live.replicas == 0, Reason.SCALED_TO_ZERO),
         (s.is_blind, Reason.HOLDING_UNKNOWN),
+        (s.memory.capacity.bottleneck is not None, Reason.SHARED_BOTTLENECK),
         (diagnosis is Diagnosis.DEPENDENCY_BOUND, Reason.HOLDING_DEPENDENCY),
     )
     return next((reason for fits, reason in holds if fits), d.kept[0].reason if d.kept else Reason.STEADY)

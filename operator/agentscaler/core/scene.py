@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
+from math import inf
 
 from agentscaler.core.memory import Memory, Work
 from agentscaler.core.observation import Observation, SignalName
@@ -76,6 +77,23 @@ class Scene:
     def known_for_seconds(self) -> float:
         """For how long signals have been known without a break."""
         return 0.0 if self.memory.known_since is None else self.now - self.memory.known_since
+
+    @property
+    def wait_target_seconds(self) -> float:
+        """The longest acceptable wait in the queue, which is 5 s without an objective."""
+        objective = self.policy.objectives.queue_wait
+        return objective.target_seconds if objective else 5.0
+
+    @property
+    def duration_variance(self) -> float:
+        """The relative variance of run durations, from the mean and median of a log-normal fit; 1 if unknown."""
+        mean, low, below = self.value(SignalName.SERVICE_TIME), 0.0, 0.0
+        for high, share in self.observation.service_buckets if mean else ():
+            if share >= 0.5 and 0 < high < inf:
+                skew = (mean or 0.0) / (low + (high - low) * (0.5 - below) / (share - below))
+                return max(skew * skew - 1.0, 0.0)
+            low, below = high, share
+        return 1.0
 
     @property
     def workers_in_force(self) -> int:

@@ -20,14 +20,14 @@ SURGE_GROWTH = 3.0
 
 def measure_work(s: Scene) -> Memory:
     """Take in the work of this scrape."""
-    seen, at, wait = s.observation, s.scraped_at, s.policy.objectives.queue_wait
+    seen, at = s.observation, s.scraped_at
     running, ending = seen.at_least(SignalName.IN_FLIGHT), s.amount(SignalName.REQUEST_RATE_60)
     if running is None:
         return s.memory
     # Runs that a full service turned away within the time of a run are work, too, and come again.
     refused = min(s.amount(SignalName.REJECTED_RATE), ending) * s.amount(SignalName.SERVICE_TIME)
     queued, service = (seen.at_least(SignalName.QUEUE_DEPTH) or 0.0) + refused, s.value(SignalName.SERVICE_TIME) or inf
-    there, in_time = running + queued, (wait.target_seconds if wait else 5.0) * ending
+    there, in_time = running + queued, s.wait_target_seconds * ending
     past = [each for each in s.memory.work if at - RATE_SECONDS - GROWTH_SECONDS < each.at < at]
     counts = [*(Sample(each.at, each.running + each.queued) for each in past), Sample(at, there)]
     recent = [each.value for each in counts[:-1] if at - each.at < MEAN_SECONDS]
@@ -45,7 +45,8 @@ def measure_work(s: Scene) -> Memory:
         lasting = min(lasting, max(ending + _growth(counts, RATE_SECONDS), 0.0) * service)
         lasting = lasting if surged else max(lasting, _lasting(recent, running + in_time))
     ahead = max(lasting, ahead)  # in this order: out of absurd numbers `ahead` may be none
-    work = Work(running, queued, lasting, ahead, surge, s.knowledge is Knowledge.KNOWN, at)
+    pods = s.value(SignalName.PODS_REPORTING) or float(s.serving_pods)
+    work = Work(running, queued, lasting, ahead, surge, s.knowledge is Knowledge.KNOWN, at, pods)
     return replace(s.memory, work=(*past, work))
 
 

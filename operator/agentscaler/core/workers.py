@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
+from agentscaler.core.capacity import worker_cap
 from agentscaler.core.draft import Draft
 from agentscaler.core.fit import fit, fit_beside_a_rare_run
 from agentscaler.core.observation import RATE_SECONDS, SignalName
@@ -25,10 +26,11 @@ def size_pods(s: Scene, d: Draft) -> Draft:
     if p.mode is Mode.OFF:
         return d
     if d.settings.workers is None and not s.is_paused and (start := p.initial or s.workers_in_force):
-        d = d.set("first", Knob.WORKERS, min(max(start, p.min), p.max), Reason.INITIAL, "the start value")
+        d = d.set("first", Knob.WORKERS, min(max(start, p.min), p.max), Reason.INITIAL, "initial value")
     now, fits = d.settings.workers, fit(s, surely=True)
     if work is None or fits is None or now is None:
         return d
+    fits = min(fits, worker_cap(s) or fits)
     fits, worth = min(max(fits, p.min), p.max), WORTH_A_RESTART if s.target.restart_delivery else WORTH_A_CHANGE
     shows_in = s.value(SignalName.SERVICE_TIME) if sized_for(s, now) == now else None  # once pods have the last step
     pause = 0.0 if work.surge else min(shows_in or RATE_SECONDS, RATE_SECONDS)
@@ -36,7 +38,7 @@ def size_pods(s: Scene, d: Draft) -> Draft:
     may_grow = s.scraped_at > s.memory.tuned_at + pause and not unsure
     step = max(int((SURGE_STEP if work.surge else STEP) * now), now + 1) if may_grow else now
     wanted = min(fits, step) if p.mode is Mode.AUTO else fits  # advice does not wait for what is not done
-    why = f"{fits} runs fit into a pod"
+    why = f"a pod has room for {fits} concurrent runs"
     return d.set("plan", Knob.WORKERS, wanted, Reason.ECONOMY, why) if fits >= worth * now else d
 
 
@@ -45,7 +47,7 @@ def sized_for(s: Scene, workers: int | None) -> int:
     p, reported = s.policy.workers, s.value(SignalName.WORKER_LIMIT)
     fixed = p.mode is Mode.OFF or (p.mode is Mode.RECOMMEND and s.policy.replicas.mode is Mode.AUTO)
     found = (None if fixed else workers) or s.workers_in_force or p.initial or DEFAULT_WORKERS
-    return max(min(found, int(reported or found)), 1)
+    return max(min(found, int(reported or found), worker_cap(s) or found), 1)
 
 
 def usual_runs(s: Scene, workers: int | None) -> int:

@@ -79,7 +79,7 @@ def _drop(plain: dict[str, Any], place: tuple[int | str, ...]) -> None:
     part = plain[str(name)]
     if isinstance(part, list) and inner:
         del part[int(inner[0])]
-    elif name == "learned" and isinstance(part, dict) and inner and inner[0] in part:
+    elif name in {"learned", "capacity"} and isinstance(part, dict) and inner and inner[0] in part:
         del part[inner[0]]
     else:
         del plain[str(name)]

@@ -69,6 +69,7 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
         "records": old.get("records"),
         "signals": _signals(inputs.observation) if decision is not None else old.get("signals"),
         "memory": _memory(outcome, fingerprint) if decision is not None else old.get("memory"),
+        "capacity": _capacity(outcome) if decision is not None else old.get("capacity"),
         "effective": inputs.effective,
         "lastRestartTime": _restart_time(inputs, outcome),
     }
@@ -109,6 +110,11 @@ def _decides(inputs: Inputs, outcome: Outcome) -> Decision | None:
     return None if status_conditions.nothing_done(inputs, outcome) else inputs.decision
 
 
+def _capacity(outcome: Outcome) -> dict[str, int]:
+    ceiling = outcome.memory.capacity.ceiling
+    return {} if ceiling is None else {"concurrencyCeiling": ceiling}
+
+
 def _memory(outcome: Outcome, fingerprint: str) -> dict[str, Any]:
     """Build the part of `status.memory` with the user's requests and the fingerprint of the applied template."""
     return {"core": stored_memory.orders(outcome.memory)} | ({"template": fingerprint} if fingerprint else {})
@@ -133,6 +139,7 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
                 "replicas",
                 "readyReplicas",
                 "selector",
+                "capacity",
                 "gate",
                 "settings",
                 "recommended",

@@ -21,6 +21,7 @@ _TOLD = {
     ConditionType.CONFLICT: "True",
     ConditionType.METRICS_AVAILABLE: "False",
     ConditionType.OBJECTIVE_UNREACHABLE: "True",
+    ConditionType.UNEVEN_LOAD: "True",
 }
 
 

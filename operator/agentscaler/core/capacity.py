@@ -1,0 +1,240 @@
+"""How much concurrency a pod can serve, learned from what pods have been seen to deliver.
+
+Invariant: pods are only packed one step beyond the concurrency at which runs have been seen to keep their speed.
+
+Each measurement is compared with the baseline run time. If runs are as fast as usual, their concurrency is proven. If
+they are slow, or the latency objective is missed, `trials.py` finds out whether more pods help. The limits that a trial
+finds are retested from time to time, because the agent may have changed or the trial may have been misled.
+"""
+
+from __future__ import annotations
+
+from math import ceil, log, sqrt
+from statistics import fmean
+
+from agentscaler.core import provider, trials
+from agentscaler.core.measurement import Measurement
+from agentscaler.core.memory import RECENT_SECONDS, Capacity, Lateness, Memory
+from agentscaler.core.observation import RATE_SECONDS, SignalName
+from agentscaler.core.policy import Mode
+from agentscaler.core.scene import Knowledge, Scene
+from agentscaler.core.trials import FIRST_RETEST_SECONDS, SLOW
+from agentscaler.core.values import replace
+
+CONSOLIDATION_STEP = 1.3
+"""Factor by which scale-in may raise the concurrency of a pod beyond what is proven. A larger step consolidates sooner,
+but overloads a pod with an unknown ceiling more before that is noticed."""
+LIGHT_LOAD = 0.8
+"""Below this share of the proven concurrency, run time does not depend on load, so the baseline follows it."""
+MOST_DISPERSION = 25.0
+"""One measurement counts for at most this multiple of the expected variance, so that a recovery is not taken for it."""
+RETEST_BACKOFF, LONGEST_RETEST_INTERVAL_SECONDS = 4.0, 86400.0
+"""Each retest that confirms the limits multiplies the time until the next one, because a retest slows runs down."""
+RETEST_WORKERS, RETEST_EXTRA_WORKERS = 1.5, 3
+"""A retest allows this multiple of the ceiling plus this many workers, so that the mean concurrency can exceed the
+ceiling despite headroom. The gate queues the rest, which bounds the slowdown."""
+
+
+def learn_capacity(s: Scene) -> Memory:
+    """Extend the current measurement, and draw conclusions from it once it is conclusive."""
+    capacity, sample = _schedule_retest(s, _note_image(s)), _sample(s)
+    if capacity.trial is not None and trials.is_abandoned(s, capacity.trial):
+        capacity = trials.abandon(s, capacity)
+    elif capacity.trial is not None and not trials.has_settled(s, capacity.trial):
+        capacity, sample = trials.note_readiness(s, capacity), None
+    capacity = capacity if capacity.baseline_seconds else _first_impression(s, capacity, sample)
+    if sample is None:
+        return replace(s.memory, capacity=capacity, measurement=None)
+    measured = s.memory.measurement.extended(sample, s.elapsed) if s.memory.measurement else sample
+    capacity, judged = _note_dispersion(s, capacity, measured), None
+    if trials.is_long_enough(measured, capacity.baseline_seconds):
+        trial = capacity.trial
+        judged = trials.judge(s, capacity, trial, measured) if trial else _judge(s, capacity, measured)
+    if judged is None:
+        return replace(s.memory, capacity=capacity, measurement=measured)
+    memory = replace(s.memory, capacity=judged, measurement=None)
+    if judged.ceiling is not None and capacity.trial is not None and judged.ceiling != capacity.ceiling:
+        # Runs were late because capacity was misjudged, which is no reason for more headroom.
+        return replace(memory, learned=replace(memory.learned, lateness=Lateness()))
+    return memory
+
+
+def worker_cap(s: Scene) -> int | None:
+    """Return the most workers that the concurrency ceiling allows now, or None if there is no ceiling."""
+    ceiling = s.memory.capacity.ceiling
+    if ceiling is None or not s.memory.capacity.retesting:
+        return ceiling
+    return ceil(RETEST_WORKERS * max(ceiling, s.memory.capacity.proven_concurrency)) + RETEST_EXTRA_WORKERS
+
+
+def latency_concurrency(s: Scene) -> float | None:
+    """Return the concurrency per pod that the latency objective allows now, or None if it sets no limit."""
+    capacity = s.memory.capacity
+    return None if capacity.retesting or s.policy.objectives.latency is None else capacity.latency_concurrency
+
+
+def consolidation_floor(s: Scene) -> int:
+    """Return the fewest replicas that scale-in may leave before the next measurement."""
+    capacity, replicas = s.memory.capacity, min(s.current.replicas, s.serving_pods)  # other pods serve nothing yet
+    if s.work is None or s.policy.replicas.mode is not Mode.AUTO or s.value(SignalName.REQUEST_RATE_600) == 0:
+        return 0  # nothing can be measured, or the steps would never be taken
+    if capacity.ceiling is not None and not capacity.retesting:
+        return 0
+    running, proven = fmean(each.running for each in s.memory.work), max(capacity.proven_concurrency, 1.0)
+    running = min(running, max(s.work.lasting, s.work.running))  # load that has left needs no pods
+    scaled_in_at = max((change.at for change in s.memory.changes if change.amount < 0), default=0.0)
+    if capacity.verified_at > scaled_in_at:
+        return min(ceil(running / (CONSOLIDATION_STEP * proven)), replicas - 1)
+    return min(ceil(running / proven), replicas)
+
+
+def _sample(s: Scene) -> Measurement | None:
+    """Return the last minute as a measurement, or None if it says nothing about the pods' capacity."""
+    throughput, work = s.value(SignalName.REQUEST_RATE_60), s.memory.work
+    trusted = s.known_for_seconds >= s.observation.rate_seconds and not s.is_blind
+    if not trusted or provider.is_failing(s):
+        return None
+    if s.knowledge is not Knowledge.KNOWN or throughput is None:
+        return s.memory.measurement  # a pod that is starting or terminating is not scraped for a moment
+    # The rate covers a minute, so the gauges are averaged over the same minute.
+    minute = [each for each in work if work[-1].at - each.at < RATE_SECONDS]
+    first = minute[0] if len(minute) > 1 else work[0]
+    return Measurement(
+        started_at=s.now - RATE_SECONDS,
+        seconds=RATE_SECONDS,
+        pods=fmean(each.pods for each in minute),
+        running=fmean(each.running for each in minute),
+        queued=fmean(each.queued for each in minute),
+        throughput=throughput,
+        growth=(work[-1].running - first.running) / max(work[-1].at - first.at, 1.0),
+        error_ratio=min(s.amount(SignalName.ERROR_RATIO), 1.0),
+        latency_seconds=s.amount(SignalName.LATENCY),
+        rate_seconds=s.observation.rate_seconds,
+    )
+
+
+def _first_impression(s: Scene, capacity: Capacity, sample: Measurement | None) -> Capacity:
+    """Take the first baseline, and trust the concurrency that the service was found with unless it is overloaded."""
+    overloaded = (s.work is not None and s.work.surge) or (sample is not None and trials.has_backlog(s, sample))
+    if overloaded:
+        capacity = replace(capacity, doubtful=True, proven_concurrency=0.0)
+    if sample is None or not sample.running:
+        return capacity
+    if not capacity.doubtful:
+        capacity = replace(capacity, proven_concurrency=capacity.proven_concurrency or sample.concurrency)
+    # In a service that has just started, only the short runs have ended.
+    representative = capacity.doubtful or s.known_for_seconds >= trials.TURNOVERS * sample.run_seconds
+    if not sample.throughput or not representative:
+        return capacity
+    # The mean of the ended runs is more precise. If it disagrees, the agent's metrics do not count the same runs.
+    ended, noise = s.value(SignalName.SERVICE_TIME) or sample.run_seconds, sample.noise(capacity.dispersion)
+    agrees = capacity.doubtful or sample.run_seconds / noise < ended < sample.run_seconds * noise
+    return replace(capacity, baseline_seconds=ended if agrees else sample.run_seconds)
+
+
+def _note_dispersion(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
+    """Learn how much bursts and uneven runs scatter the measurements."""
+    mean = s.value(SignalName.SERVICE_TIME)
+    if capacity.trial is not None or not mean:
+        return capacity
+    seen, usual = capacity.dispersion, min(capacity.baseline_seconds, mean)
+    if 0 < measured.run_seconds < usual:  # only low values count, because saturation cannot cause them
+        seen = log(measured.run_seconds / usual) ** 2 / measured.variance
+    seen = min(max(seen, s.duration_variance), MOST_DISPERSION)
+    return replace(capacity, dispersion=capacity.dispersion + (seen - capacity.dispersion) * s.elapsed / RECENT_SECONDS)
+
+
+def _judge(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity | None:
+    """Compare a measurement with the baseline. Return None if more samples are needed."""
+    if not (measured.running and measured.throughput and capacity.baseline_seconds):
+        return capacity
+    if capacity.doubtful:
+        # A baseline that is too high corrects itself under lighter load. One that is too low would keep pods forever.
+        baseline = max(capacity.baseline_seconds, measured.run_seconds)
+        capacity = replace(capacity, doubtful=False, baseline_seconds=baseline)
+        return trials.begin(s, capacity, measured) or capacity
+    slowdown, noise = measured.run_seconds / capacity.baseline_seconds, measured.noise(capacity.dispersion)
+    overdue, missed = trials.is_overdue(measured, capacity), trials.misses_latency(s, measured)
+    if slowdown >= SLOW * (sqrt(noise) if overdue else noise):
+        return _respond_to_slowdown(s, capacity, measured)
+    if missed and capacity.retesting and capacity.latency_concurrency is not None:
+        return _end_retest(s, capacity)
+    if missed and s.now >= capacity.latency_trial_at and (begun := trials.begin(s, capacity, measured)):
+        return begun
+    if slowdown < (SLOW if overdue else SLOW / noise):
+        return _prove(s, capacity, measured)
+    return capacity if overdue else None
+
+
+def _respond_to_slowdown(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
+    """Test for saturation, unless the pods have served this concurrency at full speed before."""
+    if capacity.retesting:
+        ceiling = capacity.ceiling and max(
+            capacity.ceiling, trials.ceiling_of(measured, capacity.baseline_seconds, 0.0)
+        )
+        return _end_retest(s, replace(capacity, ceiling=ceiling))
+    # Pods that are full cannot show a higher concurrency: their excess is in the queue.
+    backlog = trials.has_backlog(s, measured)
+    proven = capacity.proven_concurrency * (LIGHT_LOAD if backlog else 1.0)
+    if measured.concurrency <= proven or (capacity.bottleneck is not None and not backlog):
+        return trials.accept(capacity, measured)
+    return (s.now >= capacity.trial_at and trials.begin(s, capacity, measured)) or capacity
+
+
+def _prove(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
+    """Record that runs keep their speed at this concurrency, and drop the limits that this disproves."""
+    baseline, proven, concurrency = capacity.baseline_seconds, capacity.proven_concurrency, measured.concurrency
+    if concurrency <= LIGHT_LOAD * proven:
+        baseline += (measured.run_seconds - baseline) * min(measured.seconds / RECENT_SECONDS / 2, 1.0)
+    # The runs that ended in the last ten minutes have to confirm that runs are faster now.
+    faster = max(measured.run_seconds, s.value(SignalName.SERVICE_TIME) or baseline)
+    baseline = faster if faster * sqrt(measured.noise(capacity.dispersion)) < baseline else baseline
+    ceiling, allowed = capacity.ceiling, capacity.latency_concurrency
+    return replace(
+        capacity,
+        baseline_seconds=baseline,
+        proven_concurrency=max(proven, concurrency),
+        verified_at=measured.started_at,
+        ceiling=None if ceiling and concurrency > CONSOLIDATION_STEP * ceiling else ceiling,
+        latency_concurrency=None if allowed and concurrency > CONSOLIDATION_STEP * allowed else allowed,
+        bottleneck=None,
+        unreachable=capacity.unreachable and (trials.misses_latency(s, measured) or s.now < capacity.latency_trial_at),
+    )
+
+
+def _note_image(s: Scene) -> Capacity:
+    """Keep the limits for a new image, which probably has them too, but retest them at once."""
+    capacity, image = s.memory.capacity, s.target.image
+    if not image or image == capacity.image:
+        return capacity
+    if not capacity.image:
+        return replace(capacity, image=image)
+    return Capacity(
+        image=image,
+        baseline_seconds=capacity.baseline_seconds,
+        ceiling=capacity.ceiling,
+        latency_concurrency=capacity.latency_concurrency,
+    )
+
+
+def _schedule_retest(s: Scene, capacity: Capacity) -> Capacity:
+    """Start a retest when it is due and the service is calm. It ends by itself once no limit is left."""
+    if capacity.ceiling is None and capacity.latency_concurrency is None:
+        return replace(capacity, retesting=False) if capacity.retesting else capacity
+    calm = s.work is not None and s.work.certain and not s.work.surge and not s.target.rolling_out
+    busy = capacity.retesting or capacity.trial is not None or capacity.bottleneck is not None
+    return replace(capacity, retesting=True) if s.now >= capacity.retest_at and calm and not busy else capacity
+
+
+def _end_retest(s: Scene, capacity: Capacity) -> Capacity:
+    interval = min(RETEST_BACKOFF * (capacity.retest_interval or FIRST_RETEST_SECONDS), LONGEST_RETEST_INTERVAL_SECONDS)
+    # The restored limits get time to work before a slowdown starts a trial.
+    trial_at = s.now + s.memory.learned.start_up_seconds + 3 * RATE_SECONDS
+    return replace(
+        capacity,
+        retesting=False,
+        retest_at=s.now + interval,
+        retest_interval=interval,
+        trial_at=trial_at,
+        latency_trial_at=max(capacity.latency_trial_at, trial_at + s.policy.window_seconds),
+    )

@@ -1,0 +1,80 @@
+"""What the pods deliver: concurrency, throughput and run time, averaged over a period.
+
+Run time follows from Little's law (runs in flight divided by runs completed per second). Unlike a duration histogram,
+it shows a slowdown before the slow runs end.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from math import sqrt
+
+from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS
+
+SCRAPES_PER_RATE = 4
+"""The window of a rate holds about this many scrapes, each an independent sample of the runs in flight."""
+
+
+@dataclass(frozen=True)
+class Measurement:
+    """Time-weighted means over a period."""
+
+    started_at: float
+    seconds: float
+    pods: float
+    running: float
+    queued: float
+    throughput: float
+    """Runs completed per second, including failed ones."""
+    growth: float = 0.0
+    """Change of the runs in flight per second."""
+    error_ratio: float = 0.0
+    latency_seconds: float = 0.0
+    """The quantile of the latency objective, or 0 without one."""
+    rate_seconds: float = RATE_SECONDS
+
+    def extended(self, sample: Measurement, seconds: float) -> Measurement:
+        """Return this measurement, extended by a sample that stands for the next `seconds`."""
+        weight = seconds / (self.seconds + seconds)
+        means = {name: old + weight * (getattr(sample, name) - old) for name, old in vars(self).items()}
+        return Measurement(**means | {"started_at": self.started_at, "seconds": self.seconds + seconds})
+
+    @property
+    def completed(self) -> float:
+        """The number of runs that ended in the period."""
+        return self.throughput * self.seconds
+
+    @property
+    def goodput(self) -> float:
+        """Successful runs per second."""
+        return self.throughput * (1.0 - self.error_ratio)
+
+    @property
+    def concurrency(self) -> float:
+        """Runs in flight per pod."""
+        return self.running / max(self.pods, 1.0)
+
+    @property
+    def pod_throughput(self) -> float:
+        """Runs completed per second and pod."""
+        return self.throughput / max(self.pods, 1.0)
+
+    @property
+    def pod_goodput(self) -> float:
+        """Successful runs per second and pod."""
+        return self.goodput / max(self.pods, 1.0)
+
+    @property
+    def run_seconds(self) -> float:
+        """Mean time of a run inside the agent. Counting growth as throughput keeps a load spike from looking slow."""
+        return self.running / max(self.throughput + max(self.growth, 0.0), 1.0 / max(self.seconds, RATE_SECONDS))
+
+    @property
+    def variance(self) -> float:
+        """The relative variance of `run_seconds` that steady random arrivals cause."""
+        samples = self.running * self.seconds * SCRAPES_PER_RATE / max(self.rate_seconds, RATE_SECONDS)
+        return 1.0 / max(self.completed, 1.0) + 1.0 / max(samples, 1.0)
+
+    def noise(self, dispersion: float) -> float:
+        """Return the factor by which `run_seconds` can be off by chance, if its variance is `dispersion` times that."""
+        return 1.0 + BY_CHANCE * sqrt(max(dispersion, 1.0) * self.variance)

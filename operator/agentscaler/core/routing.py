@@ -1,0 +1,95 @@
+"""How the load balancer spreads runs over the pods, learned from where runs wait.
+
+With one shared queue, or least-loaded routing, a run waits only if every worker is busy. A Kubernetes Service picks a
+pod at random, so runs wait at one pod while others have idle workers, and each pod needs headroom of its own. Clients
+that keep their connections may not reach new pods at all, and then more pods do not help.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from math import ceil, exp, log
+
+from agentscaler.core.memory import Memory, Routing, Sample
+from agentscaler.core.objectives import caution
+from agentscaler.core.observation import SignalName
+from agentscaler.core.scene import Scene
+from agentscaler.core.values import replace
+
+EVIDENCE_WEIGHT, SEPARATE_QUEUES = 0.1, 0.3
+"""Weight of one scrape that shows a full pod next to idle workers, and the share of such scrapes with a queue from
+which each pod is taken to have its own queue. Four scrapes suffice; a stray one during a scale-out does not."""
+EVIDENCE_HALF_LIFE_SECONDS = 14400.0
+"""That share also fades with time, because pods with enough headroom are never full under better load balancing."""
+IDLE_SHARE = 0.1
+"""Share of all workers that must be idle for a queue to count as evidence: pods are scraped at different times."""
+PEAK_ALLOWANCE = 4.0
+"""Multiple of the allowed late runs that pods are sized for at the peak of the load. Scale-in stabilization keeps the
+pods of that peak, so far fewer runs are late on average."""
+MOST_CAUTION = 3.0
+"""Late runs divide the allowance by the square of the learned caution, up to this one. Beyond it, bursts cause them."""
+LEAST_UTILIZATION = 0.25
+"""Share of its workers that a pod is sized to keep busy at least. With very few workers and long runs, no affordable
+number of pods keeps the objective behind random routing."""
+UNEVEN_SECONDS = 120.0
+"""Load is uneven once a long queue has not shrunk for this long, plus two run times, next to a pod's idle workers."""
+
+
+def learn_routing(s: Scene) -> Memory:
+    """Take in whether runs wait while workers are idle."""
+    work, old, workers = s.work, s.memory.routing, s.amount(SignalName.WORKER_LIMIT)
+    if work is None or not work.certain or work.at == old.scraped_at:
+        return s.memory
+    slots = workers * min(work.pods, s.target.ready_replicas)
+    idle, stranded = slots - work.running, old.stranded_share * 0.5 ** (s.elapsed / EVIDENCE_HALF_LIFE_SECONDS)
+    settled = all(each.pods == work.pods for each in s.memory.work[-2:]) and workers == s.workers_in_force
+    if settled and idle >= max(IDLE_SHARE * slots, 1.0) and s.amount(SignalName.IN_FLIGHT_MAX) >= workers:
+        stranded += EVIDENCE_WEIGHT * ((work.queued >= 1) - stranded)
+    since = old.stuck
+    if not workers or idle < workers or not work.surge or work.queued < max(workers / 2, work.running / 4):
+        since = None
+    elif since is None or (work.queued < since.value / 2 and not old.uneven):
+        since = Sample(s.now, work.queued)
+    patience = UNEVEN_SECONDS + 2 * s.amount(SignalName.SERVICE_TIME)
+    uneven = since is not None and (old.uneven or s.now - since.at >= patience)
+    return replace(s.memory, routing=Routing(stranded, since, uneven, work.at))
+
+
+def has_separate_queues(s: Scene) -> bool:
+    """Return whether runs have been seen to wait at one pod while others had idle workers."""
+    return s.memory.routing.stranded_share >= SEPARATE_QUEUES
+
+
+def safe_concurrency(s: Scene, workers: int) -> float | None:
+    """Return the mean concurrency at which a pod keeps the queue-wait objective, or None if pods share a queue."""
+    objective = s.policy.objectives.queue_wait
+    run_seconds = s.value(SignalName.SERVICE_TIME)
+    if objective is None or not run_seconds or not has_separate_queues(s):
+        return None
+    late = min(max(PEAK_ALLOWANCE * (1.0 - objective.quantile) / min(caution(s), MOST_CAUTION) ** 2, 1e-6), 0.5)
+    # The formula assumes exponential durations. Waits scale with their variance (Allen-Cunneen approximation).
+    patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + s.duration_variance), 1e-3), 1e3)
+    # Rounding makes the result cacheable, and keeps noise from moving it.
+    return _erlang_load(workers, round(log(patience), 1), round(log(late), 1))
+
+
+def reached_replicas(s: Scene) -> int | None:
+    """Return the pods that get traffic plus spares for clients that reconnect, or None unless the load is uneven."""
+    if not s.memory.routing.uneven or s.work is None:
+        return None
+    busy = ceil(s.work.running / max(s.amount(SignalName.WORKER_LIMIT), 1.0))
+    return busy + max(busy // 2, 2)
+
+
+@lru_cache(maxsize=4096)
+def _erlang_load(workers: int, log_patience: float, log_late: float) -> float:
+    """Return the load of an M/M/c queue at which the given share of runs waits too long (Erlang C, by bisection)."""
+    low, high = 0.0, float(workers)
+    for _ in range(12):
+        load, blocked = (low + high) / 2, 1.0
+        for servers in range(1, workers + 1):
+            blocked = load * blocked / (servers + load * blocked)
+        waits = blocked / (1.0 - load / workers * (1.0 - blocked))
+        late = waits * exp((load - workers) * exp(log_patience))
+        low, high = (load, high) if late <= exp(log_late) else (low, load)
+    return max(low, LEAST_UTILIZATION * workers)

@@ -1,0 +1,225 @@
+"""Trials: add pods to a slow service, and keep only the effect that they are seen to have.
+
+A saturated pod, a slow provider and an overloaded database look alike: runs take longer, so more are in flight. Only an
+experiment tells them apart, and the safe experiment is to add pods.
+
+    runs get faster                        the pods were saturated: cap workers at their concurrency ceiling
+    only latency falls                     runs were queueing: size the pods for lower concurrency
+    only throughput rises                  the service is still overloaded: add pods again
+    nothing changes, and a backlog stays   the pods share a bottleneck: stop adding them
+    nothing changes                        runs have become slower: accept the new baseline and release the pods
+"""
+
+from __future__ import annotations
+
+from math import ceil, sqrt
+
+from agentscaler.core import provider
+from agentscaler.core.measurement import Measurement
+from agentscaler.core.memory import RECENT_SECONDS, Capacity, Trial
+from agentscaler.core.observation import BY_CHANCE, SignalName
+from agentscaler.core.pods import late_pod
+from agentscaler.core.policy import Mode
+from agentscaler.core.scene import Scene
+from agentscaler.core.values import replace
+
+SLOW = 1.25
+"""Runs are slow when they take this many times their baseline, beyond noise. A trial has to win back this factor."""
+SMALL_TRIAL, LARGE_TRIAL, SMALLEST_TRIAL = 1.5, 2.0, 1.2
+"""Factors by which a trial multiplies the pods: the second if run time has at least doubled. If the maximum leaves less
+than the third, the effect would be lost in noise, and there is no trial."""
+UNPROVEN_GROWTH = 3.0
+"""Factor by which load may multiply the pods during a trial while throughput has not risen. It protects a shared
+database, and delays scale-out only if a provider becomes more than this many times slower."""
+LATENCY_GAIN = 1.1
+"""The smallest factor by which the latency quantile has to fall for added pods to count as helpful."""
+LEAST_RUNS, RATE_WINDOWS, TURNOVERS = 20, 1.25, 3.0
+"""A measurement needs this many completed runs, and lasts this many rate windows and baseline run times at least."""
+DECISIVE_SECONDS, LONGEST_SECONDS = 300.0, 1200.0
+"""An ambiguous measurement is judged after the first time, and one with too few or too long runs after the second."""
+DRAINING = 0.4
+"""A backlog is draining while the runs in flight fall by more than this share of their mean within a measurement."""
+FAILING_SHARE = 0.05
+"""Share of failed runs from which a slow service counts as overloaded: timeouts hide the real run time."""
+PAUSE_SECONDS, FIRST_RETEST_SECONDS, LONGEST_LATENCY_PAUSE_SECONDS = 300.0, 900.0, 43200.0
+"""Time until the next trial after a shared bottleneck or an abandoned trial, and until a result is first retested. The
+pause between trials of an unreachable latency objective doubles from the second time to the third."""
+
+
+def is_long_enough(measured: Measurement, baseline_seconds: float) -> bool:
+    """Return whether a measurement covers enough time and runs to be judged."""
+    seconds = max(RATE_WINDOWS * measured.rate_seconds, TURNOVERS * baseline_seconds)
+    enough = measured.completed >= LEAST_RUNS and measured.seconds >= seconds
+    return enough or measured.seconds >= LONGEST_SECONDS
+
+
+def is_overdue(measured: Measurement, capacity: Capacity) -> bool:
+    """Return whether a measurement has to be judged although it is ambiguous."""
+    return measured.seconds >= min(max(DECISIVE_SECONDS, 2 * TURNOVERS * capacity.baseline_seconds), LONGEST_SECONDS)
+
+
+def misses_latency(s: Scene, measured: Measurement) -> bool:
+    """Return whether the latency objective was missed during a measurement and still is."""
+    objective = s.policy.objectives.latency
+    latency = min(measured.latency_seconds, s.amount(SignalName.LATENCY))
+    return objective is not None and latency > objective.target_seconds
+
+
+def has_backlog(s: Scene, measured: Measurement) -> bool:
+    """Return whether the service could not keep up: runs failed, or were queued for longer than the objective."""
+    return measured.error_ratio >= FAILING_SHARE or measured.queued > s.wait_target_seconds * measured.throughput
+
+
+def begin(s: Scene, capacity: Capacity, before: Measurement, best_goodput: float = 0.0) -> Capacity | None:
+    """Start a trial. Return None if pods cannot be added, or could not be removed again."""
+    overloaded = before.run_seconds >= LARGE_TRIAL * capacity.baseline_seconds or before.error_ratio >= FAILING_SHARE
+    factor = LARGE_TRIAL if overloaded and capacity.bottleneck is None else SMALL_TRIAL
+    replicas = min(max(ceil(factor * round(before.pods, 1)), s.current.replicas), s.policy.replicas.max)
+    trial = Trial(before, replicas, s.now, best_goodput=max(best_goodput, before.pod_goodput))
+    return replace(capacity, trial=trial) if can_add_pods(s, before.pods) else None
+
+
+def can_add_pods(s: Scene, pods: float) -> bool:
+    """Return whether a trial could add enough pods to these, and remove them again."""
+    policy, target = s.policy, s.target
+    blocked = policy.paused_scale_out or policy.state_in_memory or target.conflict or target.rolling_out or s.is_stopped
+    return policy.replicas.mode is Mode.AUTO and not blocked and policy.replicas.max >= SMALLEST_TRIAL * pods
+
+
+def is_abandoned(s: Scene, trial: Trial) -> bool:
+    """Return whether a trial cannot give a valid result any more."""
+    waited = s.now - trial.started_at - s.memory.learned.start_up_seconds
+    overdue = waited > (3 * LONGEST_SECONDS if trial.ready_at else RECENT_SECONDS) or s.now < trial.started_at
+    return overdue or provider.is_failing(s) or late_pod(s) is not None or not can_add_pods(s, trial.before.pods)
+
+
+def abandon(s: Scene, capacity: Capacity) -> Capacity:
+    """End a trial without a result."""
+    at = s.now + (FIRST_RETEST_SECONDS if late_pod(s) else PAUSE_SECONDS)
+    return replace(capacity, trial=None, trial_at=at, latency_trial_at=max(capacity.latency_trial_at, at))
+
+
+def note_readiness(s: Scene, capacity: Capacity) -> Capacity:
+    """Record when the pods of a trial became ready."""
+    trial = capacity.trial
+    if trial is None or trial.ready_at or s.target.ready_replicas < min(trial.replicas, s.policy.replicas.max):
+        return capacity
+    return replace(capacity, trial=replace(trial, ready_at=s.now))
+
+
+def has_settled(s: Scene, trial: Trial) -> bool:
+    """Return whether the signals cover only the time since the pods of a trial became ready."""
+    window = max(s.policy.window_seconds if _missed_before(s, trial) else 0.0, s.observation.rate_seconds)
+    turnover = min(s.memory.capacity.baseline_seconds, RECENT_SECONDS)
+    return bool(trial.ready_at) and s.now >= trial.ready_at + window + turnover
+
+
+def replica_cap(s: Scene, trial: Trial) -> int | None:
+    """Return the most replicas during a trial, or None once throughput has risen."""
+    if s.amount(SignalName.REQUEST_RATE_60) > SMALLEST_TRIAL * trial.before.throughput:
+        return None
+    return max(trial.replicas, ceil(UNPROVEN_GROWTH * trial.before.pods), s.current.replicas)
+
+
+def judge(s: Scene, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity | None:
+    """Compare the service before and after a trial added pods. Return None if more samples are needed."""
+    if after.growth * after.seconds < -DRAINING * after.running:
+        return capacity  # the backlog inside the old pods is still draining, so the measurement starts again
+    before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(s, after)
+    speedup = before.run_seconds / after.run_seconds if after.run_seconds else 1.0
+    # Missing a ceiling overloads the service, so it takes more evidence to deny a speedup than to accept one.
+    if SLOW / noise < speedup < SLOW * sqrt(noise) and not (is_overdue(after, capacity) or backlog):
+        return None
+    capacity = replace(capacity, trial=None)
+    if speedup >= max(SLOW, noise):
+        capacity = _with_ceiling(s, capacity, trial, after)
+        # Pods that deliver as much as before are still saturated, so the ceiling may be lower still.
+        again = after.pod_throughput * SMALLEST_TRIAL > before.pod_throughput
+    elif _needs_more_pods(s, capacity, before, after):
+        capacity, again = replace(capacity, bottleneck=None), True
+    elif backlog:
+        return _with_bottleneck(s, capacity)
+    else:
+        capacity, again = _without_effect(capacity, before, after), False
+    if _missed_before(s, trial):
+        capacity, helped = _judge_latency(s, capacity, before, after)
+        again = again or (helped and misses_latency(s, after))
+    return (again and begin(s, capacity, after, trial.best_goodput)) or capacity
+
+
+def accept(capacity: Capacity, measured: Measurement) -> Capacity:
+    """Take the run time of a measurement as the new baseline, because the pods do not cause it."""
+    proven = max(capacity.proven_concurrency, measured.concurrency)
+    return replace(capacity, baseline_seconds=measured.run_seconds, proven_concurrency=proven, bottleneck=None)
+
+
+def ceiling_of(saturated: Measurement, baseline_seconds: float, best_goodput: float) -> int:
+    """Return the runs that make progress in a saturated pod: its throughput times the baseline run time.
+
+    Runs arrive at random, so a pod is slow before all of its capacity is in use. The less slow it is, the more of one
+    slot is still idle.
+    """
+    idle = min(baseline_seconds / saturated.run_seconds, 1.0) if saturated.run_seconds else 1.0
+    # Runs that timed out used up about half of their capacity.
+    delivered = max((saturated.pod_goodput + saturated.pod_throughput) / 2, best_goodput)
+    return max(round(delivered * baseline_seconds + idle + 0.1), 1)
+
+
+def _with_ceiling(s: Scene, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity:
+    # A baseline that is too low by chance would cost pods until the next retest.
+    baseline = min(capacity.baseline_seconds, after.run_seconds * sqrt(after.noise(capacity.dispersion)))
+    return replace(
+        capacity,
+        baseline_seconds=baseline,
+        proven_concurrency=min(capacity.proven_concurrency, after.concurrency),
+        ceiling=ceiling_of(trial.before, baseline, max(trial.best_goodput, after.pod_goodput)),
+        bottleneck=None,
+        retest_at=s.now + FIRST_RETEST_SECONDS,
+        retest_interval=0.0,
+        trial_at=s.now + PAUSE_SECONDS,
+    )
+
+
+def _with_bottleneck(s: Scene, capacity: Capacity) -> Capacity:
+    """Keep the pods that there are, since the first measurement may include the onset. A repeated trial is undone."""
+    replicas = min(capacity.bottleneck or s.current.replicas, s.current.replicas)
+    at = s.now + PAUSE_SECONDS * (2 if capacity.bottleneck else 1)
+    return replace(capacity, bottleneck=replicas, trial_at=at, latency_trial_at=at)
+
+
+def _without_effect(capacity: Capacity, before: Measurement, after: Measurement) -> Capacity:
+    """Prove the concurrency before the trial, which lets its pods go, unless run time did depend on it a little."""
+    if after.run_seconds >= SLOW * capacity.baseline_seconds:
+        capacity = accept(capacity, after)
+    proven = before.concurrency if before.run_seconds < SLOW * capacity.baseline_seconds else after.concurrency
+    return replace(capacity, proven_concurrency=max(capacity.proven_concurrency, proven), bottleneck=None)
+
+
+def _judge_latency(s: Scene, capacity: Capacity, before: Measurement, after: Measurement) -> tuple[Capacity, bool]:
+    """Record whether the added pods lowered latency, and return that as well."""
+    gain = max(LATENCY_GAIN, 1.0 + BY_CHANCE / sqrt(max(after.completed, 1.0)))
+    if after.latency_seconds * gain < before.latency_seconds:
+        # The objective was missed at the first concurrency, so the pods are sized between the two.
+        between = sqrt(before.concurrency * after.concurrency)
+        at = s.now + FIRST_RETEST_SECONDS
+        return replace(capacity, latency_concurrency=between, unreachable=False, latency_pause=0.0, retest_at=at), True
+    pause = min(2 * max(capacity.latency_pause, FIRST_RETEST_SECONDS), LONGEST_LATENCY_PAUSE_SECONDS)
+    missed = misses_latency(s, after)
+    return replace(capacity, unreachable=missed, latency_pause=pause, latency_trial_at=s.now + pause), False
+
+
+def _needs_more_pods(s: Scene, capacity: Capacity, before: Measurement, after: Measurement) -> bool:
+    """Return whether runs are no faster only because the added pods are overloaded too."""
+    proven, baseline = capacity.proven_concurrency, capacity.baseline_seconds
+    # Under timeouts, successful runs can stay near zero until there are enough pods for all of them.
+    if after.error_ratio >= FAILING_SHARE and SLOW * after.pod_throughput * baseline > proven:
+        return True
+    expected = min(sqrt(after.pods / max(before.pods, 1.0)), SLOW)
+    chance = 1.0 + BY_CHANCE / sqrt(max(before.completed, 1.0))
+    overloaded = has_backlog(s, after) or (after.run_seconds >= SLOW * baseline and after.concurrency > proven)
+    return overloaded and after.goodput > before.goodput * max(expected, chance)
+
+
+def _missed_before(s: Scene, trial: Trial) -> bool:
+    objective = s.policy.objectives.latency
+    return objective is not None and trial.before.latency_seconds > objective.target_seconds

@@ -1,0 +1,40 @@
+"""Headroom for the routing that exists, and clients that stay with some pods."""
+
+from __future__ import annotations
+
+import random
+
+from agentscaler.api.conditions import ConditionType, Reason
+from tests.closed_loop import HOUR, Agent, Service, least_loaded
+from tests.worlds import condition
+
+SPEC = {"tuning": {"replicas": {"max": 20}}}
+
+
+def test_long_runs_get_more_headroom_behind_random_routing() -> None:
+    agent = Agent(seconds=300, per_run=60, timeout=1e9, grace=7200)
+    at_random, balanced = (
+        Service(agent, SPEC, rate=lambda _: 50 / 300, pods=7, step=5, route=route).run(6 * HOUR)
+        for route in (None, least_loaded)
+    )
+    assert at_random.figures(2 * HOUR).late_percent <= 1.5
+    assert at_random.share(ConditionType.UNEVEN_LOAD) == 0
+    assert balanced.figures(2 * HOUR).pods < 0.75 * at_random.figures(2 * HOUR).pods
+
+
+def test_pinned_clients_are_reported_and_get_no_useless_pods() -> None:
+    choose = random.Random(3).choice
+    service = Service(Agent(per_run=30), SPEC, rate=lambda at: 4 if at < 600 else 12, route=lambda p: choose(p[:2]))
+    uneven = condition(service.run(1500).last, ConditionType.UNEVEN_LOAD)
+    assert (uneven.status, uneven.reason) == (True, Reason.PINNED_CLIENTS)
+    assert service.share(ConditionType.UNEVEN_LOAD, 1100) == 1
+    assert service.figures(1100).max_pods <= 4
+
+    service.route = choose
+    assert condition(service.run(300).last, ConditionType.UNEVEN_LOAD).status is False
+    assert service.figures(1700).failed_percent == 0
+
+
+def test_the_queue_that_a_scale_out_leaves_behind_is_not_uneven_load() -> None:
+    service = Service(Agent(per_run=30), SPEC, rate=lambda at: 3 if at < 600 else 15).run(1500)
+    assert service.share(ConditionType.UNEVEN_LOAD) == 0

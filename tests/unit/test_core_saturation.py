@@ -1,0 +1,147 @@
+"""Concurrency ceilings, the latency objective and shared bottlenecks, in closed loops with default settings."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import pairwise
+from math import inf
+from typing import Any
+
+import pytest
+
+from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.memory import Capacity
+from agentscaler.kube.stored import stored_memory
+from tests.closed_loop import Agent, Service
+from tests.worlds import condition
+
+POOL = Agent(pool=4, timeout=60)
+
+
+def spec(latency_ms: int | None = None, **tuning: Any) -> dict[str, Any]:
+    objectives = {"latency": {"quantile": "0.95", "targetMilliseconds": latency_ms}} if latency_ms else {}
+    return {"tuning": {"replicas": {"max": 20}, **tuning}, "objectives": objectives}
+
+
+def steady(agent: Agent, rate: float, given: dict[str, Any] | None = None, **options: Any) -> Service:
+    return Service(replace(agent), given or spec(), rate=lambda _: rate, **options)
+
+
+def capacities(service: Service, since: float = 0.0) -> list[Capacity]:
+    return [decision.memory.capacity for at, decision in service.decisions if at >= since]
+
+
+@pytest.mark.parametrize(
+    ("agent", "rate", "ceiling"),
+    [(POOL, 4, 4), (Agent(pool=10, timeout=60), 8, 10), (Agent(cpu=0.2, cores=1, timeout=60), 5, 5)],
+    ids=["pool of 4", "pool of 10", "one core"],
+)
+def test_consolidation_finds_the_ceiling_without_overloading_the_service(agent: Agent, rate: int, ceiling: int) -> None:
+    service = steady(agent, rate, pods=7).run(2400)
+    by_hand = steady(agent, rate, spec(workers={"max": ceiling}), pods=7).run(2400).figures(300)
+    assert service.memory.capacity.ceiling == pytest.approx(ceiling, rel=0.25)
+    assert service.figures().failed_percent <= 0.5
+    assert service.figures(1200).p95 <= 1.3 * by_hand.p95
+
+
+@pytest.mark.parametrize(("rate", "timeout"), [(4, 60), (3, 20)])
+def test_a_service_that_starts_overloaded_stops_timing_out_within_ten_minutes(rate: int, timeout: int) -> None:
+    service = steady(replace(POOL, sigma=0.2, timeout=timeout), rate, pods=1).run(1200)
+    assert service.figures(0, 600).failed_percent > 0
+    assert service.figures(600).failed_percent <= 0.1
+    assert service.memory.capacity.ceiling in {3, 4, 5, 6}
+
+
+def test_clients_that_wait_for_their_response_get_pods_without_a_latency_objective() -> None:
+    service = Service(Agent(pool=4), spec(), clients=40, pods=1).run(1500)
+    assert service.figures(900).p50 < 6
+
+
+def test_replicas_are_sized_for_the_ceiling_when_workers_are_not_tuned() -> None:
+    service = steady(POOL, 4, spec(workers={"mode": "Off", "initial": 32}), pods=1).run(1200)
+    assert service.workers == 32
+    assert service.figures(700).failed_percent == 0
+    assert service.figures(700).min_pods >= 6
+
+
+def test_a_healthy_service_is_consolidated_in_steps_and_without_a_trial() -> None:
+    service = steady(Agent(), 4, pods=8).run(1800)
+    sizes = [decision.settings.replicas for _, decision in service.decisions]
+    assert sizes[-1] == 1
+    assert all(after >= min(0.65 * before, before - 1) for before, after in pairwise(sizes))
+    assert not any(each.trial or each.ceiling for each in capacities(service))
+
+
+def test_recommendations_do_not_wait_for_steps_that_are_never_taken() -> None:
+    service = steady(Agent(), 2, spec(replicas={"mode": "Recommend"}), pods=8).run(600)
+    assert (service.last.settings.replicas, service.last.recommended.replicas) == (8, 1)
+
+
+def test_a_slow_provider_causes_no_ceiling_and_the_trial_is_undone() -> None:
+    service = steady(Agent(), 2, pods=1).run(600)
+    service.agent.seconds = 12.5
+    service.run(900)
+    assert any(each.trial for each in capacities(service))
+    assert not any(each.ceiling or each.bottleneck for each in capacities(service))
+    assert (service.last.settings.replicas, service.workers) == (1, 64)
+
+
+def test_a_shared_bottleneck_stops_scale_out_and_is_reported() -> None:
+    service = steady(Agent(), 6, pods=1, seed=1).run(900)
+    before = service.last.settings.replicas
+    service.agent.shared = 15
+    limited = condition(service.run(600).last, ConditionType.SCALING_LIMITED)
+    assert (limited.status, limited.reason) == (True, Reason.SHARED_BOTTLENECK)
+    assert service.last.settings.replicas <= 4 * before + 1
+    service.agent.shared = inf
+    service.run(600)
+    assert service.memory.capacity.bottleneck is None
+    assert not any(each.ceiling for each in capacities(service))
+
+
+def test_the_ceiling_survives_a_restart() -> None:
+    service = steady(POOL, 4, pods=1).run(700)
+    ceiling = service.memory.capacity.ceiling
+    service.memory = stored_memory.decode(stored_memory.encode(service.memory))
+    assert ceiling is not None
+    assert service.run(200).figures(700).max_workers == ceiling
+
+
+def test_a_retest_restores_a_true_ceiling_and_backs_off() -> None:
+    service = steady(POOL, 4, pods=1).run(3000)
+    assert any(each.retesting for each in capacities(service))
+    assert (service.memory.capacity.retesting, service.memory.capacity.retest_interval) == (False, 3600)
+    assert service.workers <= 5
+    assert service.figures(600).failed_percent == 0
+
+
+def test_a_new_image_is_retested_at_once_and_loses_a_ceiling_that_it_does_not_have() -> None:
+    service = steady(POOL, 4, pods=1).run(700)
+    service.agent.pool, service.agent.image = inf, "agent:2"
+    assert service.run(30).memory.capacity.retesting
+    assert service.run(2400).memory.capacity.ceiling is None
+    assert service.last.settings.replicas <= 2
+
+
+@pytest.mark.parametrize("blocked", [{"paused": True}, {"tuning": {"replicas": {"min": 2, "max": 2}}}])
+def test_no_trial_adds_pods_against_the_users_settings(blocked: dict[str, Any]) -> None:
+    service = steady(POOL, 4, spec(8000) | blocked, pods=2).run(600)
+    assert service.figures().max_pods == 2
+    unreachable = condition(service.last, ConditionType.OBJECTIVE_UNREACHABLE)
+    assert (unreachable.status, unreachable.reason) == (None, Reason.NOT_TESTED)
+
+
+def test_a_missed_latency_objective_adds_pods_that_help() -> None:
+    agent, options = Agent(seconds=2, sigma=0.2), {"pods": 6, "step": 0.25}
+    without = steady(agent, 10, spec(workers={"max": 4}), **options).run(1500).figures(600)
+    service = steady(agent, 10, spec(3000, workers={"max": 4}), **options).run(1500)
+    assert service.figures(600).p95 <= 3 < without.p95
+    assert service.share(ConditionType.OBJECTIVE_UNREACHABLE) == 0
+
+
+def test_a_latency_objective_is_unreachable_only_after_more_pods_did_not_help() -> None:
+    service = steady(Agent(), 2, spec(5000), pods=1).run(1200)
+    reported = next(at for at, each in service.decisions if condition(each, ConditionType.OBJECTIVE_UNREACHABLE).status)
+    assert service.figures(0, reported).max_pods > 1
+    assert service.last.settings.replicas == 1
+    assert condition(service.last, ConditionType.OBJECTIVE_UNREACHABLE).reason is Reason.SERVICE_TIME
