@@ -1,6 +1,6 @@
 """Every signal: its unit, the metric that carries it, and how the values of many pods become one number.
 
-Queries, readings, history, status, the simulator's rates and the table in docs/signals.md follow from it. Only what is
+Queries, readings, history, status, the simulator's rates and the signal reference follow from it. Only what is
 made of several metrics has a template of its own, in `signals.templates`.
 """
 
@@ -44,7 +44,7 @@ CONTRACT: Final = Metrics(
     memory=(gauge("container_memory_working_set_bytes", *_REAL_CONTAINERS), gauge("process_resident_memory_bytes")),
     cpu=(counter("container_cpu_usage_seconds_total", *_REAL_CONTAINERS), counter("process_cpu_seconds_total")),
 )
-"""The metrics of docs/contract.md."""
+"""The metrics of the agent contract."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,27 +65,29 @@ class Source:
     past: bool = False
     """Whether history holds it: what is read back after a start, and for a backtest."""
     about: str = ""
-    """What docs/signals.md says of it beside its metric."""
+    """Text for the signal reference, in addition to the metric."""
 
 
 CATALOGUE: Final[Mapping[S, Source]] = {
     S.QUEUE_WAIT: Source("seconds", about="quantile of `agent_queue_wait_seconds` over `W`"),
     S.LATE_RATIO: Source(
         "0..1",
-        about="share of `agent_queue_wait_seconds` above the objective's target over `W`: exact where a bucket ends at "
-        "the target, else not known (the margin is then learned from the quantile)",
+        about="share of `agent_queue_wait_seconds` above the objective's target over `W`. If no bucket ends at "
+        "the target, it is unknown, and headroom is learned from `queueWait`",
     ),
     S.LATENCY: Source("seconds", about='quantile of `agent_request_duration_seconds{status="success"}` over `W`'),
-    S.ERROR_RATIO: Source("0..1", about='share of `agent_requests_total{status="error"}` over `W`; 0 without a series'),
+    S.ERROR_RATIO: Source("0..1", about='share of `agent_requests_total{status="error"}` over `W`; 0 if it is absent'),
     S.SERVICE_TIME: Source("seconds", window=600, past=True, about="(sum of durations - sum of waits) / ended runs"),
     S.CACHE_HIT_RATIO: Source("0..1", window=300, about="hits / (hits + misses)"),
-    S.IN_FLIGHT: Source("runs", "in_flight", query="running", past=True, about="else [derived](#derived-concurrency)"),
+    S.IN_FLIGHT: Source("runs", "in_flight", query="running", past=True, about="or [derived](#derived-concurrency)"),
     S.IN_FLIGHT_MAX: Source("runs", "in_flight", "max", query="running", past=True),
     S.PODS_REPORTING: Source("pods", "in_flight", "count", query="running", past=True),
     S.QUEUE_DEPTH: Source("runs", "queue_depth", query="waiting", past=True),
     S.WORKER_LIMIT: Source("runs", "worker_limit", "min", query="knobs", past=True),
     S.CACHE_BYTES: Source("bytes", "cache_bytes", "max", query="knobs"),
-    S.CACHE_ENTRIES: Source("entries", "cache_entries", "max", query="knobs", about="highest, where they are counted"),
+    S.CACHE_ENTRIES: Source(
+        "entries", "cache_entries", "max", query="knobs", about="highest count, for presets with one"
+    ),
     S.BREAKER_STATE: Source("0 closed, 1 half-open, 2 open", "breaker_state", "max", "max", query="knobs"),
     S.APPLIED_GENERATION: Source("generation", "applied_generation", "min", "min", query="knobs"),
     S.REQUEST_RATE_60: Source("1/s", "requests", window=60, query="rates", past=True),
@@ -101,18 +103,18 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.CACHE_EVICTION_RATE: Source("1/s", "cache_evictions", window=300, query="cache"),
     S.CACHE_EXPIRED_RATE: Source("1/s", "cache_expired", window=300, query="cache"),
     S.CACHE_MISS_RATE: Source("1/s", "cache_misses", window=300, query="cache"),
-    S.BYPASSING: Source("connections", "bypassing", query="waiting", about="of gates"),
-    S.PROVIDER_CALL_RATE: Source("1/s", "provider_calls", window=600, query="refusals", about="of gates with a line"),
-    S.OUTSIDE_CALL_RATE: Source("1/s", "outside_calls", window=600, query="refusals", about="of gates with a line"),
+    S.BYPASSING: Source("connections", "bypassing", query="waiting", about="gate only"),
+    S.PROVIDER_CALL_RATE: Source("1/s", "provider_calls", window=600, query="refusals", about="egress proxy only"),
+    S.OUTSIDE_CALL_RATE: Source("1/s", "outside_calls", window=600, query="refusals", about="egress proxy only"),
     S.MEMORY_MAX_BYTES: Source("bytes", "memory", "max", past=True),
     S.MEMORY_MEAN_BYTES: Source("bytes", "memory", "avg", past=True),
     S.CPU_CORES: Source("cores", "cpu", window=60),
     S.TARGETS: Source("pods", about="pods that have a fresh `up` series"),
-    S.TARGETS_UP: Source("pods", about="those of them with a target that answers"),
+    S.TARGETS_UP: Source("pods", about="those of `targets` whose scrape succeeds"),
     S.EXTERNAL_DEMAND: Source(
-        "of the template",
-        about="sum of what the administrator's template gives for the object's parameters; only where "
-        "`tuning.replicas.externalDemand` asks for it",
+        "as in the template",
+        about="sum of the results of the demand template, with the object's parameters; only if "
+        "`tuning.replicas.externalDemand` is set",
     ),
 }
 """In the order in which records list them."""
