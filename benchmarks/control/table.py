@@ -87,10 +87,12 @@ def markdown(results: Results) -> str:
 def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
     """Render one row per variant and policy (default: all). Changes and reversals are those of the worst trace."""
     columns = ["variant", "policy", "cost", "cost / best pair", "traces above 1 %", "changes/h", "reversals/h"]
-    columns += ["violations %", "wasted calls %", "tokens billed %"]
+    columns += ["violations %"]
+    if any(row.outages for each in variants for row in each.rows):  # The default parts have no outages or caches.
+        columns += ["wasted calls %", "tokens billed %"]
     lines = [table_row(columns), table_row(["---"] * len(columns))]
     lines += [
-        table_row([each.title, policy, *_summed_up(each, policy)])
+        table_row([each.title, policy, *_summed_up(each, policy)][: len(columns)])
         for each in variants
         for policy in policies or each.policies
     ]

@@ -1,1 +1,1 @@
-"""What the gate costs, beside the direct way and Go's own reverse proxy."""
+"""The gate's overhead, compared with direct requests and with Go's reverse proxy."""

@@ -1,4 +1,4 @@
-"""Callers of the benchmark: few instructions a request, so that it is not them that are measured."""
+"""Minimal HTTP clients, so that the benchmark measures the proxy and not its clients."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ _STREAM = b"GET /stream HTTP/1.1\r\nHost: agent\r\n\r\n"
 
 
 class Caller:
-    """One kept connection."""
+    """One keep-alive connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def run(self) -> float:
-        """Seconds that one run took."""
+        """Send one run, and return its duration in seconds."""
         began = time.perf_counter()
         self._writer.write(_REQUEST)
         head = await self._reader.readuntil(b"\r\n\r\n")
@@ -31,7 +31,7 @@ class Caller:
         return time.perf_counter() - began
 
     async def follow(self, seconds: float) -> list[float]:
-        """Seconds by which each event of a stream came late."""
+        """Read a stream, and return the delay of each event in seconds."""
         until, late = time.time() + seconds, []
         self._writer.write(_STREAM)
         await self._reader.readuntil(b"\r\n\r\n")
@@ -54,7 +54,7 @@ async def with_callers(port: int, count: int, work: Callable[[list[Caller]], Awa
 
 
 async def at_rate(port: int, per_second: float, seconds: float) -> list[float]:
-    """Seconds of each run, when they come at even distances whatever became of those before."""
+    """Send runs at a constant rate without waiting for responses, and return their durations."""
 
     async def work(callers: list[Caller]) -> list[float]:
         free: asyncio.Queue[Caller] = asyncio.Queue()
@@ -78,7 +78,7 @@ async def at_rate(port: int, per_second: float, seconds: float) -> list[float]:
 
 
 async def at_most(port: int, seconds: float) -> float:
-    """Runs a second that 32 callers get who never rest."""
+    """Return the runs per second that 32 closed-loop clients achieve."""
 
     async def work(callers: list[Caller]) -> float:
         until = time.perf_counter() + seconds
@@ -96,7 +96,7 @@ async def at_most(port: int, seconds: float) -> float:
 
 
 async def streams(port: int, count: int, seconds: float) -> list[float]:
-    """How late each event of many open streams came."""
+    """Return the delay of each event in many concurrent streams."""
 
     async def work(callers: list[Caller]) -> list[float]:
         followed = await asyncio.gather(*(caller.follow(seconds) for caller in callers))

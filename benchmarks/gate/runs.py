@@ -16,7 +16,7 @@ THINKS_SECONDS = 0.5
 
 
 async def run(client: AsyncOpenAI, calls: int, chance: random.Random) -> float | None:
-    """One run: some calls, and something to do between them. A call that fails ends it."""
+    """Make the calls of one run, with pauses between them. A failed call ends the run."""
     pauses = [chance.uniform(0, THINKS_SECONDS) for _ in range(calls)]
     await asyncio.sleep(chance.uniform(0, STARTS_WITHIN_SECONDS))
     began = time.monotonic()

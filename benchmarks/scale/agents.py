@@ -1,4 +1,4 @@
-"""The metrics of one simulated pod: everything that docs/contract.md asks for, with noise at each scrape."""
+"""The metrics of one simulated pod: everything in the agent contract, with noise at each scrape."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ MEBIBYTE = 2**20
 BASE_BYTES = 200 * MEBIBYTE
 RUN_BYTES = 20 * MEBIBYTE
 CACHE_FILL = 0.7
-"""Neither so full that the cache ought to grow nor so empty that it ought to shrink."""
+"""A fill level at which the operator neither grows nor shrinks the cache."""
 RUN_CORES = 0.05
 
 
 @dataclass
 class Service:
-    """One AgentDeployment as its agents see it: how much work there is, and the settings that were delivered."""
+    """One AgentDeployment as its agents see it: its load and its delivered settings."""
 
     runs: float
-    """Work in the service, running and waiting, over all pods: what the noise is about."""
+    """Running and queued runs of all pods, before noise is added."""
     generation: int = 0
     workers: int = 8
     cache_limit_bytes: int = 256 * MEBIBYTE
     pods: dict[str, Pod] = field(default_factory=dict)
 
     def apply(self, tuning: str) -> None:
-        """Apply a `tuning.json` whole, as an agent does."""
+        """Apply a complete `tuning.json`, as an agent does."""
         settings = json.loads(tuning)
         self.workers = settings.get("workers", {}).get("maxConcurrent", self.workers)
         self.cache_limit_bytes = settings.get("cache", {}).get("maxBytes", self.cache_limit_bytes)
@@ -40,7 +40,7 @@ class Service:
 
 
 class Pod:
-    """One pod with its counters. Its text is a template that was made once: a thousand pods are scraped at a time."""
+    """One pod with its counters. Its text is a prebuilt template, because 1,000 pods are scraped at once."""
 
     def __init__(self, namespace: str, name: str, now: float) -> None:
         self._template = _template(namespace, name)
@@ -51,7 +51,7 @@ class Pod:
         self._wait_seconds = 0.0
 
     def text(self, service: Service, now: float) -> str:
-        """The body of a scrape at `now`; counters move on by what has passed since the last one."""
+        """Render a scrape at `now`, advancing the counters by the time since the previous one."""
         seconds, self._at = now - self._at, now
         share = service.runs / max(len(service.pods), 1) * noise()
         running = min(share, float(service.workers))
@@ -84,7 +84,7 @@ class Pod:
 
 
 def noise() -> float:
-    """A factor of 1, give or take a tenth."""
+    """Return a random factor between 0.9 and 1.1."""
     return random.uniform(1 - NOISE, 1 + NOISE)
 
 

@@ -44,7 +44,7 @@ class Exporter:
         self._services = {key: Service(value) for key, value in runs.items()}
 
     def pod(self, kind: str, body: Body) -> None:
-        """Take in an event of a pod: it reports as long as it is ready."""
+        """Process a pod event. A pod reports metrics while it is ready."""
         metadata = body["metadata"]
         service = self._services.get(f"{metadata['namespace']}/{metadata['labels'][NAME_LABEL]}")
         if service is None:
@@ -57,14 +57,14 @@ class Exporter:
             service.pods[metadata["name"]] = Pod(metadata["namespace"], metadata["name"], time.time())
 
     def config_map(self, kind: str, body: Body) -> None:
-        """Take in an event of a ConfigMap: its settings are in force at once."""
+        """Process a ConfigMap event. Its settings apply at once."""
         metadata = body["metadata"]
         service = self._services.get(f"{metadata['namespace']}/{metadata['name'].removesuffix(SETTINGS_SUFFIX)}")
         if service is not None and kind != "DELETED":
             service.apply(body["data"]["tuning.json"])
 
     async def metrics(self, request: web.Request) -> web.Response:
-        """Answer a scrape with the pods of the port on which it came."""
+        """Answer a scrape with the pods that belong to its port."""
         assert request.transport is not None
         share = self._ports.index(request.transport.get_extra_info("sockname")[1])
         now = time.time()
@@ -77,14 +77,14 @@ class Exporter:
         return web.Response(text=text, headers={"Content-Type": CONTENT_TYPE})
 
     async def set_runs(self, request: web.Request) -> web.Response:
-        """Change the work of one service; the answer is the time since when it is so."""
+        """Change the load of one service, and respond with the time of the change."""
         form = await request.json()
         self._services[form["service"]].runs = form["runs"]
         return web.json_response({"at": time.time()})
 
 
 async def follow(session: aiohttp.ClientSession, path: str, selector: str, take: Callable[[str, Body], None]) -> None:
-    """Hand over everything of a collection, then each change, for ever; begin anew when the server ends the watch."""
+    """Deliver a whole collection and then each change. Start again when the server ends the watch."""
     while True:
         async with session.get(path, params={"labelSelector": selector}) as answer:
             answer.raise_for_status()
@@ -102,7 +102,7 @@ async def follow(session: aiohttp.ClientSession, path: str, selector: str, take:
 
 
 async def lines(answer: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
-    """Lines of any length: aiohttp's own refuses long ones."""
+    """Read lines of any length. aiohttp's own reader rejects long ones."""
     rest = b""
     async for chunk in answer.content.iter_any():
         *whole, rest = (rest + chunk).split(b"\n")
@@ -111,7 +111,7 @@ async def lines(answer: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
 
 
 def connect(kubeconfig: Path) -> aiohttp.ClientSession:
-    """A session with the API server of the harness."""
+    """Open a session with the harness's API server."""
     config = yaml.safe_load(kubeconfig.read_text())
     cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
     certificate = base64.b64decode(cluster["certificate-authority-data"]).decode()
@@ -139,7 +139,7 @@ async def serve(kubeconfig: Path, runs: Mapping[str, float], ports: Sequence[int
 
 
 def main() -> None:
-    """The command line."""
+    """Run the exporter."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kubeconfig", type=Path, required=True)
     parser.add_argument("--runs", type=Path, required=True, help="JSON: work by namespace/name")

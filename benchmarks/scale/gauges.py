@@ -1,4 +1,4 @@
-"""What is measured: the operator's own metrics, its process, and what the API server has counted."""
+"""Measurements from the operator's metrics, its process and the API server's counters."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Reading:
     """Summed over all ticks."""
     queries: int
     requests: int
-    """To the API server; kopf's watches are not among them."""
+    """Requests to the API server, without kopf's watches."""
     writes: Counter[str]
     """By `resource` or `resource/subresource`."""
 
@@ -54,7 +54,7 @@ class Reading:
 
 
 def read(stage: Stage) -> Reading:
-    """What the operator says of itself now."""
+    """Read the operator's own metrics."""
     values: defaultdict[str, float] = defaultdict(float)
     writes: Counter[str] = Counter()
     for family in text_string_to_metric_families(stage.operator_metrics()):
@@ -72,7 +72,7 @@ def read(stage: Stage) -> Reading:
 
 
 def seen_writes(stage: Stage) -> Counter[str]:
-    """What the API server has counted of writes that only the operator makes."""
+    """Read the API server's counts of the writes that only the operator makes."""
     seen: Counter[str] = Counter()
     for match in _SEEN.finditer(stage.cluster.request("GET", "/metrics").text):
         labels = dict(_LABEL.findall(match["labels"]))
@@ -83,18 +83,18 @@ def seen_writes(stage: Stage) -> Counter[str]:
 
 
 def cpu_seconds(process: Process) -> float:
-    """User and system time of a process since its start."""
+    """Return the user and system time of a process."""
     fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def rss_bytes(process: Process) -> int:
-    """Resident memory of a process."""
+    """Return the resident memory of a process."""
     pages = int(Path(f"/proc/{process.pid}/statm").read_text().split()[1])
     return pages * os.sysconf("SC_PAGE_SIZE")
 
 
 def machine_seconds() -> float:
-    """CPU time that all processes of this machine have used."""
+    """Return the CPU time of all processes on this machine."""
     times = psutil.cpu_times()
     return float(sum(times) - times.idle - getattr(times, "iowait", 0.0))

@@ -1,4 +1,4 @@
-"""The three phases of a measurement: all objects are created, all are at rest, some get more work."""
+"""The three phases of a measurement: create all objects, observe them at rest, and raise the load of some."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from e2e.harness.process import wait_until
 
 READY_SECONDS = 600.0
 QUIET_SECONDS = 45.0
-"""Three intervals without a write: what the start has set off is over."""
+"""After three intervals without a write, the creation phase counts as over."""
 MOST_SETTLE_SECONDS = 300.0
 FACTOR = 5
 REACTION_SECONDS = 120.0
@@ -52,7 +52,7 @@ def _create(stage: Stage, tell: Tell) -> Row:
 
 
 def _settle(stage: Stage, tell: Tell) -> None:
-    """Wait until what the creation has set off is over."""
+    """Wait until the writes that follow the creation have stopped."""
     with Window(stage) as window:
         began = time.monotonic()
         try:
@@ -73,7 +73,7 @@ def _rest(stage: Stage, rest_seconds: float, tell: Tell) -> Row:
 
 
 def _react(stage: Stage, tell: Tell) -> Row:
-    """One object after the other gets five times its work, at any moment between two scrapes and two ticks."""
+    """Raise the load of each object fivefold in turn, at a random offset from scrapes and ticks."""
     chosen = stage.agents[:REACTING]
     raised: dict[str, float] = {}
     with Window(stage) as window, stage.watch_scaled_out() as scaled:

@@ -38,7 +38,7 @@ WORKERS = 8
 LEAST_RUNS, MOST_RUNS = 1.0, 4.0
 FAST_RUNS = 4.0
 REACTING = 12
-"""Objects with the short interval; their work is raised in the last phase."""
+"""Objects with the short interval; their load is raised in the last phase."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +52,12 @@ class Agent:
 
     @property
     def key(self) -> str:
-        """As the exporter names it."""
+        """The key that the exporter uses."""
         return f"{self.namespace}/{self.name}"
 
     @property
     def manifest(self) -> dict[str, Any]:
-        """The object."""
+        """Return the manifest."""
         resources = {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "2Gi"}}
         container = {"name": "agent", "image": "agent:1", "resources": resources}
         return {
@@ -72,7 +72,7 @@ class Agent:
 
 
 def agents(count: int) -> list[Agent]:
-    """The objects: the first few react, the others hold different amounts of work."""
+    """Return the objects. The first few are for the last phase, and the others have varying loads."""
     made = []
     for number in range(count):
         fast = number < REACTING
@@ -89,7 +89,7 @@ def agents(count: int) -> list[Agent]:
 
 
 class Stage:
-    """Everything runs but the objects; a context manager.
+    """A context manager that runs all components, without any objects yet.
 
     Attributes:
         agents: The objects.
@@ -139,7 +139,7 @@ class Stage:
                 checked(answer)
 
     def set_runs(self, agent: Agent, runs: float) -> float:
-        """Give a service other work; returns the time since when it has it, Unix seconds."""
+        """Change the load of a service, and return the Unix time of the change."""
         answer = self._http.post(f"{self._exporter_url}/runs", json={"service": agent.key, "runs": runs}, timeout=10)
         answer.raise_for_status()
         return float(answer.json()["at"])
@@ -153,7 +153,7 @@ class Stage:
         return Watch(self.cluster, f"{APPS}/deployments", lambda body: bool(body["spec"]["replicas"] > 1))
 
     def operator_metrics(self) -> str:
-        """What the operator says of itself."""
+        """Read the operator's own metrics."""
         answer = self._http.get(f"{self.operator_url}/metrics", timeout=10)
         answer.raise_for_status()
         return answer.text

@@ -1,4 +1,4 @@
-"""A watch on a collection in a thread of its own: which objects are as hoped for, and since when."""
+"""Watch a collection in a thread, and record when each object first meets a condition."""
 
 from __future__ import annotations
 
@@ -56,12 +56,12 @@ class Watch:
 
     @property
     def holding(self) -> int:
-        """How many objects are so now; RuntimeError when the watch has ended."""
+        """Count the objects that meet the condition. Raise RuntimeError if the watch has ended."""
         self._check()
         return len(self._holding)
 
     def first(self, key: str) -> float | None:
-        """When `namespace/name` was so for the first time, Unix seconds; None: it was not yet."""
+        """Return the Unix time at which `namespace/name` first met the condition, or None."""
         self._check()
         return self._first.get(key)
 

@@ -1,4 +1,4 @@
-"""A stretch of time in which the operator is observed, and the row that comes of it."""
+"""Observe the operator for a period, and summarize the period as a row."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from benchmarks.scale.gauges import Reading, cpu_seconds, machine_seconds, read,
 from benchmarks.scale.stage import Stage
 
 SAMPLE_SECONDS = 2.0
-"""Less than half a tick, so that each tick is seen alone."""
+"""Less than half a tick, so that ticks can be told apart."""
 MEBIBYTE = 2**20
 
 
@@ -27,9 +27,9 @@ class Row:
     tick_p95_seconds: float
     cpu_cores: float
     rss_mebibytes: float
-    """The most that was seen."""
+    """The maximum observed."""
     queries_per_tick: int
-    """The most that was seen in one tick."""
+    """The maximum observed in one tick."""
     api_requests_per_tick: float
     writes: int
     """Without Leases."""
@@ -76,7 +76,7 @@ class Window:
         seconds = time.monotonic() - self._began
         self._cores = (cpu_seconds(self._stage.operator) - self._began_cpu) / seconds
         self.machine_cores = (machine_seconds() - self._machine_before) / seconds
-        """Of everything that runs on this machine, the benchmark included."""
+        """Cores used by everything on this machine, including the benchmark."""
         self.others_cores = {
             name: (cpu_seconds(part) - self._cpu_before[name]) / seconds for name, part in self._parts.items()
         }
@@ -85,12 +85,12 @@ class Window:
 
     @property
     def quiet_seconds(self) -> float:
-        """For how long the operator has written nothing."""
+        """Seconds since the operator's last write."""
         return time.monotonic() - self._written_at
 
     @property
     def disagreement(self) -> str:
-        """Where the operator's count of its writes and the API server's differ; empty where they do not."""
+        """The differences between the operator's and the API server's write counts, or an empty string."""
         names = sorted(self.said.keys() | self.seen.keys())
         return ", ".join(
             f"{name}: the operator says {self.said[name]}, the API server {self.seen[name]}"
@@ -99,7 +99,7 @@ class Window:
         )
 
     def row(self, phase: str, **measured: float | None) -> Row:
-        """The row of this window, after its end."""
+        """Summarize the window after it has ended."""
         counted: Counter[str] = self.said | self.seen  # the larger of the two
         ticks = max(1, self._last.ticks - self._first.ticks)
         return Row(

@@ -70,7 +70,7 @@ def backtest(cluster: ControlPlane, url: str, *arguments: object, name: str = "r
     return CliRunner().invoke(app, [str(word) for word in words])
 
 
-def test_the_load_that_was_is_judged_under_both_policies_and_the_hole_is_marked(
+def test_backtest_compares_both_policies_and_marks_the_gap(
     cluster: ControlPlane, server: Prometheus, tmp_path: Path
 ) -> None:
     rows_file, report = tmp_path / "rows.json", tmp_path / "out.html"
@@ -110,7 +110,7 @@ def test_routing_changes_the_simulated_waits(cluster: ControlPlane, server: Prom
     assert late["random"] > late["shared"]
 
 
-def test_a_changed_manifest_is_judged_beside_the_one_in_force(
+def test_a_changed_manifest_is_compared_with_the_current_one(
     cluster: ControlPlane, server: Prometheus, tmp_path: Path
 ) -> None:
     body = dict(cluster.get(f"{PATH.format(NAMESPACE)}/researcher"))
@@ -150,7 +150,7 @@ def test_a_history_that_no_server_answers_at_once_is_read_in_parts(
     assert files[0].read_text() == files[1].read_text()
 
 
-def test_more_requests_than_memory_holds_are_refused_with_the_mend(
+def test_too_many_requests_are_refused_with_a_remedy(
     cluster: ControlPlane, server: Prometheus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backtest_run, "MAX_REQUESTS", 5000)
@@ -159,7 +159,7 @@ def test_more_requests_than_memory_holds_are_refused_with_the_mend(
     assert "--since that is 2.2 times shorter" in result.stderr
 
 
-def test_an_object_without_history_is_told_what_to_check(cluster: ControlPlane, server: Prometheus) -> None:
+def test_missing_history_error_says_what_to_check(cluster: ControlPlane, server: Prometheus) -> None:
     result = backtest(cluster, server.url, "--since", "1h", name="unseen")
     assert result.exit_code == 1
     assert f"Prometheus has no metrics for {NAMESPACE}/unseen" in result.stderr

@@ -70,7 +70,7 @@ def test_costs_are_geometric_means_over_traces_of_means_over_seeds() -> None:
     assert estimate.high == pytest.approx(24.0**0.5)
 
 
-def test_a_cost_above_the_gate_is_struck_out() -> None:
+def test_a_cost_that_misses_the_slo_is_struck_out() -> None:
     text = table.markdown(results([row("a", "x", 0, 1.2, late=0.5), row("a", "y", 0, 0.9, late=2.5)]))
     assert "| a | 1.20 @0.50 /5 | ~~0.90~~ @2.50 /5 |" in text
     assert "| traces above 1 % | 0 | 1 |" in text

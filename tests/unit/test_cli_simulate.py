@@ -109,7 +109,7 @@ def test_the_report_has_a_plot_for_each_trace(load: Path, tmp_path: Path) -> Non
     assert "Worst minutes of static:replicas=3" in html  # bursts of 16 requests a second on 24 workers
 
 
-def test_variants_stand_in_the_rows(load: Path, tmp_path: Path) -> None:
+def test_rows_record_the_variant(load: Path, tmp_path: Path) -> None:
     out = tmp_path / "rows.json"
     flags = ("--memory", "heavy", "--startup", "lognormal", "--outages", "--scrape-seconds", 5)
     assert invoke("--trace", load, "--policy", "static:replicas=3", "--json", out, *flags).exit_code == 0

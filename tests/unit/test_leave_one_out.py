@@ -23,7 +23,7 @@ def figure(cost: float, violations: float = 0.0) -> Figure:
     return Figure(violations, cost, gate=1.0)
 
 
-def test_the_cheapest_within_the_gate_is_picked() -> None:
+def test_the_cheapest_within_the_slo_is_picked() -> None:
     figures = {
         DEAR: {"a": [figure(1.5, 0.2)], "b": [figure(1.5, 0.2)]},
         CHEAP: {"a": [figure(1.1, 0.9)], "b": [figure(1.1, 1.2)]},
@@ -32,12 +32,12 @@ def test_the_cheapest_within_the_gate_is_picked() -> None:
     assert loo.pick(figures, ["a", "b"]) == DEAR
 
 
-def test_where_none_keeps_the_gate_the_one_that_breaks_it_least_is_picked() -> None:
+def test_the_smallest_miss_is_picked_if_none_meets_the_slo() -> None:
     figures = {DEAR: {"a": [figure(1.5, 1.3)]}, CHEAP: {"a": [figure(1.1, 1.6)]}}
     assert loo.pick(figures, ["a"]) == DEAR
 
 
-def test_a_trace_has_no_say_in_what_is_picked_for_it() -> None:
+def test_the_left_out_trace_does_not_affect_the_pick() -> None:
     figures = {
         DEAR: {"a": [figure(1.5)] * 2, "b": [figure(1.5)] * 2, "hard": [figure(1.5, 0.5)] * 2},
         CHEAP: {"a": [figure(1.1)] * 2, "b": [figure(1.1)] * 2, "hard": [figure(1.1, 4.0)] * 2},

@@ -44,14 +44,14 @@ def with_hole(first: int, last: int, **values: Any) -> History:
     return made
 
 
-def test_what_ended_and_what_the_load_grew_by_is_what_came() -> None:
+def test_arrivals_are_completions_plus_load_growth() -> None:
     made = history(minutes=30, completed=[1.0] * 10 + [2.0] * 20, in_flight=[10.0] * 10 + [20.0] * 20)
     counts = np.histogram(trace(made, Span(0, 30), seed=1).arrivals_seconds, bins=30, range=(0, 1800))[0]
     assert counts.sum() == 10 * 60 + 20 * 120 + 10
     assert (counts[0], counts[10], counts[20]) == (60, 130, 120)
 
 
-def test_a_queue_that_builds_up_is_load_that_came() -> None:
+def test_queue_growth_counts_as_arrivals() -> None:
     queued = [0.0] * 10 + [60.0] * 10 + [0.0] * 10
     made = history(minutes=30, queued=queued)
     counts = np.histogram(trace(made, Span(0, 30), seed=1).arrivals_seconds, bins=30, range=(0, 1800))[0]
@@ -69,7 +69,7 @@ def test_gauges_that_lag_the_counters_lose_and_invent_no_run() -> None:
     assert found.duration_seconds == 3600
 
 
-def test_runs_refused_for_want_of_room_came_too_and_those_of_a_breaker_are_not_counted() -> None:
+def test_capacity_rejections_count_as_arrivals_but_breaker_rejections_do_not() -> None:
     assert len(trace(history(refused=1.0), Span(0, 60), seed=1)) == 3 * 3600
     assert len(trace(history(refused_by_breaker=50.0), Span(0, 60), seed=1)) == 2 * 3600
 
@@ -103,7 +103,7 @@ def test_durations_keep_the_shape_of_the_histogram() -> None:
     assert np.mean((seconds > np.quantile(seconds, 0.49) * 2) & (seconds < seconds.max() / 2.5)) < 0.03
 
 
-def test_without_a_measured_duration_littles_law_stands_in() -> None:
+def test_duration_falls_back_to_littles_law() -> None:
     made = history(service_seconds=NAN)
     assert made.mean_service_seconds == pytest.approx(10)
     seconds = trace(made, Span(0, 60), seed=1).service_seconds
@@ -111,7 +111,7 @@ def test_without_a_measured_duration_littles_law_stands_in() -> None:
     assert seconds.mean() == pytest.approx(10, rel=0.06)
 
 
-def test_holes_split_the_history_and_short_pieces_are_not_judged() -> None:
+def test_gaps_split_the_history_and_short_spans_are_skipped() -> None:
     made = with_hole(20, 25)
     made.completed[35] = NAN
     assert spans(made) == [Span(0, 20), Span(25, 35), Span(36, 60)]
@@ -119,13 +119,13 @@ def test_holes_split_the_history_and_short_pieces_are_not_judged() -> None:
     assert judged(made) == [Span(0, 20), Span(36, 60)]
 
 
-def test_an_unknown_queue_is_a_hole_only_where_a_queue_is_exported() -> None:
+def test_a_missing_queue_is_a_gap_only_if_a_queue_is_exported() -> None:
     lost = history(queued=[0.0] * 30 + [NAN] * 30)
     assert judged(lost) == [Span(0, 30)]
     assert judged(replace(lost, queued=None)) == [Span(0, 60)]
 
 
-def test_a_service_without_a_run_is_not_judged() -> None:
+def test_a_history_without_runs_is_skipped() -> None:
     assert judged(history(completed=0.0, in_flight=0.0)) == []
 
 
@@ -133,7 +133,7 @@ def test_only_pods_of_the_known_time_count_as_used() -> None:
     assert with_hole(30, 60).replica_hours == pytest.approx(1.5)
 
 
-def test_what_really_waited_is_read_off_the_histogram() -> None:
+def test_actual_waits_come_from_the_histogram() -> None:
     made = replace(history(), waits=((1.0, 0.8), (10.0, 0.98)))
     assert made.waited_longer_percent(1.0) == pytest.approx(20)
     assert made.waited_longer_percent(5.5) == pytest.approx(11)
@@ -141,7 +141,7 @@ def test_what_really_waited_is_read_off_the_histogram() -> None:
     assert history().waited_longer_percent(5.0) is None
 
 
-def test_the_law_of_memory_is_the_line_through_what_was_seen() -> None:
+def test_memory_per_run_is_a_linear_fit() -> None:
     in_flight = np.linspace(0, 24, 60)
     made = history(in_flight=in_flight, memory_mean_bytes=(300 + 50 * in_flight / 3) * MEGABYTE, workers=[6.0] * 60)
     found = laws(made, ServiceModel())
@@ -152,7 +152,7 @@ def test_the_law_of_memory_is_the_line_through_what_was_seen() -> None:
     assert "300 MB per pod plus 50 MB per run" in found.notes[0]
 
 
-def test_memory_that_says_nothing_of_a_run_kills_nobody_and_frees_no_worker() -> None:
+def test_unknown_memory_per_run_disables_oom_kills_and_worker_tuning() -> None:
     found = laws(history(workers=NAN), ServiceModel())
     assert found.model.base_mb + 64 * found.model.heavy_max_mb < 1
     assert not found.memory_known

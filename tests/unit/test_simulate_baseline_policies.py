@@ -111,7 +111,7 @@ def test_the_hpa_on_cpu_sees_no_more_than_the_workers_use() -> None:
     assert act(hpa, Shown(cores=1.5 * full, pods=young)) == 15
 
 
-def test_without_any_scrape_nobody_moves() -> None:
+def test_no_policy_scales_without_a_scrape() -> None:
     for policy in (hpa_inflight(), hpa_cpu(), keda()):
         assert act(begun(policy, 4), Shown(pods=pods(0, starting=4), seen=False)) == 4
     assert act(begun(kpa(), 4), Shown(pods=pods(4))) == 4

@@ -252,7 +252,7 @@ def test_the_kpas_delay_holds_the_highest_value_as_upstream_does(row: Row) -> No
 
 
 @rows(KEDA["answers"])
-def test_keda_makes_of_an_answer_what_upstream_expects(row: Row) -> None:
+def test_keda_trigger_values_match_upstream(row: Row) -> None:
     if row["expect"] == "error":
         with pytest.raises(ValueError, match="the query gives"):
             trigger_value(row["samples"], ignore_null=row["ignore_null"])

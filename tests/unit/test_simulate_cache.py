@@ -43,7 +43,7 @@ def test_leading_blocks_that_are_held_are_spared() -> None:
     assert (counted(w, c.CACHE_HITS), counted(w, c.CACHE_MISSES)) == (3, 4)
 
 
-def test_what_was_used_longest_ago_makes_room() -> None:
+def test_the_least_recently_used_item_is_evicted() -> None:
     w = world(asking([0], [1], [2], [0], [3], [0], [1]), 1, VARIANT)
     w.advance(100.0)
     # 3 pushes 1 out, since 0 was used again; at the end 1 pushes 2 out.
@@ -51,7 +51,7 @@ def test_what_was_used_longest_ago_makes_room() -> None:
     assert w.view().gauge("cache_bytes") == pytest.approx(3 * ITEM_MB)
 
 
-def test_a_smaller_cache_is_in_force_with_its_delivery() -> None:
+def test_a_smaller_cache_applies_on_delivery() -> None:
     w = world(asking([0, 1, 2], [2]), 1, VARIANT)
     w.advance(4.0)
     w.order(Orders(1, cache_bytes=int(MEGABYTE)))

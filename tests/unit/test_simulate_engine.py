@@ -53,7 +53,7 @@ class Chaos:
         return Orders(int(self._rng.integers(1, 7)), int(self._rng.integers(1, 40)))
 
 
-def test_the_first_free_worker_serves_who_came_first() -> None:
+def test_requests_start_in_fifo_order() -> None:
     w = world(workload([0.0, 1.0, 2.0], [10.0, 10.0, 1.0]), 1, ONE_SLOT)
     w.advance(100.0)
     assert fates(w) == [c.DONE] * 3
@@ -61,7 +61,7 @@ def test_the_first_free_worker_serves_who_came_first() -> None:
     assert (w.state.ints[c.LATE], w.state.ints[c.VIOLATIONS]) == (2, 2)
 
 
-def test_who_waits_for_a_minute_gives_up() -> None:
+def test_queued_requests_time_out_after_a_minute() -> None:
     w = world(workload([0.0, 1.0, 30.0], [65.0, 5.0, 5.0]), 1, ONE_SLOT)
     w.advance(200.0)
     assert fates(w) == [c.DONE, c.TIMED_OUT, c.DONE]
@@ -81,7 +81,7 @@ def test_a_pod_serves_after_its_start_up_and_is_billed_from_its_order() -> None:
     assert w.billed_seconds() == pytest.approx(60.0 + 50.0)
 
 
-def test_what_outlives_the_grace_is_lost_and_billed_until_then() -> None:
+def test_runs_are_lost_at_the_end_of_the_grace_period() -> None:
     w = world(workload([0.0], [1000.0]), 1, ONE_SLOT)
     w.advance(10.0)
     w.order(Orders(0))
@@ -100,7 +100,7 @@ def test_a_run_that_ends_in_time_ends_the_pod() -> None:
     assert w.billed_seconds() == pytest.approx(40.0)
 
 
-def test_idle_pods_go_first_where_the_policy_asks_for_it() -> None:
+def test_idle_first_scale_in() -> None:
     w = world(workload([0.0] * 3, [300.0] * 3), 4, ONE_SLOT, scale_in="idle")
     w.advance(31.0)
     w.order(Orders(3))
@@ -131,7 +131,7 @@ def test_above_its_cpu_limit_everything_in_a_pod_is_slower() -> None:
     assert fates(w) == [c.DONE] * 2
 
 
-def test_settings_are_in_force_three_seconds_after_the_order() -> None:
+def test_settings_apply_after_the_delivery_delay() -> None:
     w = world(workload([0.0, 0.0], [100.0, 5.0]), 1, ONE_SLOT)
     w.advance(10.0)
     w.order(Orders(1, workers=2))
@@ -139,7 +139,7 @@ def test_settings_are_in_force_three_seconds_after_the_order() -> None:
     assert w.state.wait[1] == pytest.approx(13.0)
 
 
-def test_what_the_provider_fails_in_any_case_is_nobodys_violation() -> None:
+def test_unavoidable_provider_failures_are_not_violations() -> None:
     given = workload([10.0, 20.0, 200.0], 5.0, outages=[(0.0, 100.0, 0.3)], fail_draw=[0.1, 0.9, 0.1])
     w = world(given, 1)
     w.advance(300.0)
@@ -235,7 +235,7 @@ def test_mean_waits_are_those_of_erlang() -> None:
     assert float(np.nanmean(w.state.wait)) == pytest.approx(wait * mean / (servers - load), rel=0.08)
 
 
-def test_memory_laws_have_the_measured_quantiles() -> None:
+def test_memory_distributions_have_the_measured_quantiles() -> None:
     model, uniform = Variant().model, np.array([0.5, 0.9, 0.99, 0.9999])
     assert list(model.peaks(uniform, MemoryLaw.HEAVY)) == pytest.approx([291, 441, 2050, 4060], rel=0.01)
     assert list(model.peaks(uniform, MemoryLaw.TYPICAL))[:2] == pytest.approx([291, 441], rel=0.01)
@@ -244,7 +244,7 @@ def test_memory_laws_have_the_measured_quantiles() -> None:
     assert float(many.mean()) == pytest.approx(0.13, rel=0.02)
 
 
-def test_a_pod_of_unknown_load_does_not_go_first_as_if_it_were_idle() -> None:
+def test_an_unscraped_pod_does_not_rank_as_idle() -> None:
     w = world(workload([0.0, 0.0, 38.5, 39.0], [300.0, 14.0, 1.5, 300.0]), 2, ONE_SLOT, scale_in="idle")
     w.advance(8.0)
     w.order(Orders(3))
@@ -265,7 +265,7 @@ def test_live_statistics_leave_out_pods_that_leave() -> None:
     assert list(live.concurrency[-3:]) == pytest.approx([2.0, 1.0, 1.0])
 
 
-def test_requests_of_a_pod_that_goes_keep_their_turn() -> None:
+def test_rerouted_requests_keep_their_order() -> None:
     variant = replace(ONE_SLOT, routing=Routing.LEAST_LOADED)
     w = world(workload([0.0, 0.0, 1.0, 2.0, 3.0, 4.0], [30.0] * 6), 2, variant)
     w.advance(10.0)
@@ -277,6 +277,6 @@ def test_requests_of_a_pod_that_goes_keep_their_turn() -> None:
     assert sorted(fates(w)) == [c.DONE] * 4 + [c.TIMED_OUT] * 2
 
 
-def test_more_pods_than_there_is_room_for_are_refused() -> None:
+def test_too_many_pods_raise_an_error() -> None:
     with pytest.raises(TooManyPodsError, match="at most"):
         world(workload([0.0], 1.0), 1).order(Orders(5000))

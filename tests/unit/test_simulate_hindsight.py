@@ -15,7 +15,7 @@ def row(*, violations: float, hours: float) -> Row:
     return Row(**(values | {"violation_percent": violations, "replica_hours": hours}))
 
 
-def test_the_busiest_level_that_keeps_the_gate_wins() -> None:
+def test_the_busiest_level_within_the_slo_wins() -> None:
     def run(pair: Pair) -> Row:
         late = max(0.0, pair.level - 0.45 * pair.limit)  # below 1.7 to 2.2 slots a run bursts break through
         memory = 2.0 if pair.level > 17 else 0.0  # and more runs than that kill the pod
@@ -25,7 +25,7 @@ def test_the_busiest_level_that_keeps_the_gate_wins() -> None:
     assert Pair(40, 17).target == pytest.approx(0.425)
 
 
-def test_a_pair_that_breaks_the_gate_is_no_measure() -> None:
+def test_a_pair_that_misses_the_slo_is_rejected() -> None:
     assert best_pair(lambda pair: row(violations=100 - pair.limit, hours=1.0)) is None
 
 

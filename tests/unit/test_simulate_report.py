@@ -165,7 +165,7 @@ def test_long_runs_are_drawn_with_few_points() -> None:
     assert max(figure["data"][0]["x"]) == pytest.approx(25, abs=0.01)
 
 
-def test_holes_and_outages_are_marked_at_their_time() -> None:
+def test_gaps_and_outages_are_marked_at_their_time() -> None:
     t = steady(outage=[0.0] * 5 + [1.0] * 2 + [0.0] * 3)
     figure = course({"p": t}, colours(["p"]), holes=[(60, 120)], started_at=1_800_000_000.0)
     spans = [(each["x0"], each["x1"]) for each in figure["layout"]["shapes"]]
@@ -175,7 +175,7 @@ def test_holes_and_outages_are_marked_at_their_time() -> None:
     ]
 
 
-def test_the_legend_tells_what_bands_and_shapes_mean() -> None:
+def test_the_legend_explains_bands_and_markers() -> None:
     t = steady(outage=[0.0] * 5 + [1.0] * 2 + [0.0] * 3)
     plain, marked = (course({"p": t}, colours(["p"]), holes=holes) for holes in ((), [(60, 120)]))
     assert [line["name"] for line in plain["data"] if line["mode"] == "markers"] == ["provider outage"]
@@ -185,7 +185,7 @@ def test_the_legend_tells_what_bands_and_shapes_mean() -> None:
     assert [each["name"] for each in two[1:]] == ["a", "b"]
 
 
-def test_a_hole_is_neither_filled_nor_a_load_of_nothing() -> None:
+def test_a_gap_is_not_drawn_as_load() -> None:
     t = steady(running=[6.0, 6.0, np.nan, 6.0, 6.0, *[6.0] * 5])
     load, filled, *_ = course({"p": t}, colours(["p"]), holes=[(120, 180)])["data"]
     assert load["y"][8:12] == [None] * 4
@@ -193,7 +193,7 @@ def test_a_hole_is_neither_filled_nor_a_load_of_nothing() -> None:
     assert filled["y"][7:13] == [6, 0, 0, 0, 0, 6]
 
 
-def test_the_frontier_holds_who_is_not_beaten() -> None:
+def test_the_frontier_excludes_dominated_policies() -> None:
     rows = [
         row("cheap", violation_percent=3.0, cost_ratio=1.0),
         row("beaten", violation_percent=4.0, cost_ratio=1.5),

@@ -53,7 +53,7 @@ def test_the_clairvoyant_needs_its_pods_a_start_up_ahead() -> None:
     assert hours * 3600 >= 9 * (60 + 30) + 800
 
 
-def test_a_constant_size_that_keeps_the_gate_is_the_fewest() -> None:
+def test_static_replicas_is_the_minimum_that_meets_the_slo() -> None:
     case = prepare(trace(), Variant(), 0, reference=False)
     fewest = static_replicas(case.workload, MODEL)
     # The engine starts with pods of the first five minutes and bills by pod, so only the lateness is compared.

@@ -51,7 +51,7 @@ def test_a_rate_of_a_series_younger_than_the_window_is_too_low() -> None:
     assert w.view().rate("requests", 300) == pytest.approx(30 * (60 + 7.5) / 60 / 300)
 
 
-def test_what_a_pod_did_before_its_first_scrape_is_lost() -> None:
+def test_counts_before_the_first_scrape_are_lost() -> None:
     w = world(workload([16.0, 17.0, 18.0, 40.0], 1.0, start_up=1.0), 0)
     w.advance(15.0)
     w.order(Orders(1))

@@ -1,4 +1,4 @@
-"""The product as a policy: the very `decide` that the operator runs, on what the operator would see."""
+"""The operator as a simulated policy: its own `decide`, with the inputs that it would have in a cluster."""
 
 from __future__ import annotations
 
@@ -32,15 +32,15 @@ from agentscaler.simulate.scrape import COUNTERS, View
 from agentscaler.simulate.world import Orders
 
 EPOCH = 1_000_000.0
-"""Unix seconds of virtual time 0: the core takes 0 for never."""
+"""Unix time of virtual time 0. It cannot be 0, which the core reads as "never"."""
 BUCKETS_SECONDS = 60.0
-"""Pace at which the operator reads distributions."""
+"""Interval at which the operator reads distributions."""
 RATES = tuple(
     (name, source.metric, source.window)
     for name, source in CATALOGUE.items()
     if source.window and source.metric in COUNTERS and source.pods == "sum"
 )
-"""A scrape has the sum of each counter, not what single pods have counted."""
+"""The rate signals that can be simulated. A scrape holds only the sum of each counter over all pods."""
 GAUGES = (
     *(
         (name, column, MEGABYTE if source.unit == "bytes" else 1.0)
@@ -50,7 +50,7 @@ GAUGES = (
     (SignalName.PODS_REPORTING, "pods", 1.0),
     (SignalName.TARGETS_UP, "pods", 1.0),
 )
-"""Gauges of a scrape, which are named as their signals."""
+"""The gauges of a scrape, which are named after their signals."""
 WINDOW_SECONDS = 120
 CACHE = Range(64 * 2**20, 2**30)
 IDLE = Signal(None, Health.IDLE)
@@ -58,7 +58,7 @@ EMPTY = Signal(None, Health.EMPTY)
 
 
 def product_policy(workers: Workers, maximum: int = 1000, *, cache: bool = False) -> Policy:
-    """The one configuration that the product runs with on every trace."""
+    """Return the configuration that the operator uses on every trace."""
     frozen = workers is Workers.FROZEN
     return Policy(
         interval_seconds=15,
@@ -75,7 +75,7 @@ def product_policy(workers: Workers, maximum: int = 1000, *, cache: bool = False
 
 @dataclass
 class Agentscaler:
-    """The product. `decisions` are kept when asked for."""
+    """The operator. It records its `decisions` if `keep` is set."""
 
     policy: Policy | None = None
     """None: `product_policy` of the run's variant."""
@@ -83,7 +83,7 @@ class Agentscaler:
     tune_breaker: bool = True
     name: str = "agentscaler"
     epoch: float = EPOCH
-    """Unix seconds of the trace's start: schedules go by the clock."""
+    """Unix time of the trace's start, which schedules depend on."""
     interval_seconds: float = 15.0
     scale_in: str = "idle"
     breaker: Breaker = field(
@@ -98,7 +98,7 @@ class Agentscaler:
     decisions: list[Decision] = field(default_factory=list)
     memory: Memory = field(default_factory=Memory)
     decide_seconds: float = 0.0
-    """Real time that `decide` took in all; no part of any result."""
+    """Total wall time spent in `decide`. It does not affect results."""
     decided: int = 0
     workers_max: int | None = None
     """Overrides `tuning.workers.max` of the policy."""
@@ -108,7 +108,7 @@ class Agentscaler:
     """Adds an objective for the 95th percentile of latency to the policy."""
 
     def begin(self, variant: Variant, replicas: int) -> None:
-        """Start from the size that runs, which the stabilisation memory holds."""
+        """Start with the initial replica count in the scale-in stabilization window."""
         if self.policy is None:
             self.policy = product_policy(variant.workers, cache=variant.cache_bytes > 0)
         self.policy = self._with_overrides(self.policy)
@@ -144,7 +144,7 @@ class Agentscaler:
         return policy
 
     def act(self, view: View, now: float) -> Orders:
-        """One tick of the operator."""
+        """Run one reconcile pass."""
         assert self.policy is not None
         target = self._look(view)
         observation = self._observe(view, now)
@@ -160,7 +160,7 @@ class Agentscaler:
         return Orders(settings.replicas, settings.workers, settings.cache.max_bytes, breaker)
 
     def _look(self, view: View) -> Target:
-        """Pods are listed only while the target is changing."""
+        """Return the target. As in a cluster, pods are listed only while it is changing."""
         ready = view.ready_replicas
         changing = view.changed or ready != view.replicas
         pods: tuple[Pod, ...] = ()
@@ -251,7 +251,7 @@ class Agentscaler:
 
 
 def fixed_breaker() -> Agentscaler:
-    """The product with resilience4j's defaults in place of its own breaker: what the breaker alone is worth."""
+    """Create the operator with resilience4j's default breaker, to isolate the effect of breaker tuning."""
     return Agentscaler(name="agentscaler-fixed-breaker", tune_breaker=False, breaker=RESILIENCE4J)
 
 
