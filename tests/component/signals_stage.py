@@ -32,6 +32,8 @@ class Stage:
 
     def __init__(self, now: float = NOW) -> None:
         self.now = now
+        self.step_seconds = STEP_SECONDS
+        """Scrape interval of the series that are added next."""
         self._lines: list[str] = []
 
     def series(
@@ -54,7 +56,7 @@ class Stage:
         """
         text = ",".join(f'{label}="{content}"' for label, content in labels.items())
         start = self.now - first
-        for offset in range(0, int(first) - int(last) + 1, STEP_SECONDS):
+        for offset in range(0, int(first) - int(last) + 1, self.step_seconds):
             number = value(offset)
             if number is not None:
                 self._lines.append(f"{name}{{{text}}} {number!r} {start + offset}")

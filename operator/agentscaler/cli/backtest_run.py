@@ -159,7 +159,7 @@ def _variant(of: Service, history: History, where: Server, base: Variant) -> tup
     variant = replace(
         base,
         workers=Workers.FREE if free else Workers.FROZEN,
-        scrape_seconds=float(where.scrape_interval_seconds),
+        scrape_seconds=float(where.interval_seconds),
         memory_limit_bytes=of.memory_limit_bytes or NO_LIMIT_BYTES,
         start_up_seconds=of.start_up_seconds,
         model=law.model,

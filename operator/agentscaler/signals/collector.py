@@ -6,16 +6,17 @@ import asyncio
 import time
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.frameworks.preset import Preset
 from agentscaler.signals import derived, external, templates
-from agentscaler.signals.endpoint import Endpoint
+from agentscaler.signals.endpoint import Endpoint, instant
 from agentscaler.signals.errors import QueryError, UnknownServer
 from agentscaler.signals.history import Past
+from agentscaler.signals.intervals import ScrapeIntervals
 from agentscaler.signals.plan import Plan, plan
-from agentscaler.signals.prometheus import Answer, PrometheusClient
 from agentscaler.signals.promql import OBJECT, SIGNAL, Dialect, union
 from agentscaler.signals.request import Override, SignalRequest
 from agentscaler.signals.servers import Server
@@ -26,13 +27,15 @@ GONE_SECONDS: Final = 900.0
 """An object that was not asked for during this time takes part in no query; the longest interval is 300 s."""
 HISTORY_TIMEOUT_FACTOR: Final = 4.0
 """Range queries are asked once after a start; together they may take this many times longer than a tick's."""
+DETECTION_SHARE: Final = 0.4
+"""Share of a pass's timeout that interval detection may use. The rest is reserved for the signals."""
 NO_SERVER: Final = (
     "no Prometheus server is configured: the administrator has to set prometheus.default.url in the operator's settings"
 )
 
 
 class _Group:
-    """The objects of one (server, preset), and what is kept from tick to tick."""
+    """The objects of one server, preset and scrape interval, and what is kept from tick to tick."""
 
     def __init__(self) -> None:
         self.plan: Plan | None = None
@@ -78,7 +81,8 @@ class Collector:
         self._presets = presets
         self._clock = clock
         self._endpoints = {name: Endpoint(server, clock) for name, server in servers.items()}
-        self._groups: dict[tuple[str, str], _Group] = {}
+        self._intervals = {name: ScrapeIntervals(each, presets, clock) for name, each in self._endpoints.items()}
+        self._groups: dict[tuple[str, str, int], _Group] = {}
         self.last_tick_queries: dict[tuple[str, str], int] = {}
 
     @property
@@ -120,7 +124,7 @@ class Collector:
         await self._learn(groups, now)
         spent = self._clock() - began
         for result in await asyncio.gather(
-            *(self._collect_group(key, members, now, spent) for key, members in groups.items())
+            *(self._collect_preset(key, members, now, spent) for key, members in groups.items())
         ):
             observations.update(result)
         return observations
@@ -143,7 +147,8 @@ class Collector:
         groups, unknown = self._grouped(requests, now)
         await self._learn(groups, now)
         parts: list[Mapping[str, tuple[Observation, ...]]] = [dict.fromkeys(unknown, ())]
-        for key, members in groups.items():
+        by_interval = [part for key, members in groups.items() for part in self._by_interval(key, members).items()]
+        for key, members in by_interval:
             endpoint = self._endpoints[key[0]]
             made = self._plan(key, members)
             past = Past(made, members, start=now - seconds, end=now, step_seconds=step_seconds)
@@ -183,14 +188,15 @@ class Collector:
         if not groups:
             return {}
         endpoint = self._endpoints[server]
-        made = plan(endpoint.server, self._presets[preset].metrics, [request], endpoint.abilities)
+        scraped = replace(endpoint.server, scrape_interval_seconds=self._intervals[server].of(request))
+        made = plan(scraped, self._presets[preset].metrics, [request], endpoint.abilities)
         own = made.own.get(request.overrides)
         if own is not None and own.error is not None:
             return {}
         metrics = own.metrics if own else made.preset
         rows = templates.work_by_pod(metrics, made.dialect)
         text = made.dialect.narrowed(union([item.tagged for item in rows]), [namespace])
-        (answer,) = await endpoint.ask([(text, _instant(text, now))])
+        (answer,) = await endpoint.ask([(text, instant(text, now))])
         if isinstance(answer, QueryError) or answer.partial:
             return {}
         pod = endpoint.server.pod_label
@@ -215,7 +221,7 @@ class Collector:
         if endpoint is None:
             return None
         text = Dialect(endpoint.server, abilities=endpoint.abilities).names(request.namespace, request.workload)
-        (answer,) = await endpoint.ask([(text, _instant(text, now))])
+        (answer,) = await endpoint.ask([(text, instant(text, now))])
         if isinstance(answer, QueryError):
             return None
         try:
@@ -250,22 +256,58 @@ class Collector:
             )
         return groups, unknown
 
-    async def _learn(self, groups: Iterable[tuple[str, str]], now: float) -> None:
-        """Find out what the servers of some groups can do, where that is due."""
-        await asyncio.gather(*(self._endpoints[name].learn(now) for name in {server for server, _ in groups}))
+    async def _learn(self, groups: Mapping[tuple[str, str], Sequence[SignalRequest]], now: float) -> None:
+        """Detect the capabilities of the servers and the scrape intervals of the objects, if that is due."""
 
-    def _plan(self, key: tuple[str, str], requests: Sequence[SignalRequest]) -> Plan:
+        async def learn(name: str) -> None:
+            endpoint, began = self._endpoints[name], self._clock()
+            await endpoint.learn(now)
+            requests = [request for key, members in groups.items() if key[0] == name for request in members]
+            left = endpoint.server.timeout_seconds - (self._clock() - began)
+            await self._intervals[name].measure(requests, now, left * DETECTION_SHARE)
+
+        await asyncio.gather(*(learn(name) for name in {server for server, _ in groups}))
+
+    def _by_interval(
+        self, key: tuple[str, str], requests: Iterable[SignalRequest]
+    ) -> dict[tuple[str, str, int], list[SignalRequest]]:
+        """Split the objects of a server and preset by scrape interval: each interval needs its own rate windows."""
+        groups: dict[tuple[str, str, int], list[SignalRequest]] = {}
+        for request in requests:
+            groups.setdefault((*key, self._intervals[key[0]].of(request)), []).append(request)
+        return groups
+
+    def _plan(self, key: tuple[str, str, int], requests: Sequence[SignalRequest]) -> Plan:
         """The plan of all objects seen lately: not all are due in each tick, and queries must not change with them."""
+        name, preset, interval_seconds = key
         group = self._groups.setdefault(key, _Group())
-        endpoint = self._endpoints[key[0]]
+        endpoint = self._endpoints[name]
+        detected = (endpoint.abilities, self._intervals[name].container_seconds)
         changed = group.saw(requests, self._clock())
-        if changed or group.plan is None or group.plan.dialect.abilities != endpoint.abilities:
-            metrics = self._presets[key[1]].metrics
-            group.plan = plan(endpoint.server, metrics, group.requests, endpoint.abilities)
+        dialect = group.plan.dialect if group.plan is not None else None
+        if changed or dialect is None or (dialect.abilities, dialect.kubelet_interval_seconds) != detected:
+            server = replace(endpoint.server, scrape_interval_seconds=interval_seconds)
+            group.plan = plan(server, self._presets[preset].metrics, group.requests, *detected)
+        assert group.plan is not None
         return group.plan
 
-    async def _collect_group(
+    async def _collect_preset(
         self, key: tuple[str, str], requests: Sequence[SignalRequest], now: float, spent: float
+    ) -> dict[str, Observation]:
+        """Query the objects of one server and preset, within the timeout that is left after `spent` seconds."""
+        usage = self._endpoints[key[0]].usage
+        before = usage.queries
+        results = await asyncio.gather(
+            *(self._collect_group(*group, now, spent) for group in self._by_interval(key, requests).items())
+        )
+        self.last_tick_queries[key] = usage.queries - before
+        observations = {uid: observation for result in results for uid, observation in result.items()}
+        for request in requests:
+            self._intervals[key[0]].review(request, observations[request.uid])
+        return observations
+
+    async def _collect_group(
+        self, key: tuple[str, str, int], requests: Sequence[SignalRequest], now: float, spent: float
     ) -> dict[str, Observation]:
         """Ask for the objects of one group, in what is left of the tick's time after `spent` seconds."""
         made = self._plan(key, requests)
@@ -280,24 +322,18 @@ class Collector:
         demands = external.queries(endpoint.server, made.demand_templates, requests, endpoint.abilities)
         others += [(query, everywhere) for query in demands]
         queries = [probe, *due, *others]  # the longest come early, so that none is left over at the end
-        before = endpoint.usage.queries
         # Back-off knows a query by its text without namespaces, since those change from tick to tick.
         answers = await endpoint.ask(
             [
-                (query.name or query.promql, _instant(made.dialect.narrowed(query.promql, only), now))
+                (query.name or query.promql, instant(made.dialect.narrowed(query.promql, only), now))
                 for query, only in queries
             ],
             endpoint.server.timeout_seconds - spent,
         )
-        self.last_tick_queries[key] = endpoint.usage.queries - before
         tick = Tick(made, requests)
         for (query, only), answer in zip(queries, answers, strict=True):
             if query not in made.slow:
                 tick.take(query, answer)
             elif not isinstance(answer, QueryError):
                 slow.take(query, only, tick.parse_slow(answer, clock))
-        return tick.observations(slow, now)
-
-
-def _instant(text: str, at: float) -> Callable[[PrometheusClient, float], Answer]:
-    return lambda client, timeout_seconds: client.instant(text, at, timeout_seconds)
+        return tick.observations(slow, now, self._intervals[key[0]].advice)

@@ -60,7 +60,7 @@ def _containers_first(metrics: Iterable[Metric]) -> Iterator[Metric]:
         yield metric
 
 
-def _narrowed(metric: Metric, names: tuple[str, ...]) -> Metric:
+def narrowed(metric: Metric, names: tuple[str, ...]) -> Metric:
     """A metric of all containers, of those with some names only."""
     if not names or ANY not in metric.matchers:
         return metric
@@ -81,7 +81,7 @@ def of_pods(
         within: Aggregation over the series of one container.
     """
     vectors = [
-        d.per_pod(read(_narrowed(each, names)), within=within, keep=labels_of([each]))
+        d.per_pod(read(narrowed(each, names)), within=within, keep=labels_of([each]))
         for each in _containers_first(metrics)
     ]
     pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)},{OBJECT}"

@@ -90,6 +90,11 @@ class Endpoint:
         """What has to be set before the server can be asked; empty when nothing is."""
         return lacking(self.server) or self._unquotable()
 
+    @property
+    def available(self) -> bool:
+        """Whether the server is fully configured and was not failing at the last query."""
+        return self._down is None and not self.lacking()
+
     async def learn(self, at: float) -> None:
         """Find out what the server can do, where that is due. What it does not tell stays as it was.
 
@@ -239,6 +244,11 @@ class Endpoint:
         self._threads.shutdown(wait=False, cancel_futures=True)
         for client in self._clients:
             client.close()
+
+
+def instant(promql: str, at: float) -> Call:
+    """Return the call that evaluates a query at one time, given in Unix seconds."""
+    return lambda client, timeout_seconds: client.instant(promql, at, timeout_seconds)
 
 
 def _is_refusal(error: QueryError) -> bool:

@@ -22,14 +22,24 @@ WIDE: Final = 2.5
 """A bucket whose bounds are further apart, upper to lower, is too wide to judge an objective inside it."""
 
 _REASONS: Final[Mapping[Health, tuple[Reason, str]]] = {
-    Health.STALE: (Reason.SIGNALS_STALE, "samples are too old: check that Prometheus still scrapes the pods"),
+    Health.STALE: (
+        Reason.SIGNALS_STALE,
+        "The samples of {} are too old. Check that Prometheus still scrapes the pods.",
+    ),
     Health.EMPTY: (
         Reason.SIGNALS_EMPTY,
-        "no series: check that Prometheus scrapes the pods with their namespace and pod labels, and the metric names",
+        (
+            "Prometheus has no series for {}. Check that it scrapes the pods with namespace and pod labels, and that "
+            "the agent exports the expected metric names."
+        ),
     ),
-    Health.INVALID: (Reason.SIGNALS_INVALID, "not a possible value: check the metric that carries it"),
-    Health.PARTIAL: (Reason.SIGNALS_PARTIAL, "data is missing: check the pods that do not answer their scrape"),
+    Health.INVALID: (
+        Reason.SIGNALS_INVALID,
+        "The value of {} is NaN, infinite or out of range. Check the underlying metric.",
+    ),
+    Health.PARTIAL: (Reason.SIGNALS_PARTIAL, "The data for {} is incomplete. Check for pods whose scrapes fail."),
 }
+_TOO_SPARSE: Final = "Prometheus has samples of the pods, but returns no value for {}. Check the metric names."
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +136,7 @@ def observe(
     server: str,
     *,
     unavailable: Mapping[str, str],
+    interval_advice: str,
 ) -> Observation:
     """The observation of one object with everything that makes its signals untrusted."""
     signals, problems = read(view, readings)
@@ -147,17 +158,23 @@ def observe(
     if view.rows[0].get("scrapes", 1.0) > 1:
         message = "more than one job scrapes the same pods: they are counted once, but remove all jobs but one"
         problems.append((Reason.DUPLICATE_SCRAPE, message))
-    lacking: dict[Health, list[str]] = {}
+    lacking: dict[Health, list[SignalName]] = {}
     absent = {each.signal: each.absent for each in readings if each.signal in unavailable and _has_no_rows(view, each)}
     for name in required:
         health = signals[name].health if name in signals else Health.EMPTY
         if health is Health.EMPTY and name in absent:
             problems.append((Reason.SIGNALS_EMPTY, f"{name.value}: {absent[name]}"))
         elif health in _REASONS:
-            lacking.setdefault(health, []).append(name.value)
+            lacking.setdefault(health, []).append(name)
     for health, names in sorted(lacking.items()):
-        reason, mend = _REASONS[health]
-        problems.append((reason, f"{', '.join(sorted(names))}: {mend}"))
+        reason, template = _REASONS[health]
+        # A scrape interval that is too long makes samples look old and leaves rates without a value.
+        sampled = any(signals[name].observed_at is not None for name in names if name in signals)
+        if sampled and health is Health.EMPTY:
+            template = _TOO_SPARSE
+        message = template.format(", ".join(sorted(names)))
+        hint = sampled and health in {Health.EMPTY, Health.STALE}
+        problems.append((reason, f"{message} {interval_advice}" if hint else message))
     return Observation(view.now, signals, buckets, tuple(dict.fromkeys((str(r), text) for r, text in problems)))
 
 

@@ -93,7 +93,13 @@ class Plan:
         return found
 
 
-def plan(server: Server, metrics: Metrics, requests: Sequence[SignalRequest], abilities: Abilities = ALL) -> Plan:
+def plan(
+    server: Server,
+    metrics: Metrics,
+    requests: Sequence[SignalRequest],
+    abilities: Abilities = ALL,
+    kubelet_interval_seconds: int = 0,
+) -> Plan:
     """Group requests into queries. The same requests give the same plan, in any order.
 
     Args:
@@ -101,8 +107,9 @@ def plan(server: Server, metrics: Metrics, requests: Sequence[SignalRequest], ab
         metrics: and for this preset's metrics.
         requests: One for each object.
         abilities: What the server can do.
+        kubelet_interval_seconds: Scrape interval of the container metrics; 0 if it is that of the agents.
     """
-    dialect = Dialect(server, abilities=abilities)
+    dialect = Dialect(server, abilities=abilities, kubelet_interval_seconds=kubelet_interval_seconds)
     if not any(request.gated for request in requests):
         metrics = _along(metrics, dict.fromkeys(OF_GATES))
     by_overrides: dict[Overrides, list[SignalRequest]] = {}
@@ -157,7 +164,7 @@ def _own(
     error: QueryError | None = None
     metrics = preset
     try:
-        metrics = _replaced(preset, overrides, dialect)
+        metrics = with_overrides(preset, overrides, dialect)
     except InvalidOverride as invalid:
         error = invalid
     if error is None and room < 1:
@@ -189,7 +196,12 @@ def _slow(metrics: Metrics, dialect: Dialect, wanted: Wanted) -> list[Item]:
     return items
 
 
-def _replaced(preset: Metrics, overrides: Overrides, dialect: Dialect) -> Metrics:
+def with_overrides(preset: Metrics, overrides: Overrides, dialect: Dialect) -> Metrics:
+    """Apply an object's overrides to the metrics of its preset.
+
+    Raises:
+        InvalidOverride: An override names an unknown signal, has the wrong kind, or is not a valid selector.
+    """
     changes: dict[str, Any] = {}
     for override in overrides:
         name, metric = override.field, override.metric

@@ -13,7 +13,7 @@ from agentscaler.api.values import LABEL_NAME, METRIC_NAME
 from agentscaler.frameworks.preset import Metric, MetricKind
 from agentscaler.signals.abilities import ALL, LONG_BYTES, Abilities
 from agentscaler.signals.errors import InvalidOverride
-from agentscaler.signals.servers import Server
+from agentscaler.signals.servers import Server, rate_window
 
 MOST_NAMESPACES: Final = 100
 """Above this many, queries are no longer narrowed by namespace."""
@@ -102,6 +102,17 @@ class Dialect:
     """Sorted; every selector is narrowed to them. None: `narrowed` does it later."""
     abilities: Abilities = ALL
     """What the server can do."""
+    kubelet_interval_seconds: int = 0
+    """Scrape interval of the kubelet's container metrics. It only matters if it is longer than that of the agents."""
+
+    @property
+    def memory_stale_after_seconds(self) -> float:
+        """The staleness limit for memory. cAdvisor's series have lagging timestamps and no staleness markers."""
+        return max(3.0 * self.server.interval_seconds, 3.0 * self.kubelet_interval_seconds, 60.0)
+
+    def container_window(self, seconds: int) -> int:
+        """Return the window to use instead of `seconds` for a rate of container metrics."""
+        return rate_window(seconds, max(self.server.interval_seconds, self.kubelet_interval_seconds))
 
     def select(self, metric: Metric, suffix: str = "") -> str:
         """The selector of a metric, mandatory matchers and namespaces included.

@@ -15,6 +15,7 @@ from agentscaler.signals import external
 from agentscaler.signals.errors import QueryError, TooManyQueries
 from agentscaler.signals.item import quantile_row, window_row
 from agentscaler.signals.plan import PRESET, USUAL_QUANTILES, Own, Plan
+from agentscaler.signals.promql import Dialect
 from agentscaler.signals.request import SignalRequest
 from agentscaler.signals.servers import Server
 from agentscaler.signals.templates import REQUEST_RATES
@@ -135,7 +136,7 @@ def readings_of(
             replace(
                 draft,
                 row=str(draft.row),  # plain strings are found faster
-                note=_note(server, draft, request.window_seconds),
+                note=_note(plan.dialect, draft, request.window_seconds),
                 absent=_absent(plan, draft, known=known),
                 error=error,
                 partial=partial,
@@ -219,9 +220,10 @@ def _rate_over(place: _Place, window: int) -> tuple[Place, ...]:
     return (place.find(name),) if place.find(name)[0] or name in place.asked else ()
 
 
-def _note(server: Server, draft: Reading, window_seconds: int) -> str:
+def _note(dialect: Dialect, draft: Reading, window_seconds: int) -> str:
     """Tells when the window is not the one that was asked for."""
     asked = CATALOGUE[draft.signal].window or (window_seconds if draft.count_rows else None)
-    if asked is None or server.window(asked) == asked:
+    if asked is None:
         return ""
-    return f"over {server.window(asked)} s: {asked} s hold fewer than 4 scrapes"
+    used = dialect.container_window(asked) if draft.signal is S.CPU_CORES else dialect.server.window(asked)
+    return "" if used == asked else f"over {used} s: {asked} s hold fewer than 4 scrapes"

@@ -15,6 +15,9 @@ WINDOWS_SECONDS: Final = (60, 120, 300, 600)
 LEAST_SCRAPES_IN_WINDOW: Final = 4
 """A rate over fewer scrapes is noise, and one lost scrape makes it empty."""
 
+DEFAULT_INTERVAL_SECONDS: Final = 15
+"""The scrape interval that is assumed until one is detected."""
+
 _HEADER = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _LABEL = re.compile(LABEL_NAME)
 
@@ -48,8 +51,8 @@ class Server:
     key_file: str | None = None
     timeout_seconds: float = 5.0
     """For all queries of one tick together: a slow server never makes a tick longer than this."""
-    scrape_interval_seconds: int = 15
-    """How often agents are scraped. Freshness limits and the least rate window follow from it."""
+    scrape_interval_seconds: int | None = None
+    """Scrape interval of the agents, which sets staleness limits and the shortest rate window. None: detect it."""
     namespace_label: str = "namespace"
     pod_label: str = "pod"
     target_labels: tuple[str, ...] = ("job", "instance")
@@ -71,7 +74,7 @@ class Server:
                     f"server {self.name}: {label!r} is not a label name: letters, digits, '_', '.', '/' and '-'"
                 )
         for field in ("timeout_seconds", "scrape_interval_seconds", "max_response_bytes"):
-            if getattr(self, field) <= 0:
+            if (value := getattr(self, field)) is not None and value <= 0:
                 raise ValueError(f"{field} of server {self.name}: must be above 0")
         for name, promql in self.demand_templates:
             try:
@@ -117,16 +120,21 @@ class Server:
         return (self.namespace_label, self.pod_label, *self.target_labels, *(label for label, _ in self.matchers))
 
     @property
-    def stale_after_seconds(self) -> float:
-        """Age from which a scraped sample is not believed: three lost scrapes, at least 10 s."""
-        return max(3.0 * self.scrape_interval_seconds, 10.0)
+    def interval_seconds(self) -> int:
+        """The configured scrape interval, or the default."""
+        return self.scrape_interval_seconds or DEFAULT_INTERVAL_SECONDS
 
     @property
-    def memory_stale_after_seconds(self) -> float:
-        """The same for cAdvisor's series: they carry times of their own, which lag, and no staleness marks."""
-        return max(3.0 * self.scrape_interval_seconds, 60.0)
+    def stale_after_seconds(self) -> float:
+        """Age from which a scraped sample is not believed: three lost scrapes, at least 10 s."""
+        return max(3.0 * self.interval_seconds, 10.0)
 
     def window(self, seconds: int) -> int:
         """The window that is used instead of `seconds`: the next of the fixed set that holds enough scrapes."""
-        least = max(seconds, LEAST_SCRAPES_IN_WINDOW * self.scrape_interval_seconds)
-        return next((window for window in WINDOWS_SECONDS if window >= least), WINDOWS_SECONDS[-1])
+        return rate_window(seconds, self.interval_seconds)
+
+
+def rate_window(seconds: int, interval_seconds: int) -> int:
+    """Return the shortest fixed window that covers `seconds` and holds enough scrapes at this interval."""
+    shortest = max(seconds, LEAST_SCRAPES_IN_WINDOW * interval_seconds)
+    return next((window for window in WINDOWS_SECONDS if window >= shortest), WINDOWS_SECONDS[-1])

@@ -18,7 +18,7 @@ LOST_AFTER_SECONDS: Final = 300
 """A pod that answered its scrape within this time and does not now is lost; one that never did is starting."""
 ANSWERING: Final = "answering"
 """Row of the pods that answer their scrape."""
-_UP: Final = Metric("up", MetricKind.GAUGE)
+UP: Final = Metric("up", MetricKind.GAUGE)
 REQUEST_RATES: Final = sorted(
     ((name, CATALOGUE[name].window) for name in carried_by("requests") if CATALOGUE[name].pods == "sum"),
     key=lambda each: each[1],
@@ -88,7 +88,7 @@ def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 def work_by_pod(m: Metrics, d: Dialect) -> list[Item]:
     """Runs in flight of each pod, by a gauge and by those that have ended; and whether a pod answers its scrape."""
     young = d.server.stale_after_seconds
-    items = [Item(ANSWERING, frozenset(), d.per_pod(d.fresh(_UP, young), within="max"))]
+    items = [Item(ANSWERING, frozenset(), d.per_pod(d.fresh(UP, young), within="max"))]
     if m.in_flight:
         items.append(Item(S.IN_FLIGHT, frozenset({"in_flight"}), d.per_pod(d.fresh(m.in_flight, young))))
     if m.duration:
@@ -101,8 +101,8 @@ def work_by_pod(m: Metrics, d: Dialect) -> list[Item]:
 @along
 def targets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
     """Pods with scrape targets, those that answer, those lost, and the age of the samples."""
-    now = d.per_pod(d.fresh(_UP, d.server.stale_after_seconds), within="max")
-    before = d.per_pod(d.over("max_over_time", _UP, LOST_AFTER_SECONDS), within="max")
+    now = d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="max")
+    before = d.per_pod(d.over("max_over_time", UP, LOST_AFTER_SECONDS), within="max")
     nothing: frozenset[str] = frozenset()
     items = [
         Item(S.TARGETS, nothing, d.per_object("count", now)),
@@ -193,7 +193,7 @@ def memory(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """Memory of the worst pod and of the mean one, by container; a dead pod's series does not count."""
     if not m.memory:
         return []
-    age, fields = d.server.memory_stale_after_seconds, frozenset({"memory"})
+    age, fields = d.memory_stale_after_seconds, frozenset({"memory"})
     pods = containers.of_pods(d, m.memory, wanted.containers, lambda metric: d.fresh(metric, age), "max")
     times = containers.of_pods(d, m.memory, wanted.containers, d.sample_time, "max")
     keep = containers.labels_of(m.memory)
@@ -212,7 +212,7 @@ def cpu(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """CPU of all pods, by container."""
     if not m.cpu:
         return []
-    window = _window(d, S.CPU_CORES)
+    window = d.container_window(CATALOGUE[S.CPU_CORES].window)
     pods = containers.of_pods(d, m.cpu, wanted.containers, lambda metric: d.rate(metric, window), "sum")
     keep = containers.labels_of(m.cpu)
     return [Item(S.CPU_CORES, frozenset({"cpu"}), d.per_object("sum", pods, keep))]
@@ -293,7 +293,7 @@ def _histograms(m: Metrics, wanted: Wanted) -> tuple[tuple[S, str, Metric | None
 
 def _answering(d: Dialect) -> str:
     """Pods with a target that answers its scrape."""
-    return d.per_object("sum", d.per_pod(d.fresh(_UP, d.server.stale_after_seconds), within="max"))
+    return d.per_object("sum", d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="max"))
 
 
 def _window(d: Dialect, name: S) -> int:

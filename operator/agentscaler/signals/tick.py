@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from agentscaler.core.observation import Observation
@@ -85,10 +85,18 @@ class Tick:
                 result.rows.setdefault(key, {})[labels[SIGNAL]] = float(row["value"][1])
         return result
 
-    def observations(self, slow: SlowResults, now: float) -> dict[str, Observation]:
-        """Judge every object."""
+    def observations(
+        self, slow: SlowResults, now: float, interval_advice: Callable[[SignalRequest], str]
+    ) -> dict[str, Observation]:
+        """Assess the signals of every object and return the observations by UID.
+
+        Args:
+            slow: Results of the slow queries.
+            now: Evaluation time, Unix seconds.
+            interval_advice: Describes the scrape interval that is used for an object.
+        """
         server = self.plan.dialect.server
-        limits = health.Limits(server.stale_after_seconds, server.memory_stale_after_seconds)
+        limits = health.Limits(server.stale_after_seconds, self.plan.dialect.memory_stale_after_seconds)
         asked = frozenset(row for query in self.plan.quick if query.scope == 0 for row in query.rows)
         shared: dict[Any, tuple[Reading, ...]] = {}
         result: dict[str, Observation] = {}
@@ -126,7 +134,13 @@ class Tick:
                 own.error if own else None,
             )
             result[request.uid] = health.observe(
-                view, readings, request.required, buckets, server.name, unavailable=self.plan.preset.unavailable
+                view,
+                readings,
+                request.required,
+                buckets,
+                server.name,
+                unavailable=self.plan.preset.unavailable,
+                interval_advice=interval_advice(request),
             )
         return result
 

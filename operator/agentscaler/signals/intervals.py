@@ -1,0 +1,253 @@
+"""Detection of scrape intervals from the timestamps of samples.
+
+Each object is measured separately, because the jobs of one server may have different intervals. Results are rounded
+to a few values so that objects can share queries. A failed measurement changes nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import Final
+
+from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.frameworks.catalogue import CONTRACT
+from agentscaler.frameworks.preset import Metrics, Preset
+from agentscaler.signals import containers
+from agentscaler.signals.endpoint import Endpoint, instant
+from agentscaler.signals.errors import InvalidOverride, QueryError
+from agentscaler.signals.plan import Overrides, with_overrides
+from agentscaler.signals.promql import OBJECT, Dialect
+from agentscaler.signals.request import SignalRequest
+from agentscaler.signals.servers import DEFAULT_INTERVAL_SECONDS
+from agentscaler.signals.slow import Key
+from agentscaler.signals.templates import UP
+from agentscaler.signals.tick import MALFORMED
+
+INTERVALS_SECONDS: Final = (DEFAULT_INTERVAL_SECONDS, 30, 60, 120)
+"""The values that measurements are rounded up to. Each has its own shortest rate window."""
+TOLERANCE: Final = 1.2
+"""A measurement may exceed an interval by this factor and still be rounded down to it: scrapes have jitter."""
+LOOKBACK_SECONDS: Final = 300
+"""Length of the history in which the gaps between samples are measured."""
+REFRESH_SECONDS: Final = 300.0
+"""Time between two measurements of an object whose signals are in order."""
+RECHECK_SECONDS: Final = 60.0
+"""Time between two measurements while samples exist but look too old or too sparse for the known interval."""
+RETRY_SECONDS: Final = 10.0
+"""Time between two attempts while samples exist and the interval is not known yet."""
+MAX_QUERIES: Final = 8
+"""Limit on the queries that measure objects, per server and pass. The objects that have waited longest go first."""
+
+_logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class _Measurement:
+    """The scrape interval of one object. Times are monotonic seconds."""
+
+    seconds: float | None = None
+    attempted_at: float = -inf
+    pause_seconds: float = REFRESH_SECONDS
+
+
+class ScrapeIntervals:
+    """The scrape intervals of the objects of one server. A configured interval turns detection off.
+
+    Args:
+        endpoint: The server.
+        presets: Framework presets by name.
+        clock: Monotonic seconds.
+    """
+
+    def __init__(self, endpoint: Endpoint, presets: Mapping[str, Preset], clock: Callable[[], float]) -> None:
+        self._endpoint = endpoint
+        self._presets = presets
+        self._clock = clock
+        self._objects: dict[Key, _Measurement] = {}
+        self._kubelet = _Measurement()
+
+    def of(self, request: SignalRequest) -> int:
+        """Return the interval, in seconds, from which an object's rate windows and staleness limit follow."""
+        return self._endpoint.server.scrape_interval_seconds or _rounded(self._measured(request))
+
+    @property
+    def container_seconds(self) -> int:
+        """The interval of the kubelet's container metrics, which come from a separate job."""
+        return self._endpoint.server.scrape_interval_seconds or _rounded(self._kubelet.seconds)
+
+    def advice(self, request: SignalRequest) -> str:
+        """Describe the interval in use, for the message about an object whose samples are too old or too sparse."""
+        server, measured = self._endpoint.server, self._measured(request)
+        setting = f"prometheus.{server.name}.scrapeIntervalSeconds"
+        if server.scrape_interval_seconds is not None:
+            return (
+                f"The operator expects a scrape interval of {server.scrape_interval_seconds} s ({setting}). "
+                "If Prometheus scrapes less often, correct that setting, or remove it to have the interval detected."
+            )
+        if measured is None:
+            return (
+                f"The scrape interval has not been detected yet, so the operator assumes {DEFAULT_INTERVAL_SECONDS} s. "
+                f"If Prometheus scrapes less often and this message persists, set {setting}."
+            )
+        if measured > TOLERANCE * INTERVALS_SECONDS[-1]:
+            return (
+                f"The detected scrape interval is longer than the supported maximum of {INTERVALS_SECONDS[-1]} s. "
+                f"Set the scrape interval of the job to {DEFAULT_INTERVAL_SECONDS} s."
+            )
+        return f"The detected scrape interval is {_rounded(measured)} s or less."
+
+    async def measure(self, requests: Sequence[SignalRequest], at: float, timeout_seconds: float) -> None:
+        """Measure the intervals that are due.
+
+        Args:
+            requests: This server's objects in the current pass.
+            at: Evaluation time, Unix seconds.
+            timeout_seconds: Limit for all measurements, which run concurrently.
+        """
+        if self._endpoint.server.scrape_interval_seconds is not None or not self._endpoint.available:
+            return
+        now = self._clock()
+        queries = [self._measure_objects(batch, at, timeout_seconds) for batch in self._due(requests, now)]
+        if now - self._kubelet.attempted_at >= self._kubelet.pause_seconds:
+            queries.append(self._measure_kubelet(requests, at, timeout_seconds))
+            self._forget(now)
+        await asyncio.gather(*queries)
+
+    def review(self, request: SignalRequest, observation: Observation) -> None:
+        """Bring the next measurement of an object forward if its signals suggest that the interval is wrong."""
+        known = self._objects.get(_key(request))
+        if known is None:
+            return
+        demand = [observation.signal(name) for name in (SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_60)]
+        sampled = [signal for signal in demand if signal.observed_at is not None]
+        if known.seconds is None and (sampled or observation.value(SignalName.TARGETS)):
+            known.pause_seconds = RETRY_SECONDS
+        elif any(signal.health in {Health.STALE, Health.EMPTY, Health.PARTIAL} for signal in sampled):
+            known.pause_seconds = RECHECK_SECONDS
+
+    def _measured(self, request: SignalRequest) -> float | None:
+        known = self._objects.get(_key(request))
+        return known.seconds if known is not None else None
+
+    def _due(self, requests: Iterable[SignalRequest], now: float) -> list[list[SignalRequest]]:
+        """Group the objects to measure, one group per query.
+
+        A query returns whole namespaces, so every object that shares a namespace with a due one is measured with it.
+        """
+        groups: dict[tuple[str, Overrides], list[tuple[float, SignalRequest]]] = {}
+        for request in requests:
+            known = self._objects.setdefault(_key(request), _Measurement())
+            due_at = known.attempted_at + known.pause_seconds
+            groups.setdefault((request.preset, request.overrides), []).append((due_at, request))
+        batches: list[list[SignalRequest]] = []
+        for group in sorted(groups.values(), key=lambda members: min(due_at for due_at, _ in members)):
+            namespaces = {request.namespace for due_at, request in group if due_at <= now}
+            batches.append([request for _, request in group if request.namespace in namespaces])
+        return [batch for batch in batches if batch][:MAX_QUERIES]
+
+    async def _measure_objects(self, batch: Sequence[SignalRequest], at: float, timeout_seconds: float) -> None:
+        server, dialect = self._endpoint.server, self._dialect()
+        for request in batch:
+            known = self._objects[_key(request)]
+            known.attempted_at, known.pause_seconds = self._clock(), REFRESH_SECONDS
+        try:
+            metrics = with_overrides(self._presets[batch[0].preset].metrics, batch[0].overrides, dialect)
+        except InvalidOverride:
+            return  # The object's own signals report the error.
+        found = await self._query(objects_query(metrics, dialect), batch, at, timeout_seconds)
+        for request in batch:
+            known, seconds = self._objects[_key(request)], found.get(_key(request))
+            if seconds is None:
+                continue
+            if _rounded(seconds) != _rounded(known.seconds):
+                _logger.info(
+                    "Detected a scrape interval of %.0f s for Deployment %s/%s on Prometheus server %s.",
+                    seconds,
+                    *_key(request),
+                    server.name,
+                )
+            known.seconds = seconds
+
+    async def _measure_kubelet(self, requests: Sequence[SignalRequest], at: float, timeout_seconds: float) -> None:
+        self._kubelet.attempted_at = self._clock()
+        names = containers.names_of(self._endpoint.server, (request.container for request in requests))
+        found = await self._query(kubelet_query(self._dialect(), names), requests, at, timeout_seconds)
+        self._kubelet.seconds = next(iter(found.values()), self._kubelet.seconds)
+        self._kubelet.pause_seconds = RECHECK_SECONDS if self._kubelet.seconds is None else REFRESH_SECONDS
+
+    async def _query(
+        self, promql: str, requests: Collection[SignalRequest], at: float, timeout_seconds: float
+    ) -> dict[Key, float]:
+        """Return the measured seconds by object, or nothing if the query fails or its response is incomplete."""
+        server = self._endpoint.server
+        text = self._dialect().narrowed(promql, {request.namespace for request in requests})
+        # Each query is a batch of its own: if a whole batch times out, the endpoint considers the server down.
+        (answer,) = await self._endpoint.ask([(promql, instant(text, at))], timeout_seconds)
+        if isinstance(answer, QueryError):
+            _logger.debug("Cannot detect scrape intervals on Prometheus server %s: %s", server.name, answer)
+            return {}
+        try:
+            found = {
+                (row["metric"].get(server.namespace_label, ""), row["metric"].get(OBJECT, "")): float(row["value"][1])
+                for row in ([] if answer.partial else answer.result)
+            }
+        except MALFORMED:
+            return {}
+        return {key: seconds for key, seconds in found.items() if 0 < seconds < inf}
+
+    def _dialect(self) -> Dialect:
+        return Dialect(self._endpoint.server, abilities=self._endpoint.abilities)
+
+    def _forget(self, now: float) -> None:
+        """Drop the measurements of deleted objects, which no pass has requested for a long time."""
+        oldest = now - 12 * REFRESH_SECONDS
+        for key in [key for key, known in self._objects.items() if -inf < known.attempted_at < oldest]:
+            del self._objects[key]
+
+
+def objects_query(metrics: Metrics, dialect: Dialect) -> str:
+    """Build the query for the scrape interval of each object.
+
+    It measures the metrics that carry demand, because pushed metrics have no `up` series and a pod may have further
+    targets with other intervals. The fastest target of a pod counts, and then the slowest pod.
+    """
+    sources = [metric for each in metrics.chain for metric in (each.in_flight, each.requests) if metric]
+    exported = " or ".join(dialect.sample_time(metric) for metric in dict.fromkeys(sources))
+    by_object = (
+        dialect.per_object("max", dialect.per_pod(_shortest_gap(times), within="min", across="min"))
+        for times in (exported, dialect.sample_time(UP))
+        if times
+    )
+    return " or ".join(by_object)
+
+
+def kubelet_query(dialect: Dialect, container_names: tuple[str, ...]) -> str:
+    """Build the query for the scrape interval of the container metrics: the median, since their timestamps vary."""
+    memory = containers.narrowed(CONTRACT.memory[0], container_names)
+    return f"quantile(0.5, {_shortest_gap(dialect.sample_time(memory))})"
+
+
+def _shortest_gap(sample_times: str) -> str:
+    """Build the expression for the shortest time between two samples of each series.
+
+    Unlike a count of samples, it is not affected by failed scrapes, by a restart of Prometheus or by a young series.
+    Intervals below the step of the subquery read as the step or less. The upper bound is for VictoriaMetrics, whose
+    `idelta` returns the value itself for the first point of a series.
+    """
+    step = DEFAULT_INTERVAL_SECONDS
+    gaps = f"idelta(({sample_times})[{2 * step}s:{step}s]) > 0 < {2 * LOOKBACK_SECONDS}"
+    return f"min_over_time(({gaps})[{LOOKBACK_SECONDS}s:{step}s])"
+
+
+def _rounded(seconds: float | None) -> int:
+    if seconds is None:
+        return DEFAULT_INTERVAL_SECONDS
+    return next((each for each in INTERVALS_SECONDS if seconds <= TOLERANCE * each), INTERVALS_SECONDS[-1])
+
+
+def _key(request: SignalRequest) -> Key:
+    return request.namespace, request.workload
