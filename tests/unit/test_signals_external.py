@@ -40,7 +40,8 @@ def wanting(template: str = "queue", number: int = 1, **parameters: str) -> Sign
 
 def test_a_template_is_filled_in_summed_and_labelled_with_its_object() -> None:
     asked = external.expression(SERVER, wanting(queue="a"))
-    assert 'sum(sum(messages{namespace="team-1", queue="a"})' in asked
+    assert "sum(max without (prometheus_replica,__replica__)(" in asked
+    assert '(sum(messages{namespace="team-1", queue="a"})' in asked
     assert "not_this" not in asked
     assert asked.endswith('"namespace","team-1","",""),"obj","w1","","")')
 

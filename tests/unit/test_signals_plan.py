@@ -127,7 +127,7 @@ def test_a_users_own_metric_of_all_containers_is_that_of_whole_pods_only_where_t
 def test_a_missing_metric_of_the_preset_leaves_its_rows_out() -> None:
     empty = Metrics(**{name: None for name in Metrics.__dataclass_fields__ if name not in {"memory", "cpu"}})  # type: ignore[arg-type]  # None suits all but the two
     made = plan(SERVER, empty, [asked(0)])
-    assert {row for query in made.quick for row in query.rows} == {"targets", "targetsUp", "lost"}
+    assert {row for query in made.quick for row in query.rows} == {"targets", "targetsUp", "lost", "copies"}
     assert made.slow == ()
 
 
@@ -166,7 +166,7 @@ def test_an_old_server_is_not_sent_what_it_cannot_read() -> None:
     assert not [
         query for query in (*made.quick, *made.slow) if re.search("histogram_(count|sum|fraction)", query.promql)
     ]
-    with pytest.raises(InvalidOverride, match=r"'a\.b': a name with more than letters"):
+    with pytest.raises(InvalidOverride, match=r"'a\.b': this server does not support names"):
         made.dialect.select(Metric("a.b", MetricKind.GAUGE))
 
 

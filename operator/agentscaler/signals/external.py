@@ -14,7 +14,7 @@ from agentscaler.signals.abilities import ALL, LONG_BYTES, Abilities
 from agentscaler.signals.errors import InvalidDemand, QueryError, TooManyQueries
 from agentscaler.signals.placeholders import Part, parse
 from agentscaler.signals.plan import Query
-from agentscaler.signals.promql import OBJECT, one_of, quote, tagged, union
+from agentscaler.signals.promql import OBJECT, Dialect, one_of, quote, tagged, union
 from agentscaler.signals.request import SignalRequest
 from agentscaler.signals.servers import Server
 
@@ -52,7 +52,9 @@ def expression(server: Server, request: SignalRequest) -> str:
     if unknown := sorted(given.keys() - wanted):
         raise InvalidDemand(f"demand template {template} has no parameter {unknown[0]}")
     values = {**given, NAMESPACE: request.namespace, NAME: request.workload}
-    total = f"sum({render(promql, values)})"
+    # Aggregations drop the metric name, so it is copied to a label: different metrics must still be added up.
+    series = f'label_replace({render(promql, values)},"metric_name","$1","__name__","(.+)")'
+    total = f"sum({Dialect(server).without_replicas(series)})"
     named = f'label_replace({total},"{server.namespace_label}",{quote(request.namespace)},"","")'
     return f'label_replace({named},"{OBJECT}",{quote(request.workload)},"","")'
 

@@ -14,6 +14,7 @@ from agentscaler.signals.errors import QueryError
 from agentscaler.signals.plan import PRESET
 from agentscaler.signals.readings import Kind, Reading
 from agentscaler.signals.request import FIELDS
+from agentscaler.signals.templates import COPIES, JOBS
 
 ENOUGH: Final = 100
 """Observations below which a quantile's detail tells their number."""
@@ -155,9 +156,6 @@ def observe(
     up, known = view.rows[0].get(SignalName.TARGETS_UP), view.rows[0].get(SignalName.TARGETS)
     if known and up == 0:
         problems.append((Reason.TARGETS_DOWN, "no pod answers its scrape: check that the agents run and listen"))
-    if view.rows[0].get("scrapes", 1.0) > 1:
-        message = "more than one job scrapes the same pods: they are counted once, but remove all jobs but one"
-        problems.append((Reason.DUPLICATE_SCRAPE, message))
     lacking: dict[Health, list[SignalName]] = {}
     absent = {each.signal: each.absent for each in readings if each.signal in unavailable and _has_no_rows(view, each)}
     for name in required:
@@ -175,7 +173,24 @@ def observe(
         message = template.format(", ".join(sorted(names)))
         hint = sampled and health in {Health.EMPTY, Health.STALE}
         problems.append((reason, f"{message} {interval_advice}" if hint else message))
+    problems += _duplicates(view, server)  # Last, because the first problem becomes the reason of the condition.
     return Observation(view.now, signals, buckets, tuple(dict.fromkeys((str(r), text) for r, text in problems)))
+
+
+def _duplicates(view: View, server: str) -> list[tuple[str, str]]:
+    if view.rows[0].get(COPIES):
+        message = (
+            "Prometheus has several copies of the series of one scrape target, so the load is overestimated. This "
+            "usually means that HA replicas are not deduplicated. Add the label that distinguishes the copies to "
+            f"prometheus.{server}.targetLabels, for example [job, instance, replica]."
+        )
+    elif view.rows[0].get(JOBS):
+        message = (
+            "More than one job scrapes the same pods. Each pod is counted once, but you can remove the extra jobs."
+        )
+    else:
+        return []
+    return [(Reason.DUPLICATE_SCRAPE, message)]
 
 
 def _has_no_rows(view: View, reading: Reading) -> bool:

@@ -162,12 +162,17 @@ class Dialect:
         """
         names = self.server
         kept = f",{keep}" if keep else ""
-        targets = ",".join(as_label(label) for label in names.target_labels)
+        targets = ",".join(as_label(label) for label in names.scrape_labels)
         namespace, pod = as_label(names.namespace_label), as_label(names.pod_label)
         inner = f"{within} by ({namespace},{pod},agent_deployment,{targets}{kept})({vector})"
         by_name = f'label_replace({inner},"{OBJECT}","$1","{names.pod_label}","(.+){POD_SUFFIX}")'
         by_label = f'label_replace({by_name},"{OBJECT}","$1","agent_deployment","(.+)")'
         return f"{across} by ({namespace},{pod},{OBJECT}{kept})({by_label})"
+
+    def without_replicas(self, vector: str) -> str:
+        """Merge the series that HA replicas of Prometheus have of one target, keeping the highest value."""
+        replicas = (label for label in self.server.scrape_labels if "replica" in label)
+        return f"max without ({','.join(map(as_label, replicas))})({vector})"
 
     def per_object(self, aggregation: str, vector: str, keep: str = "") -> str:
         """One value per object out of one per pod."""

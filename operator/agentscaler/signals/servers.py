@@ -18,6 +18,12 @@ LEAST_SCRAPES_IN_WINDOW: Final = 4
 DEFAULT_INTERVAL_SECONDS: Final = 15
 """The scrape interval that is assumed until one is detected."""
 
+REPLICA_LABELS: Final = ("prometheus_replica", "__replica__")
+"""Labels that distinguish the replicas of an HA Prometheus, as the Prometheus Operator and Mimir name them.
+
+Thanos' customary `replica` is missing on purpose: applications use it too, for series that must be added up.
+"""
+
 _HEADER = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _LABEL = re.compile(LABEL_NAME)
 
@@ -56,7 +62,7 @@ class Server:
     namespace_label: str = "namespace"
     pod_label: str = "pod"
     target_labels: tuple[str, ...] = ("job", "instance")
-    """Labels that tell two scrapes of one pod apart; add the replica label where a server does not deduplicate."""
+    """Labels that distinguish two scrapes of one pod, in addition to `REPLICA_LABELS`."""
     max_response_bytes: int = 64 * 1024 * 1024
     parameters: tuple[tuple[str, str], ...] = ()
     """Added to the URL of each query, where proxies look for them: `dedup`, `namespace` and the like; no secrets."""
@@ -118,6 +124,11 @@ class Server:
     def labels(self) -> tuple[str, ...]:
         """Every label that stands in the queries of all objects."""
         return (self.namespace_label, self.pod_label, *self.target_labels, *(label for label, _ in self.matchers))
+
+    @property
+    def scrape_labels(self) -> tuple[str, ...]:
+        """All labels that distinguish scrapes of one pod. Series that differ only in these are counted once."""
+        return tuple(dict.fromkeys((*self.target_labels, *REPLICA_LABELS)))
 
     @property
     def interval_seconds(self) -> int:

@@ -18,6 +18,10 @@ LOST_AFTER_SECONDS: Final = 300
 """A pod that answered its scrape within this time and does not now is lost; one that never did is starting."""
 ANSWERING: Final = "answering"
 """Row of the pods that answer their scrape."""
+JOBS: Final = "scrapes"
+"""Row that exists if several jobs scrape one pod."""
+COPIES: Final = "copies"
+"""Row that exists if one target has several `up` series: a label that the operator does not know duplicates them."""
 UP: Final = Metric("up", MetricKind.GAUGE)
 REQUEST_RATES: Final = sorted(
     ((name, CATALOGUE[name].window) for name in carried_by("requests") if CATALOGUE[name].pods == "sum"),
@@ -103,20 +107,22 @@ def targets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
     """Pods with scrape targets, those that answer, those lost, and the age of the samples."""
     now = d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="max")
     before = d.per_pod(d.over("max_over_time", UP, LOST_AFTER_SECONDS), within="max")
+    copies = d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="count")
     nothing: frozenset[str] = frozenset()
     items = [
         Item(S.TARGETS, nothing, d.per_object("count", now)),
         Item(S.TARGETS_UP, nothing, _answering(d)),
         Item("lost", nothing, d.per_object("count", f"(({now} == 0) and ({before} == 1))")),
+        Item(COPIES, nothing, d.per_object("max", f"({copies} > 1)")),
     ]
     sources = [metric for metric in (m.in_flight, m.requests) if metric]
     if sources:
         times = " or ".join(d.per_pod(d.sample_time(metric), within="min") for metric in sources)
-        scrapes = d.per_pod(d.sample_time(sources[0]), within="count", across="count")
+        scrapes = d.per_pod(d.without_replicas(d.sample_time(sources[0])), within="count", across="count")
         items += [
             Item("oldest", nothing, d.per_object("min", times)),
             Item("newest", nothing, d.per_object("max", times)),
-            Item("scrapes", nothing, f"({d.per_object('max', scrapes)} > 1)"),
+            Item(JOBS, nothing, f"({d.per_object('max', scrapes)} > 1)"),
         ]
     return items
 
