@@ -10,7 +10,7 @@ import asyncio
 import logging
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final
 
 from agentscaler import tick_schedule, watched_object
@@ -22,7 +22,8 @@ from agentscaler.kube.stored.decision_records import Records
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
 from agentscaler.kube.write.actuator import Actuator
 from agentscaler.kube.write.reconciliation import Inputs, Outcome
-from agentscaler.signals.collector import Collector
+from agentscaler.signals.collector import Collector, PendingDepartures
+from agentscaler.signals.departures import Departures
 from agentscaler.telemetry import FAILED_WRITES, Telemetry
 from agentscaler.watched_object import WatchedObject
 from agentscaler.wrong_framework import FrameworkCheck
@@ -135,12 +136,13 @@ class Loop:
                 [watched.record for watched in chosen],
                 now=now,
                 among=everyone,
-                pods_for={watched.record.uid for watched in chosen if watched.followed},
+                pods_for={each.record.uid for each in chosen if each.followed or each.departures.terminating},
             )
         )
         if any(watched.memory is None and not watched.container for watched in chosen):
             _name_containers(chosen, await looking)  # signals of containers need it
-        lives, observations = await asyncio.gather(looking, self._collect(chosen, now))
+        departures = asyncio.ensure_future(_departures(chosen, looking, now))
+        lives, observations, _ = await asyncio.gather(looking, self._collect(chosen, now, departures), departures)
         _name_containers(chosen, lives)
         await self._recall(chosen, lives, now)
         for watched in chosen:
@@ -175,12 +177,14 @@ class Loop:
                 self._records.forget(gone.namespace, gone.name)
                 self._telemetry.forget(gone.namespace, gone.name)
 
-    async def _collect(self, chosen: Iterable[WatchedObject], now: float) -> dict[str, Observation]:
+    async def _collect(
+        self, chosen: Iterable[WatchedObject], now: float, departures: PendingDepartures
+    ) -> dict[str, Observation]:
         requests = [watched.request for watched in chosen if watched.request is not None]
         if not requests:
             return {}
         queries, failures, started = self._collector.queries, self._collector.failures, self._clock()
-        observations = await self._collector.collect(requests, now)
+        observations = await self._collector.collect(requests, now, departures)
         self._telemetry.collected(
             self._collector.queries - queries, self._collector.failures - failures, self._clock() - started
         )
@@ -285,6 +289,13 @@ class Loop:
             if w.observation is not None and (at := w.observation.signal(SignalName.IN_FLIGHT).observed_at) is not None
         ]
         self._shift = tick_schedule.best_shift(samples, now, self._tick_seconds) if len(samples) == len(fast) else 0.0
+
+
+async def _departures(
+    chosen: Iterable[WatchedObject], listing: Awaitable[Mapping[str, LiveState]], now: float
+) -> Mapping[str, Departures]:
+    lives = await listing
+    return {watched.record.uid: watched.note_pods(lives[watched.record.uid], now) for watched in chosen}
 
 
 def _name_containers(chosen: Iterable[WatchedObject], lives: Mapping[str, LiveState]) -> None:

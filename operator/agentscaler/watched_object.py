@@ -29,6 +29,7 @@ from agentscaler.kube.write import gate_conditions, status_conditions
 from agentscaler.kube.write.reconciliation import InFlight, Inputs, Outcome
 from agentscaler.kube.write.settings_delivery import remembered
 from agentscaler.kube.write.write_progress import WriteProgress
+from agentscaler.signals.departures import NO_DEPARTURES, Departures
 from agentscaler.signals.request import SignalRequest, overrides_of
 from agentscaler.tick_schedule import Due
 
@@ -72,6 +73,7 @@ class WatchedObject:
     gates: gate_conditions.GateHistory = field(default_factory=gate_conditions.GateHistory)
     container: str = ""
     """Of the agent, as last seen; empty while nothing live has told it."""
+    departures: Departures = NO_DEPARTURES
     task: asyncio.Task[None] | None = None
     _generation: int = -1
 
@@ -110,6 +112,12 @@ class WatchedObject:
         self.container = container or self.container
         if self.request is not None and self.request.container != self.container:
             self.request = replace(self.request, container=self.container)
+
+    def note_pods(self, live: LiveState, now: float) -> Departures:
+        """Update and return the terminating and deleted pods. Nothing changes if the pods were not listed."""
+        if live.pods_known:
+            self.departures = self.departures.after({pod.name: pod.terminating for pod in live.pods}, now)
+        return self.departures
 
     def acted(self, inputs: Inputs, outcome: Outcome, now: float) -> None:
         """Note what came of a tick."""

@@ -12,6 +12,7 @@ from typing import Final
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.frameworks.preset import Preset
 from agentscaler.signals import derived, external, templates
+from agentscaler.signals.departures import Departures
 from agentscaler.signals.endpoint import Endpoint, instant
 from agentscaler.signals.errors import QueryError, UnknownServer
 from agentscaler.signals.history import Past
@@ -32,6 +33,9 @@ DETECTION_SHARE: Final = 0.4
 NO_SERVER: Final = (
     "no Prometheus server is configured: the administrator has to set prometheus.default.url in the operator's settings"
 )
+
+PendingDepartures = asyncio.Future[Mapping[str, Departures]]
+"""Departures by the UID of the object. A future, because every group of objects awaits it."""
 
 
 class _Group:
@@ -106,7 +110,9 @@ class Collector:
             return NO_SERVER
         return "; ".join(dict.fromkeys(problem for each in self._endpoints.values() if (problem := each.lacking())))
 
-    async def collect(self, requests: Sequence[SignalRequest], now: float) -> dict[str, Observation]:
+    async def collect(
+        self, requests: Sequence[SignalRequest], now: float, departures: PendingDepartures | None = None
+    ) -> dict[str, Observation]:
         """One observation for each object.
 
         Never raises for a server: what cannot be read has health Error, and `problems` say why.
@@ -114,6 +120,7 @@ class Collector:
         Args:
             requests: One for each object.
             now: The one evaluation time of all queries, Unix seconds.
+            departures: Terminating and deleted pods. It is awaited after the queries, so both can run concurrently.
 
         Returns:
             By uid.
@@ -124,7 +131,7 @@ class Collector:
         await self._learn(groups, now)
         spent = self._clock() - began
         for result in await asyncio.gather(
-            *(self._collect_preset(key, members, now, spent) for key, members in groups.items())
+            *(self._collect_preset(key, members, now, spent, departures) for key, members in groups.items())
         ):
             observations.update(result)
         return observations
@@ -292,23 +299,31 @@ class Collector:
         return group.plan
 
     async def _collect_preset(
-        self, key: tuple[str, str], requests: Sequence[SignalRequest], now: float, spent: float
+        self,
+        key: tuple[str, str],
+        requests: Sequence[SignalRequest],
+        now: float,
+        spent: float,
+        departures: PendingDepartures | None,
     ) -> dict[str, Observation]:
         """Query the objects of one server and preset, within the timeout that is left after `spent` seconds."""
         usage = self._endpoints[key[0]].usage
         before = usage.queries
-        results = await asyncio.gather(
-            *(self._collect_group(*group, now, spent) for group in self._by_interval(key, requests).items())
-        )
+        groups = self._by_interval(key, requests)
+        ticks = await asyncio.gather(*(self._query(*group, now, spent) for group in groups.items()))
         self.last_tick_queries[key] = usage.queries - before
-        observations = {uid: observation for result in results for uid, observation in result.items()}
+        leaving = await departures if departures is not None else {}
+        intervals = self._intervals[key[0]]
+        observations: dict[str, Observation] = {}
+        for group, tick in zip(groups, ticks, strict=True):
+            observations |= tick.observations(self._groups[group].slow, now, intervals.advice, leaving)
         for request in requests:
-            self._intervals[key[0]].review(request, observations[request.uid])
+            intervals.review(request, observations[request.uid])
         return observations
 
-    async def _collect_group(
+    async def _query(
         self, key: tuple[str, str, int], requests: Sequence[SignalRequest], now: float, spent: float
-    ) -> dict[str, Observation]:
+    ) -> Tick:
         """Ask for the objects of one group, in what is left of the tick's time after `spent` seconds."""
         made = self._plan(key, requests)
         endpoint = self._endpoints[key[0]]
@@ -336,4 +351,4 @@ class Collector:
                 tick.take(query, answer)
             elif not isinstance(answer, QueryError):
                 slow.take(query, only, tick.parse_slow(answer, clock))
-        return tick.observations(slow, now, self._intervals[key[0]].advice)
+        return tick

@@ -21,6 +21,9 @@ ENOUGH: Final = 100
 TOLERANCE: Final = 1e-9
 WIDE: Final = 2.5
 """A bucket whose bounds are further apart, upper to lower, is too wide to judge an objective inside it."""
+SCRAPES_FAIL: Final = "scrapes of some pods have started to fail"
+TERMINATING: Final = "terminating pods can no longer be scraped"
+"""Such pods may still have runs, so the signals are Partial and prevent scale-in. It is not reported as a problem."""
 
 _REASONS: Final[Mapping[Health, tuple[Reason, str]]] = {
     Health.STALE: (
@@ -70,6 +73,8 @@ class View:
     """Upper bounds of the buckets that the latency is made of, rising; empty when not known."""
     refused: QueryError | None = None
     """Why the object's own metrics are not asked for at all."""
+    missing_pods: str = ""
+    """`SCRAPES_FAIL`, `TERMINATING`, or empty if every pod that had been scraped and still exists is scraped."""
     _states: dict[str, tuple[Health | None, str, float | None]] = field(default_factory=dict)
 
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
@@ -77,6 +82,11 @@ class View:
         if source not in self._states:
             self._states[source] = self._of_memory() if source == "memory" else self._judge(source)
         return self._states[source]
+
+    @property
+    def only_terminating(self) -> bool:
+        """Whether terminating pods are the only cause of Partial among the sources that have been assessed."""
+        return {detail for health, detail, _ in self._states.values() if health is Health.PARTIAL} == {TERMINATING}
 
     def _judge(self, source: str) -> tuple[Health | None, str, float | None]:
         scope = 1 if source else 0
@@ -96,8 +106,8 @@ class View:
         return self._lost(newest)
 
     def _lost(self, newest: float | None) -> tuple[Health | None, str, float | None]:
-        if self.rows[0].get("lost"):
-            return Health.PARTIAL, "pods that answered their scrape no longer do", newest
+        if self.missing_pods:
+            return Health.PARTIAL, self.missing_pods, newest
         return None, "", newest
 
     def _of_memory(self) -> tuple[Health | None, str, float | None]:
@@ -164,6 +174,8 @@ def observe(
             problems.append((Reason.SIGNALS_EMPTY, f"{name.value}: {absent[name]}"))
         elif health in _REASONS:
             lacking.setdefault(health, []).append(name)
+    if Health.PARTIAL in lacking and view.only_terminating and not any(each.partial for each in readings):
+        del lacking[Health.PARTIAL]
     for health, names in sorted(lacking.items()):
         reason, template = _REASONS[health]
         # A scrape interval that is too long makes samples look old and leaves rates without a value.

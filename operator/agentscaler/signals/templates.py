@@ -18,6 +18,8 @@ LOST_AFTER_SECONDS: Final = 300
 """A pod that answered its scrape within this time and does not now is lost; one that never did is starting."""
 ANSWERING: Final = "answering"
 """Row of the pods that answer their scrape."""
+LOST: Final = "lost"
+"""Row for each pod whose scrape fails now and succeeded recently."""
 JOBS: Final = "scrapes"
 """Row that exists if several jobs scrape one pod."""
 COPIES: Final = "copies"
@@ -112,7 +114,7 @@ def targets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
     items = [
         Item(S.TARGETS, nothing, d.per_object("count", now)),
         Item(S.TARGETS_UP, nothing, _answering(d)),
-        Item("lost", nothing, d.per_object("count", f"(({now} == 0) and ({before} == 1))")),
+        Item(LOST, nothing, f"(({now} == 0) and ({before} == 1))"),
         Item(COPIES, nothing, d.per_object("max", f"({copies} > 1)")),
     ]
     sources = [metric for metric in (m.in_flight, m.requests) if metric]

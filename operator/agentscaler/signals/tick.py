@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from agentscaler.core.observation import Observation
 from agentscaler.frameworks.preset import Metrics
 from agentscaler.signals import containers, distribution, health
+from agentscaler.signals.departures import NO_DEPARTURES, Departures
 from agentscaler.signals.errors import Garbage, QueryError
 from agentscaler.signals.plan import Plan, Query
 from agentscaler.signals.prometheus import Answer
@@ -15,6 +16,7 @@ from agentscaler.signals.promql import OBJECT, SIGNAL
 from agentscaler.signals.readings import Reading, readings_of
 from agentscaler.signals.request import SignalRequest
 from agentscaler.signals.slow import Key, Slow, SlowResults
+from agentscaler.signals.templates import LOST
 
 MALFORMED: Final = (KeyError, TypeError, ValueError, IndexError, AttributeError)
 """What reading a row of an unknown form raises."""
@@ -37,6 +39,7 @@ class Tick:
             if request.overrides:
                 self.rows[made.own[request.overrides].scope][key] = {}
         self._containers = {(request.namespace, request.workload): request.container for request in requests}
+        self._lost: dict[Key, set[str]] = {}
         self.failed: dict[tuple[int, str], QueryError] = {}
         self.partial: dict[tuple[int, str], str] = {}
 
@@ -55,6 +58,9 @@ class Tick:
                 key = (labels.get(namespace), labels.get(OBJECT))
                 rows = scope.get(key)
                 if rows is None:
+                    continue
+                if labels[SIGNAL] == LOST:
+                    self._lost.setdefault(key, set()).add(labels.get(self.plan.dialect.server.pod_label, ""))
                     continue
                 if container := containers.container_of(labels):
                     if container != self._containers[key]:
@@ -86,7 +92,11 @@ class Tick:
         return result
 
     def observations(
-        self, slow: SlowResults, now: float, interval_advice: Callable[[SignalRequest], str]
+        self,
+        slow: SlowResults,
+        now: float,
+        interval_advice: Callable[[SignalRequest], str],
+        departures: Mapping[str, Departures],
     ) -> dict[str, Observation]:
         """Assess the signals of every object and return the observations by UID.
 
@@ -94,6 +104,7 @@ class Tick:
             slow: Results of the slow queries.
             now: Evaluation time, Unix seconds.
             interval_advice: Describes the scrape interval that is used for an object.
+            departures: Terminating and deleted pods, by the UID of the object.
         """
         server = self.plan.dialect.server
         limits = health.Limits(server.stale_after_seconds, self.plan.dialect.memory_stale_after_seconds)
@@ -132,6 +143,7 @@ class Tick:
                 "newest" in asked,
                 tuple(bound for bound, _ in buckets) if _same_buckets(metrics) else (),
                 own.error if own else None,
+                self._missing_pods(key, departures.get(request.uid, NO_DEPARTURES)),
             )
             result[request.uid] = health.observe(
                 view,
@@ -143,6 +155,15 @@ class Tick:
                 interval_advice=interval_advice(request),
             )
         return result
+
+    def _missing_pods(self, key: Key, departures: Departures) -> str:
+        """Describe the pods that may have runs but can no longer be scraped. Return "" if there are none."""
+        if key not in self._lost:
+            return ""
+        existing = self._lost[key] - departures.deleted.keys()
+        if not existing:
+            return ""
+        return health.TERMINATING if existing <= departures.terminating else health.SCRAPES_FAIL
 
     def _error_of(self, scope: int, row: str) -> QueryError | None:
         return self.failed.get((scope, row))
