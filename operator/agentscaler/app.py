@@ -63,10 +63,10 @@ async def run(settings: OperatorSettings) -> int:
         logger.error("cannot start", extra={"error": str(error)})  # noqa: TRY400 (a mend for a person, not a crash)
         return 1
     except Died as error:
-        logger.error("the process ends", extra={"error": str(error)})  # noqa: TRY400 (as above)
+        logger.error("exiting after a fatal error", extra={"error": str(error)})  # noqa: TRY400 (as above)
         return 1
     except Exception:
-        logger.exception("a part has died; the process ends")
+        logger.exception("exiting because a component crashed")
         return 1
     logger.info("stopped")
     return 0
@@ -125,7 +125,7 @@ class Operator:
             await self._work(stop, server)
         except ExceptionGroup as error:
             if await self._resync.finds_no_crd():
-                raise Died(f"{MISSING_CRD}; it was removed while the operator ran") from error
+                raise Died(f"The CRD was deleted while the operator was running. {MISSING_CRD}") from error
             raise
 
     async def _work(self, stop: asyncio.Event, server: web.AppRunner) -> None:
@@ -134,7 +134,7 @@ class Operator:
         async with asyncio.TaskGroup() as group:
             loop = group.create_task(_essential("control loop", self._act(stop), stop))
             resync = group.create_task(_essential("resync", self._resync.run(), stop))
-            rights = group.create_task(_essential("permissions", self._permissions.run(), stop))
+            rights = group.create_task(_essential("permission check", self._permissions.run(), stop))
             await asyncio.sleep(0)
             group.create_task(_essential("watch", self._watch.run(stop_watch, partial(_listen, stop)), stop))
             await loop
@@ -213,7 +213,9 @@ class Operator:
         try:
             await web.TCPSite(server, self._settings.health_address, self._settings.health_port).start()
         except OSError as error:
-            raise CannotStart(f"healthPort {self._settings.health_port}: {error.strerror or error}") from error
+            raise CannotStart(
+                f"Cannot listen on healthPort {self._settings.health_port}: {error.strerror or error}."
+            ) from error
         logger.info("serving", extra={"port": server.addresses[0][1]})
         return server
 
@@ -224,7 +226,7 @@ def _lease(settings: OperatorSettings) -> tuple[str, str] | None:
         return None
     namespace = settings.lease_namespace or own_namespace()
     if not namespace:
-        raise CannotStart("leaderElection: set leaseNamespace; outside of a cluster there is no namespace of one's own")
+        raise CannotStart("Leader election needs a namespace for its Lease. Outside a cluster, set leaseNamespace.")
     return namespace, settings.lease_name
 
 
@@ -237,7 +239,7 @@ async def _essential(name: str, work: Awaitable[None], stop: asyncio.Event) -> N
     """Run a part that may only end after `stop`."""
     await work
     if not stop.is_set():
-        raise Died(f"{name} ended by itself")
+        raise Died(f"The {name} task stopped unexpectedly.")
 
 
 async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:

@@ -58,11 +58,11 @@ class Probes:
         """Why the operator should be restarted; empty when all is well."""
         now = time.monotonic()
         if now - self._tried_at() > self._resync_patience_seconds:
-            return "resyncs have stopped"
+            return "The periodic resync with the API server has stopped."
         if not self._telemetry.ticked_at:
             # Nothing ticks before the first LIST, and that may wait long for an API server.
             return ""
-        return "ticks have stopped" if now - self._telemetry.ticked_at > self._tick_patience_seconds else ""
+        return "The control loop has stopped." if now - self._telemetry.ticked_at > self._tick_patience_seconds else ""
 
     def unready(self) -> str:
         """Why the operator is not ready; empty when it is."""
@@ -90,9 +90,11 @@ def application(telemetry: Telemetry, probes: Probes, records: RecordSource) -> 
     async def kept(request: web.Request) -> web.Response:
         namespace, name = request.query.get("namespace", ""), request.query.get("name", "")
         if not namespace or not name:
-            return web.json_response({"error": "say which object: /records?namespace=...&name=..."}, status=400)
+            return web.json_response(
+                {"error": "Specify the object: /records?namespace=NAMESPACE&name=NAME."}, status=400
+            )
         if probes.standing_by():
-            return web.json_response({"error": "this operator stands by: ask the one that leads"}, status=503)
+            return web.json_response({"error": "This operator is on standby. Query the leader."}, status=503)
         return web.json_response({"records": list(records.of(namespace, name))})
 
     app = web.Application()

@@ -13,7 +13,7 @@ from agentscaler.api.knob_values import KNOB_VALUES, Gauge
 from agentscaler.core.settings import Settings
 
 _GAUGES: Final = {
-    "replicas": Gauge("replicas", "Pods", "replicas"),
+    "replicas": Gauge("replicas", "Desired number of replicas", "replicas"),
     **{value.field: value.gauge for value in KNOB_VALUES if value.gauge is not None},
 }
 """By the place in `Settings`; the value there is None where it is left to the agent."""
@@ -45,13 +45,13 @@ class ObjectGauges(Collector):
         """A gauge for each knob, and the old one with all of them, which users' dashboards and alerts may read."""
         every = GaugeMetricFamily(
             "agentscaler_object_knob",
-            "Value in force of one object; its unit is that of the knob.",
+            "Current value of each tuned setting of an AgentDeployment. The unit depends on the knob label.",
             labels=["namespace", "name", "knob"],
         )
         for field, gauge in _GAUGES.items():
             family = GaugeMetricFamily(
                 f"agentscaler_object_{gauge.name}",
-                f"{gauge.text}; in force of one object.",
+                f"{gauge.text.rstrip('.')}. Current value for one AgentDeployment.",
                 labels=["namespace", "name"],
             )
             value_of = attrgetter(field)

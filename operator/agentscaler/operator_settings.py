@@ -68,7 +68,8 @@ class OperatorSettings(BaseModel):
     @classmethod
     def _servers(cls, value: Any) -> Any:
         if not isinstance(value, Mapping):
-            raise ValueError("write a mapping of names to servers: {default: {url: http://prometheus:9090}}")  # noqa: TRY004 (pydantic collects ValueErrors)
+            message = "must be a mapping of names to servers, for example {default: {url: http://prometheus:9090}}"
+            raise ValueError(message)  # noqa: TRY004 (pydantic collects ValueErrors)
         return {str(name): _server(str(name), {} if given is None else given) for name, given in value.items()}
 
     @field_validator("namespaces", mode="before")
@@ -80,8 +81,10 @@ class OperatorSettings(BaseModel):
     @model_validator(mode="after")
     def _default_is_there(self) -> OperatorSettings:
         if self.default_server and self.default_server not in self.prometheus:
-            known = ", ".join(sorted(self.prometheus)) or "the servers that you write there"
-            raise ValueError(f"defaultServer {self.default_server!r} is not under prometheus: name one of {known}")
+            known = ", ".join(sorted(self.prometheus)) or "the servers there (none is defined yet)"
+            raise ValueError(
+                f"defaultServer {self.default_server!r} is not defined under prometheus; use one of {known}"
+            )
         return self
 
     @property
@@ -125,11 +128,11 @@ def _from_file(config: Path | None) -> dict[str, Any]:
         raise SettingsError(f"{config}: {error}") from error
     except yaml.YAMLError as error:
         # Not the error's own text: it quotes the line, and that may hold a secret.
-        raise SettingsError(f"{config}{_place(error)}: this is not YAML") from None
+        raise SettingsError(f"{config}{_place(error)}: invalid YAML") from None
     if content is None:
         return {}
     if not isinstance(content, dict):
-        raise SettingsError(f"{config}: write a mapping of settings, such as `tickSeconds: 5`")
+        raise SettingsError(f"{config}: the file must contain a mapping of settings, for example `tickSeconds: 5`")
     return {to_snake(str(key)): value for key, value in content.items()}
 
 
@@ -165,10 +168,10 @@ def _server(name: str, given: Any) -> Server:
     if isinstance(given, Server):
         return given
     if not isinstance(given, Mapping):
-        raise ValueError(f"{name}: write its fields: {{url: http://prometheus:9090}}")  # noqa: TRY004 (as above)
+        raise ValueError(f"{name}: must be a mapping of fields, for example {{url: http://prometheus:9090}}")  # noqa: TRY004 (as above)
     values = {to_snake(str(key)): value for key, value in given.items() if value is not None}
     if unknown := sorted(values.keys() - set(_SERVER_FIELDS)):
-        raise ValueError(f"{name}.{to_camel(unknown[0])}: there is no such field: remove it or correct its name")
+        raise ValueError(f"{name}.{to_camel(unknown[0])}: unknown field; remove it or correct its name")
     pairs = {key: tuple(value.items()) for key, value in values.items() if isinstance(value, Mapping)}
     try:
         return _SERVER.validate_python({**values, **pairs, "name": name})
@@ -184,5 +187,5 @@ def _server(name: str, given: Any) -> Server:
 def _explain(detail: Mapping[str, Any]) -> str:
     field, *rest = detail["loc"] or ("settings",)
     path = ".".join([to_camel(str(field)), *(str(part) for part in rest)])
-    mend = ": remove it or correct its name" if detail["type"] == "extra_forbidden" else ""
-    return f"{path}: {str(detail['msg']).removeprefix('Value error, ')}{mend}"
+    remedy = "; remove it or correct its name" if detail["type"] == "extra_forbidden" else ""
+    return f"{path}: {str(detail['msg']).removeprefix('Value error, ')}{remedy}"

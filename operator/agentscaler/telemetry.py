@@ -51,32 +51,58 @@ class Telemetry:
         self.ticked_at: float | None = None
         for process_wide in (ProcessCollector, PlatformCollector, GCCollector):
             process_wide(registry=self.registry)
-        build = Gauge("agentscaler_build_info", "1, with the version.", ["version"], registry=self.registry)
+        build = Gauge(
+            "agentscaler_build_info",
+            "Always 1. The version label holds the version of the operator.",
+            ["version"],
+            registry=self.registry,
+        )
         build.labels(__version__).set(1)
         self._tick_seconds = Histogram(
             "agentscaler_tick_duration_seconds",
-            "Time from the start of a tick to the end of its last write.",
+            "Duration of a reconcile pass (tick), from its start to its last write.",
             buckets=_TICK_BUCKETS,
             registry=self.registry,
         )
-        self._leader = self._gauge("leader", "1 while this process acts, 0 while it stands by for another one.")
-        self._ticked_at = self._gauge("last_tick_timestamp_seconds", "Unix time at which the last tick ended.")
-        self._skipped = self._counter("ticks_skipped_total", "Ticks left out because the one before was not done.")
-        self._resynced_at = self._gauge("last_resync_timestamp_seconds", "Unix time of the last LIST of everything.")
-        self._ghosts = self._counter("resync_ghosts_total", "Objects found to be gone without an event.")
-        self._objects = self._gauge("objects", "AgentDeployments, by whether their spec parses.", "state")
-        self._decisions = self._counter("decisions_total", "Decisions, by the reason that weighed most.", "reason")
-        self._failures = self._counter("object_failures_total", "Ticks that failed for one object.")
-        self._writes = self._counter("writes_total", "Writes to the API server.", "kind", "outcome")
+        self._leader = self._gauge("leader", "1 while this process is the leader, 0 while it is on standby.")
+        self._ticked_at = self._gauge(
+            "last_tick_timestamp_seconds", "Unix time at which the last reconcile pass ended."
+        )
+        self._skipped = self._counter(
+            "ticks_skipped_total",
+            "Reconcile passes that started late or were skipped because the previous one overran.",
+        )
+        self._resynced_at = self._gauge(
+            "last_resync_timestamp_seconds",
+            "Unix time of the last successful resync, a full list of all AgentDeployments.",
+        )
+        self._ghosts = self._counter(
+            "resync_ghosts_total",
+            "Stale cache entries found by a resync: AgentDeployments that were deleted without a watch event.",
+        )
+        self._objects = self._gauge("objects", "Number of AgentDeployments, by whether their spec is valid.", "state")
+        self._decisions = self._counter("decisions_total", "Scaling decisions, by primary reason.", "reason")
+        self._failures = self._counter("object_failures_total", "Internal errors while reconciling an AgentDeployment.")
+        self._writes = self._counter(
+            "writes_total", "Writes to the API server, by kind and outcome.", "kind", "outcome"
+        )
         for outcome in FAILED_WRITES:  # there from the start, as _NO_FAILURES are
             self._writes.labels("object", outcome)
-        self._conflicts = self._gauge("conflicts", "Objects whose target somebody else drives.", "reason")
-        self._signals = self._gauge("signals", "Signals of all objects, by health.", "signal", "health")
+        self._conflicts = self._gauge(
+            "conflicts",
+            "AgentDeployments whose Deployment is also scaled by another controller or client, by reason.",
+            "reason",
+        )
+        self._signals = self._gauge(
+            "signals", "Number of AgentDeployments with pods, by signal and its health.", "signal", "health"
+        )
         self._queries = self._counter("prometheus_queries_total", "Queries sent to Prometheus servers.")
-        self._query_failures = self._counter("prometheus_query_failures_total", "Queries that failed.")
+        self._query_failures = self._counter(
+            "prometheus_query_failures_total", "Queries to Prometheus servers that failed."
+        )
         self._query_seconds = Histogram(
             "agentscaler_prometheus_collect_duration_seconds",
-            "Time to collect the signals of one tick.",
+            "Time spent collecting signals from Prometheus in one reconcile pass.",
             buckets=_TICK_BUCKETS,
             registry=self.registry,
         )
@@ -213,12 +239,14 @@ class _Requests:
     def collect(self) -> Iterator[CounterMetricFamily]:
         """The counters as they are now."""
         sent = CounterMetricFamily(
-            "agentscaler_kube_requests", "Requests sent to the API server.", labels=["verb", "resource"]
+            "agentscaler_kube_requests",
+            "Requests sent to the API server, by verb and resource.",
+            labels=["verb", "resource"],
         )
         for (verb, resource), count in list(self._requests.items()):
             sent.add_metric([verb, resource], count)
         failed = CounterMetricFamily(
-            "agentscaler_kube_request_failures", "Requests that the API server did not fulfil.", labels=["error"]
+            "agentscaler_kube_request_failures", "Failed requests to the API server, by error.", labels=["error"]
         )
         for error, count in {**_NO_FAILURES, **self._failures}.items():
             failed.add_metric([error], count)

@@ -213,8 +213,9 @@ def failed_inputs(
     # The same from tick to tick: the exception itself may hold numbers, and stands in the log.
     failure = Problem(
         Reason.INTERNAL_ERROR,
-        "the operator failed on this object, which is a bug: everything is held; please report the line "
-        f"'object failed' that its log has for {record.namespace}/{record.name}, with the exception",
+        "The operator hit an internal error on this object and keeps its replicas and settings unchanged. This is a "
+        f"bug. Please report it with the 'object failed' entry for {record.namespace}/{record.name} from the "
+        "operator's log, including the exception.",
         stalled=True,
     )
     return Inputs(

@@ -32,7 +32,7 @@ def decoded(content: bytes) -> str:
         return re.sub("^\ufeff", "", content.decode(encoding), flags=re.MULTILINE)
     except UnicodeDecodeError as error:
         line = content[: error.start].count(b"\n") + 1
-        raise ValueError(f"line {line} is not UTF-8: save the file with that encoding") from error
+        raise ValueError(f"line {line} is not valid UTF-8; save the file as UTF-8") from error
 
 
 def documents(text: str) -> list[Any]:

@@ -103,7 +103,10 @@ async def test_a_broken_base_leaves_the_last_good_file_and_disturbs_nothing_else
     await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "BaseBroken", "the broken base told")
     told = stage.condition("NativeSettings")
     assert told["status"] == "False"
-    assert "ConfigMap mine, key aiecs.env, line 5: is not KEY=value: correct it there" in told["message"]
+    assert (
+        "ConfigMap mine, key aiecs.env, line 5: the line is not of the form KEY=value: correct it there"
+        in told["message"]
+    )
     assert native(stage) == good
     assert stage.conditions()["Ready"] == "True"
     stage.apply(framework="aiecs", delivery=DELIVERY, tuning=tuning_with(9))

@@ -19,9 +19,9 @@ async def test_a_wrong_framework_is_told_with_the_likely_one(stage: Stage) -> No
     await stage.until(lambda: stage.condition("MetricsAvailable").get("reason") == "WrongFramework", "the condition")
     message = stage.condition("MetricsAvailable")["message"]
     assert stage.condition("MetricsAvailable")["status"] == "False"
-    assert "none exports a metric of framework agentflow (agent_requests_total, " in message
+    assert "none exports a metric of the framework agentflow (agent_requests_total, " in message
     assert "they export execute_latency_seconds_count, execute_success_total, some_other_total" in message
-    assert "set spec.framework: aiecs" in message
+    assert "Set spec.framework: aiecs" in message
     asked = stage.agents.names_asked
     await stage.tick(6)
     assert stage.agents.names_asked == asked == 1, "one query, not one in each tick"
@@ -36,7 +36,7 @@ async def test_pods_that_export_nothing_like_an_agent_point_at_the_scrape_config
     await stage.until(lambda: stage.condition("MetricsAvailable").get("reason") == "WrongFramework", "the condition")
     message = stage.condition("MetricsAvailable")["message"]
     assert "execute_latency_seconds" in message
-    assert "check the port and the path that Prometheus scrapes" in message
+    assert "Check the port and the path that Prometheus scrapes" in message
 
 
 async def test_pods_without_work_yet_are_no_strangers(stage: Stage) -> None:

@@ -109,7 +109,7 @@ def test_when_a_part_dies_the_process_ends(cluster: ControlPlane, namespace: str
     )
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, program=program) as operator:
         assert operator.exit_code() == 1
-        assert "ZeroDivisionError" in operator.said("a part has died; the process ends")["exception"]
+        assert "ZeroDivisionError" in operator.said("exiting because a component crashed")["exception"]
 
 
 def is_discovered(cluster: ControlPlane) -> bool:

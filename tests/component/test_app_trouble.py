@@ -112,7 +112,7 @@ def test_a_bug_in_a_decision_stalls_its_object_only_and_is_over_when_it_no_longe
         edit(cluster, namespace, "unlucky", replicas=3, tuning={"intervalSeconds": FAULTY_INTERVAL_SECONDS})
         stalled = until_condition(cluster, namespace, "unlucky", "Stalled", "InternalError")
         assert stalled["status"] == "True"
-        assert "please report the line 'object failed'" in stalled["message"]
+        assert "Please report it with the 'object failed' entry" in stalled["message"]
         assert condition(cluster, namespace, "unlucky", "Ready")["status"] == "False"
         line = operator.said("object failed")
         assert (line["object"], line["namespace"]) == ("unlucky", namespace)
@@ -193,7 +193,7 @@ def test_when_nothing_may_be_read_or_said_any_more_readiness_says_it(
 @pytest.mark.parametrize(
     ("text", "reason", "mend"),
     [
-        ("prometheus: {}", "UnknownPrometheus", "set prometheus.default.url"),
+        ("prometheus: {}", "UnknownPrometheus", "Set prometheus.default.url"),
         ("prometheus: {default: {}}", "ServerNotConfigured", "prometheus.default.url is not set"),
     ],
 )

@@ -64,7 +64,7 @@ async def test_a_prometheus_with_a_password_and_tls_both_ways_is_read_and_its_se
     assert signals.lacking() == ""
     reason, message = problem(await seen_by(signals))
     assert reason == Reason.QUERY_REFUSED
-    assert "answered 401" in message
+    assert "HTTP 401" in message
     assert "check the server's credentials" in message
 
     guarded.files["password"].write_text(f"{PASSWORD}\n")
@@ -153,11 +153,11 @@ async def test_a_client_certificate_that_was_renewed_is_shown_though_the_connect
     ("content", "words"),
     [
         (None, "cannot be read (No such file or directory): add the Secret or its key"),
-        (b"", "is empty: put the value into the Secret"),
-        (b"\n", "is empty: put the value into the Secret"),
-        (b"s3cret\ns3cret", "holds no text that a header can carry"),
-        ("s3cret-ü".encode(), "holds no text that a header can carry"),
-        (b"s3cret\xff", "is no text"),
+        (b"", "is empty; add the value to the Secret"),
+        (b"\n", "is empty; add the value to the Secret"),
+        (b"s3cret\ns3cret", "is not a valid header value"),
+        ("s3cret-ü".encode(), "is not a valid header value"),
+        (b"s3cret\xff", "is not UTF-8 text"),
     ],
 )
 @pytest.mark.parametrize("kind", ["bearer_token_file", "header_files"])
@@ -176,7 +176,7 @@ async def test_a_file_that_cannot_be_used_is_named_and_its_content_is_not(  # no
     assert f"file {path} {words}" in message
     assert demanding.headers == []
     assert "s3cret" not in caplog.text + repr(observation)
-    assert [record.levelname for record in caplog.records if "cannot be asked" in record.message] == ["ERROR"]
+    assert [record.levelname for record in caplog.records if "cannot be queried" in record.message] == ["ERROR"]
     path.write_bytes(b"good")
     await seen_by(signals)
     assert demanding.headers
@@ -188,7 +188,7 @@ async def test_a_server_without_an_address_and_no_server_at_all_say_what_to_set(
     reason, message = problem(await seen_by(signals))
     assert (reason, signals.lacking()) == (
         Reason.SERVER_NOT_CONFIGURED,
-        "prometheus.main.url is not set: write http://host:port",
+        "prometheus.main.url is not set; set it to http://host:port",
     )
     assert signals.lacking() in message
     await signals.close()
@@ -196,7 +196,7 @@ async def test_a_server_without_an_address_and_no_server_at_all_say_what_to_set(
     reason, message = problem(await seen_by(none))
     assert reason == Reason.UNKNOWN_PROMETHEUS
     assert message == none.lacking()
-    assert "set prometheus.default.url" in message
+    assert "Set prometheus.default.url" in message
     await none.close()
 
 

@@ -92,8 +92,8 @@ async def test_a_template_that_fails_blinds_its_own_users_only(prometheus: Prome
         "short": Health.ERROR,
     }
     told = dict(seen["agents/unknown"].problems)
-    assert "choose one of: broken, negative, prefix, queue" in told[Reason.QUERY_REFUSED]
-    assert "needs the parameter queue" in dict(seen["agents/short"].problems)[Reason.QUERY_REFUSED]
+    assert "use one of: broken, negative, prefix, queue" in told[Reason.QUERY_REFUSED]
+    assert "requires the parameter queue" in dict(seen["agents/short"].problems)[Reason.QUERY_REFUSED]
     assert Reason.QUERY_REFUSED in dict(seen["agents/broken"].problems)
 
 

@@ -102,7 +102,9 @@ async def test_a_slow_server_ends_the_tick_in_time(fake: Fake, pieces: int) -> N
     observation = await once(fake, slow, timeout_seconds=0.5)
     assert loop.time() - began < 9, "the server itself would have taken longer"
     assert_unknown(observation, Reason.QUERY_FAILED)
-    assert observation.problems[0][1] == "Prometheus server main: no answer within 0.5 s"
+    assert observation.problems[0][1] == (
+        "Prometheus server main: no response within 0.5 s. Check the load on the server, or raise its timeoutSeconds."
+    )
 
 
 @pytest.mark.parametrize(
@@ -131,7 +133,7 @@ async def test_one_query_that_fails_blinds_no_other(fake: Fake) -> None:
     observation = await once(fake, handler)
     assert observation.signal(SignalName.QUEUE_WAIT).health is Health.ERROR
     assert observation.value(SignalName.IN_FLIGHT) == 5
-    assert observation.problems == (("QueryFailed", "Prometheus server main: answered 500"),)
+    assert observation.problems == (("QueryFailed", "Prometheus server main: HTTP 500."),)
 
 
 async def test_without_the_age_of_the_samples_nothing_is_trusted(fake: Fake) -> None:
@@ -141,7 +143,7 @@ async def test_without_the_age_of_the_samples_nothing_is_trusted(fake: Fake) -> 
 
     signal = (await once(fake, handler)).signal(SignalName.IN_FLIGHT)
     assert (signal.health, signal.value) == (Health.ERROR, None)
-    assert signal.detail == "the age of the samples is not known: answered 500"
+    assert signal.detail == "the age of the samples is unknown: HTTP 500"
 
 
 async def test_a_failing_server_is_probed_once_a_tick_with_growing_pauses_and_comes_back(fake: Fake) -> None:
@@ -187,7 +189,7 @@ async def test_a_server_that_nobody_configured_is_a_problem_of_its_object_only(f
     seen = await signals.collect([request(), request("stray", server="nowhere")], NOW)
     await signals.close()
     assert_unknown(seen["agents/stray"], Reason.UNKNOWN_PROMETHEUS)
-    assert "choose one of: main" in seen["agents/stray"].problems[0][1]
+    assert "Set spec.prometheus to one of: main" in seen["agents/stray"].problems[0][1]
     assert seen[UID].value(SignalName.IN_FLIGHT) == 5
 
 
@@ -197,7 +199,10 @@ async def test_a_bad_server_does_not_touch_the_objects_of_a_good_one(fake: Fake)
     seen = await signals.collect([request(), request("other", server="bad")], NOW)
     await signals.close()
     assert_unknown(seen["agents/other"], Reason.QUERY_FAILED)
-    assert seen["agents/other"].problems[0][1] == "Prometheus server bad: no connection: connection refused"
+    assert seen["agents/other"].problems[0][1] == (
+        "Prometheus server bad: connection failed: connection refused. "
+        "Check that the server is running and that the operator can reach its url."
+    )
     assert seen[UID].value(SignalName.IN_FLIGHT) == 5
 
 

@@ -130,7 +130,7 @@ async def test_aiecs_as_it_is_does_not_tell_its_demand_and_the_message_says_what
     (problem,) = made.problems
     assert problem[0] == Reason.SIGNALS_EMPTY
     assert "inFlight" in problem[1]
-    assert "add spec.gate, or export agent_inflight_requests" in problem[1]
+    assert "Add spec.gate, or export agent_inflight_requests" in problem[1]
 
 
 async def test_the_contracts_metrics_come_before_the_frameworks_own(prometheus_of_frameworks: Prometheus) -> None:

@@ -195,7 +195,7 @@ def test_few_observations_are_told(seen: dict[str, Observation]) -> None:
 
 def test_a_service_of_failures_only_has_no_latency_and_is_not_idle(seen: dict[str, Observation]) -> None:
     latency = seen["failing"].signal(SignalName.LATENCY)
-    assert (latency.health, latency.detail) == (Health.EMPTY, "runs ended, but none with success")
+    assert (latency.health, latency.detail) == (Health.EMPTY, "runs ended, but none succeeded")
     assert seen["failing"].value(SignalName.ERROR_RATIO) == 1
 
 
@@ -225,8 +225,8 @@ async def test_a_window_too_small_for_the_scrape_interval_is_widened_and_said(ur
     await signals.close()
     rate = observation.signal(SignalName.REQUEST_RATE_60)
     assert rate.value == pytest.approx(2)
-    assert rate.detail == "over 120 s: 60 s hold fewer than 4 scrapes"
-    assert observation.signal(SignalName.QUEUE_WAIT).detail == "over 120 s: 60 s hold fewer than 4 scrapes"
+    assert rate.detail == "over 120 s, because 60 s contain fewer than 4 scrapes"
+    assert observation.signal(SignalName.QUEUE_WAIT).detail == "over 120 s, because 60 s contain fewer than 4 scrapes"
     assert observation.signal(SignalName.REQUEST_RATE_300).detail == ""
 
 

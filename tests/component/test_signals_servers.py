@@ -128,7 +128,7 @@ async def test_the_port_for_tenants_takes_the_namespace_out_of_the_url(upstream:
             await signals.close()
             assert seen.value(SignalName.IN_FLIGHT) == value
     told = dict(seen.problems)[Reason.QUERY_REFUSED]
-    assert "answered 400: Bad Request. The request or configuration is malformed." in told
+    assert "HTTP 400: Bad Request. The request or configuration is malformed." in told
 
 
 async def test_a_name_that_an_old_server_cannot_quote_is_told_to_its_object(upstream: str) -> None:
@@ -142,7 +142,7 @@ async def test_a_name_that_an_old_server_cannot_quote_is_told_to_its_object(upst
     other = seen["agents/other"]
     assert other.signal(SignalName.IN_FLIGHT).health is Health.ERROR
     assert (
-        "'gen_ai.runs.active': a name with more than letters, digits and '_'"
+        "'gen_ai.runs.active': this server does not support names with characters other than"
         in dict(other.problems)[Reason.QUERY_REFUSED]
     )
 
@@ -154,7 +154,7 @@ async def test_a_label_that_the_server_itself_cannot_quote_is_the_administrators
             seen = (await signals.collect([request()], time.time()))[UID]
         lacking = signals.lacking()
         await signals.close()
-    assert lacking.startswith("prometheus.main: label k8s.pod.name: a name with more than")
+    assert lacking.startswith("prometheus.main: label k8s.pod.name: this server does not support names")
     assert "k8s.pod.name" in dict(seen.problems)[Reason.SERVER_NOT_CONFIGURED]
 
 

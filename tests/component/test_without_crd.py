@@ -37,6 +37,6 @@ def test_a_crd_that_is_removed_ends_the_operator(bare: ControlPlane, tmp_path: P
         wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "readiness")
         bare.request("DELETE", CRD).raise_for_status()
         assert operator.exit_code() == 1
-        error = operator.said("the process ends")["error"]
+        error = operator.said("exiting after a fatal error")["error"]
     assert MEND in error
-    assert "removed while the operator ran" in error
+    assert "deleted while the operator was running" in error

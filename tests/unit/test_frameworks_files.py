@@ -189,7 +189,7 @@ def test_no_file_takes_longer_than_its_length(form: Format, text: str) -> None:
 
 def test_a_file_that_is_too_large_is_refused() -> None:
     for form in Format:
-        with pytest.raises(BrokenFile, match="more than 64 KiB"):
+        with pytest.raises(BrokenFile, match="larger than 64 KiB"):
             read(form, "#" * 2**16 + "#")
 
 

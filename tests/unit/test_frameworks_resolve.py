@@ -54,12 +54,12 @@ def test_a_gate_has_no_knob_that_moves_nothing(spec: dict[str, Any], tuned: set[
 
 def test_who_tunes_what_a_gate_does_not_have_is_told() -> None:
     told = resolved(gate={}, tuning={"cache": {"max": "1Gi"}, "workers": {"max": 5}})
-    assert told.effective["delivery"]["limits"] == ["tuning.cache moves nothing: a gate has no cache"]
+    assert told.effective["delivery"]["limits"] == ["tuning.cache has no effect, because the gate has no cache."]
     shown = Console(width=200)
     body = {"metadata": {"namespace": "a", "name": "b"}, "status": {"effective": told.effective}}
     with shown.capture() as capture:
         shown.print(explained(from_status(body, missing=""), full=False))
-    assert "tuning.cache moves nothing" in capture.get()
+    assert "tuning.cache has no effect" in capture.get()
 
 
 @pytest.mark.parametrize("name", PRESETS)
@@ -129,8 +129,8 @@ def test_bounds_that_a_framework_cannot_hold_give_way_and_are_told() -> None:
     made = resolved(framework="genericagents", delivery={"mode": "Restart"}, tuning=tuning)
     assert made.policy.cache.ttl_seconds == Range(60, 900, 60)
     (told,) = made.narrowed
-    assert told.startswith("tuning.cache.ttlSeconds: Performance:CacheExpirationMinutes takes 60 to ")
-    assert told.endswith("so 60 to 900 holds")
+    assert told.startswith("tuning.cache.ttlSeconds is limited to the range 60 to 900, because ")
+    assert "Performance:CacheExpirationMinutes accepts only 60 to " in told
     assert made.effective["delivery"]["limits"] == [told]
     assert made.effective["tuning"]["cache"]["ttlSeconds"] == {"min": 60, "max": 900, "initial": 60}
 
@@ -188,7 +188,7 @@ def test_each_framework_is_known_by_metrics_of_its_own() -> None:
 @pytest.mark.parametrize("named", ["generic", "agentflow"])
 def test_metrics_of_another_framework_lead_to_it_or_to_the_gate(named: str, seen: set[str], framework: str) -> None:
     message = metrics_mismatch(named, seen)
-    assert f"set spec.framework: {framework}, or add spec.gate" in message
+    assert f"Set spec.framework: {framework}, or add spec.gate" in message
 
 
 @pytest.mark.parametrize("seen", ["my_runs_total", "gen_ai_client_operation_duration_seconds_count", "intent_total"])
@@ -196,4 +196,4 @@ def test_metrics_that_tell_no_runs_lead_to_the_gate(seen: str) -> None:
     message = metrics_mismatch("aiecs", {seen})
     assert "add spec.gate" in message
     assert "spec.signals.overrides" in message
-    assert "set spec.framework" not in message
+    assert "Set spec.framework" not in message

@@ -45,12 +45,12 @@ def test_it_is_dead_when_ticks_have_stopped() -> None:
     telemetry.ticked(0.1)
     assert probes(telemetry).dead() == ""
     telemetry.ticked_at = time.monotonic() - 61
-    assert probes(telemetry).dead() == "ticks have stopped"
+    assert probes(telemetry).dead() == "The control loop has stopped."
 
 
 def test_it_is_dead_when_resyncs_are_no_longer_tried() -> None:
     assert probes(Telemetry(), tried_seconds_ago=89).dead() == ""
-    assert probes(Telemetry(), tried_seconds_ago=91).dead() == "resyncs have stopped"
+    assert probes(Telemetry(), tried_seconds_ago=91).dead() == "The periodic resync with the API server has stopped."
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_it_is_dead_when_resyncs_are_no_longer_tried() -> None:
         ("/livez", 200, "ok"),
         ("/readyz", 503, "not synced"),
         ("/records?namespace=a&name=b", 200, '{"records": [{"namespace": "a", "name": "b"}]}'),
-        ("/records?name=b", 400, "say which object"),
+        ("/records?name=b", 400, "Specify the object"),
         ("/other", 404, ""),
     ],
 )
@@ -77,7 +77,7 @@ async def test_each_question_is_answered(path: str, status: int, text: str) -> N
     [
         ("/livez", 200, "ok"),
         ("/readyz", 200, "ok, standing by"),
-        ("/records?namespace=a&name=b", 503, "ask the one that leads"),
+        ("/records?namespace=a&name=b", 503, "Query the leader"),
     ],
 )
 async def test_a_standby_is_ready_and_has_no_records(path: str, status: int, text: str) -> None:

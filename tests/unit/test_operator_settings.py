@@ -68,7 +68,7 @@ def test_with_several_servers_and_no_default_none_is_guessed() -> None:
     ("text", "words"),
     [
         ("- a", ["mapping", "tickSeconds"]),
-        ("a: [", ["operator.yaml, line 1, column 5", "not YAML"]),
+        ("a: [", ["operator.yaml, line 1, column 5", "invalid YAML"]),
         ("tickSeconds: 0.5\nprometheus: {a: {url: http://a:1}}", ["tickSeconds", "greater than or equal to 1"]),
         ("tickSecond: 5\nprometheus: {a: {url: http://a:1}}", ["tickSecond", "correct its name"]),
         ("prometheus: {a: {url: a:1}}", ["prometheus", "a", "http://host:port"]),
@@ -77,7 +77,7 @@ def test_with_several_servers_and_no_default_none_is_guessed() -> None:
         ("prometheus: {a: http://a:1}", ["a", "url: http://prometheus:9090"]),
         ("prometheus: http://a:1", ["prometheus", "mapping"]),
         ("prometheus: {a: {headers: {X-Scope-OrgID: [42]}}}", ["a.headers.X-Scope-OrgID", "valid string"]),
-        ("defaultServer: b\nprometheus: {a: {url: http://a:1}}", ["defaultServer", "'b'", "name one of a"]),
+        ("defaultServer: b\nprometheus: {a: {url: http://a:1}}", ["defaultServer", "'b'", "use one of a"]),
     ],
 )
 def test_a_wrong_setting_is_named_with_its_mend(tmp_path: Path, text: str, words: list[str]) -> None:

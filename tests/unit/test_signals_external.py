@@ -64,8 +64,8 @@ def test_no_value_leaves_its_string(template: str, value: str) -> None:
 @pytest.mark.parametrize(
     ("request_", "message"),
     [
-        (wanting("other"), "there is no demand template other; choose one of: any, queue"),
-        (wanting("queue"), "demand template queue needs the parameter queue"),
+        (wanting("other"), "demand template other does not exist; use one of: any, queue"),
+        (wanting("queue"), "demand template queue requires the parameter queue"),
         (wanting("queue", queue="a", quene="b"), "demand template queue has no parameter quene"),
         (wanting("queue", queue="\ud800"), ""),
     ],
@@ -78,20 +78,20 @@ def test_what_does_not_fit_is_refused_and_not_asked(request_: SignalRequest, mes
 
 
 def test_without_any_template_the_message_says_who_has_to_configure_one() -> None:
-    with pytest.raises(InvalidDemand, match="the administrator has configured none"):
+    with pytest.raises(InvalidDemand, match=r"define it in prometheus\.main\.demandTemplates"):
         external.expression(Server("main", "http://host"), wanting(queue="a"))
 
 
 @pytest.mark.parametrize(
     ("name", "promql", "message"),
     [
-        ("Queue", "x", "its name must be a DNS label"),
-        ("queue", " ", "write a PromQL expression"),
+        ("Queue", "x", "the name must be a DNS label"),
+        ("queue", " ", "must be a PromQL expression"),
         ("queue", "x" * 2001, "at most 2000 characters"),
         ("queue", "sum(x{a=${queue}})", "inside a double-quoted string"),
         ("queue", "sum(x{a='${queue}'})", "inside a double-quoted string"),
         ("queue", "sum(x{a=`${queue}`})", "inside a double-quoted string"),
-        ("queue", 'sum(x{a="${que ue}"})', "is no placeholder"),
+        ("queue", 'sum(x{a="${que ue}"})', "is not a valid placeholder"),
         ("queue", 'sum(x{a="b})', "a quote is not closed"),
     ],
 )

@@ -42,7 +42,7 @@ SETTINGS: Final = (
         hot=True,
         feed=Feed.POOL,
         ratio=2,
-        note="the guide's worker pool has a queue of twice its workers",
+        note="The worker pool in the framework's guide has a queue twice as long as its number of workers.",
     ),
     _agent("runner.event_timeout", Unit.GO_DURATION, 30),
     _agent("memory.state_cache_size", Unit.COUNT, 10_000, hot=True, feed=Feed.CACHE_ENTRIES),
@@ -71,7 +71,7 @@ SETTINGS: Final = (
         Unit.COUNT,
         5,
         feed=Feed.BREAKER_FAILURES,
-        note="failures in a row",
+        note="Counts consecutive failures.",
     ),
     _declared("error_routing.circuit_breaker.success_threshold", Unit.COUNT, 3),
     _declared("error_routing.circuit_breaker.timeout_ms", Unit.MILLISECONDS, 30_000, feed=Feed.BREAKER_WAIT),
@@ -81,7 +81,7 @@ SETTINGS: Final = (
         Unit.MILLISECONDS,
         None,
         feed=Feed.CACHE_TTL,
-        note="read by the main.go that agentcli generated, from agentflow.toml in the working directory",
+        note="The main.go that agentcli generates reads it from agentflow.toml in the working directory.",
     ),
     _declared("mcp.cache.max_keys", Unit.COUNT, 10_000, feed=Feed.CACHE_ENTRIES),
     _declared("mcp.cache.max_size_mb", Unit.MEBIBYTES, 100),
@@ -98,20 +98,24 @@ SETTINGS: Final = (
         note="the lifetime that v1beta's tool cache has",
     ),
     _declared(
-        "tools.circuit_breaker.failure_threshold", Unit.COUNT, 5, feed=Feed.BREAKER_FAILURES, note="failures in a row"
+        "tools.circuit_breaker.failure_threshold",
+        Unit.COUNT,
+        5,
+        feed=Feed.BREAKER_FAILURES,
+        note="Counts consecutive failures.",
     ),
     _declared("tools.circuit_breaker.success_threshold", Unit.COUNT, 2),
     _declared("tools.circuit_breaker.timeout", Unit.GO_DURATION, 60, feed=Feed.BREAKER_WAIT),
     _declared("tools.circuit_breaker.half_open_max_calls", Unit.COUNT, 3, feed=Feed.BREAKER_TRIALS),
     _declared("runtime.max_concurrent_agents", Unit.COUNT, 10, note="a hundred times it is the length of a queue"),
-    _code("CircuitBreaker.maxFailures", Unit.COUNT, feed=Feed.BREAKER_FAILURES, note="failures in a row"),
+    _code("CircuitBreaker.maxFailures", Unit.COUNT, feed=Feed.BREAKER_FAILURES, note="Counts consecutive failures."),
     _code("CircuitBreaker.timeout", Unit.GO_DURATION, feed=Feed.BREAKER_WAIT),
     _code(
         "CachedLLMClient.getTTL",
         Unit.GO_DURATION,
         3600,
         feed=Feed.CACHE_TTL,
-        note="24 h of factual answers and 5 min of creative ones stay yours",
+        note="Applies to the default TTL. The TTLs for factual (24 h) and creative (5 min) responses are not tuned.",
     ),
     _code("LLMConfig.MaxConnectionsPerHost", Unit.COUNT, feed=Feed.POOL),
     Setting(
@@ -179,12 +183,22 @@ PRESET: Final = Preset(
         CONTRACT,
         otherwise=GUIDE,
         unavailable={
-            "inFlight": "AgenticGoKit exports no metric of its runs: add spec.gate, or export agent_inflight_requests",
-            "queueWait": "AgenticGoKit has no queue of runs: add spec.gate, or export agent_queue_wait_seconds",
-            "queueDepth": "AgenticGoKit has no queue of runs: add spec.gate, or export agent_queue_depth",
-            "upstreamCallRate": "the guide's metrics do not count calls: export agent_upstream_calls_total",
-            "breakerState": "mcp_circuit_breaker_state has 1 for open and 2 for half-open: export agent_breaker_state",
-            "cacheHitRatio": "the package defines mcp_cache_* and registers none of them: export agent_cache_*",
+            "inFlight": (
+                "AgenticGoKit exports no metric for runs in flight. Add spec.gate, or export agent_inflight_requests."
+            ),
+            "queueWait": (
+                "AgenticGoKit does not measure queue wait. Add spec.gate, or export agent_queue_wait_seconds."
+            ),
+            "queueDepth": "AgenticGoKit has no run queue. Add spec.gate, or export agent_queue_depth.",
+            "upstreamCallRate": "AgenticGoKit does not count provider calls. Export agent_upstream_calls_total.",
+            "breakerState": (
+                "mcp_circuit_breaker_state uses 1 for open and 2 for half-open; the operator expects the reverse. "
+                "Export agent_breaker_state."
+            ),
+            "cacheHitRatio": (
+                "AgenticGoKit defines the mcp_cache_* metrics but does not register them. "
+                "Export the agent_cache_* metrics."
+            ),
         },
     ),
     replace(

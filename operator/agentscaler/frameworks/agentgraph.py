@@ -27,7 +27,7 @@ SETTINGS: Final = (
     _variable("MEMORY_LIMIT_MB", Unit.MEBIBYTES, note="set it to what the container may have; memory is watched there"),
     _variable("MONITORING_ENABLED", Unit.FLAG),
     _variable("LLM_PROVIDER", Unit.TEXT),
-    _breaker("threshold", Unit.COUNT, feed=Feed.BREAKER_FAILURES, note="failures in a row"),
+    _breaker("threshold", Unit.COUNT, feed=Feed.BREAKER_FAILURES, note="Counts consecutive failures."),
     _breaker("timeout", Unit.SECONDS, feed=Feed.BREAKER_WAIT),
 )
 
@@ -69,12 +69,16 @@ PRESET: Final = Preset(
         CONTRACT,
         otherwise=GUIDE,
         unavailable={
-            "inFlight": "the guide has no gauge of running tasks: add spec.gate, or export agent_inflight_requests",
-            "queueWait": "the guide does not measure it: add spec.gate, or export agent_queue_wait_seconds",
-            "queueDepth": "the guide has no queue: add spec.gate, or export agent_queue_depth",
-            "errorRatio": "errors are counted in the agent's state only: export agent_requests_total",
-            "cacheHitRatio": "caches are not counted: export agent_cache_hits_total and agent_cache_misses_total",
-            "upstreamCallRate": "calls are not counted: export agent_upstream_calls_total",
+            "inFlight": (
+                "AgentGraph exports no metric for runs in flight. Add spec.gate, or export agent_inflight_requests."
+            ),
+            "queueWait": "AgentGraph does not measure queue wait. Add spec.gate, or export agent_queue_wait_seconds.",
+            "queueDepth": "AgentGraph has no run queue. Add spec.gate, or export agent_queue_depth.",
+            "errorRatio": "AgentGraph counts errors only in the agent's state. Export agent_requests_total.",
+            "cacheHitRatio": (
+                "AgentGraph does not count cache hits. Export agent_cache_hits_total and agent_cache_misses_total."
+            ),
+            "upstreamCallRate": "AgentGraph does not count provider calls. Export agent_upstream_calls_total.",
         },
     ),
     replace(
@@ -83,7 +87,7 @@ PRESET: Final = Preset(
     ),
     Adapter(file="agentgraph.env", format=Format.ENV, settings=SETTINGS, advice=ADVICE),
     "AgentGraph (Rust)",
-    "the repository at version 0.3.0, which was never published: `agent_graph` on crates.io is another project",
+    "version 0.3.0 of the repository, which is unpublished (`agent_graph` on crates.io is a different project)",
     """\
 Put a [gate](gate.md) in front of your server: `spec.gate: {}` ([example](../examples/agentgraph.yaml)).
 

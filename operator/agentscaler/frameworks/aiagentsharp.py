@@ -32,7 +32,7 @@ SETTINGS: Final = (
         5,
         hot=True,
         feed=Feed.WORKERS,
-        note="tools at a time in the guide: it stands for workers where your host limits its runs by it",
+        note="In the guide it limits concurrent tools. It acts as workers only if your host limits runs with it.",
     ),
     _host(
         "ResponseCache:DefaultExpiration",
@@ -40,7 +40,7 @@ SETTINGS: Final = (
         3600,
         hot=True,
         feed=Feed.CACHE_TTL,
-        note="beside it a sliding half hour is fixed in code",
+        note="The guide's cache also has a hard-coded sliding expiration of 30 minutes.",
     ),
     _host("ConnectionPool:MaxSize", Unit.COUNT, 20, hot=True, feed=Feed.POOL),
     _host("ObjectPool:MaxSize", Unit.COUNT, 100),
@@ -66,7 +66,7 @@ SETTINGS: Final = (
         None,
         place=Place.CODE,
         feed=Feed.CACHE_BYTES,
-        note="the guide's cache has no limit: give it one in bytes from tuning.json",
+        note="The guide's cache has no size limit. Set one in bytes from tuning.json.",
     ),
     _package("AgentConfiguration:MaxTurns", Unit.COUNT, 100),
     _package("AgentConfiguration:LlmTimeout", Unit.TIME_SPAN, 300),
@@ -129,12 +129,16 @@ PRESET: Final = Preset(
         CONTRACT,
         otherwise=GUIDE,
         unavailable={
-            "latency": "the package exports no metric: add spec.gate, or export agent_request_duration_seconds",
-            "queueWait": "the package exports no metric: add spec.gate, or export agent_queue_wait_seconds",
-            "queueDepth": "the package has no queue of runs: add spec.gate, or export agent_queue_depth",
-            "cacheHitRatio": "the guide's HitRate is a constant 0: export agent_cache_hits_total and "
-            "agent_cache_misses_total",
-            "upstreamCallRate": "calls reach IMetricsCollector only: export agent_upstream_calls_total",
+            "latency": "AIAgentSharp exports no metrics. Add spec.gate, or export agent_request_duration_seconds.",
+            "queueWait": "AIAgentSharp exports no metrics. Add spec.gate, or export agent_queue_wait_seconds.",
+            "queueDepth": "AIAgentSharp has no run queue. Add spec.gate, or export agent_queue_depth.",
+            "cacheHitRatio": (
+                "HitRate in the AIAgentSharp guide is always 0. "
+                "Export agent_cache_hits_total and agent_cache_misses_total."
+            ),
+            "upstreamCallRate": (
+                "AIAgentSharp reports provider calls only to IMetricsCollector. Export agent_upstream_calls_total."
+            ),
         },
     ),
     replace(

@@ -20,21 +20,21 @@ SETTINGS: Final = (
         unit=Unit.COUNT,
         default=4,
         feed=Feed.WORKERS,
-        note="threads of each tool that is synchronous, never fewer than the CPUs: it bounds no runs",
+        note="Threads for each synchronous tool, never fewer than the number of CPUs. It does not limit runs.",
     ),
     Setting(
         path=("TOOL_EXECUTOR_CACHE_SIZE",),
         unit=Unit.COUNT,
         default=100,
         feed=Feed.CACHE_ENTRIES,
-        note="of each tool: every one has a cache of its own, so their memory adds up",
+        note="Entries per tool. Each tool has its own cache, so their memory adds up.",
     ),
     Setting(
         path=("TOOL_EXECUTOR_CACHE_TTL",),
         unit=Unit.SECONDS,
         default=3600,
         feed=Feed.CACHE_TTL,
-        note="not of tools with a lifetime of their own, such as the search tool",
+        note="Does not apply to tools that have their own TTL, such as the search tool.",
     ),
     Setting(
         path=("TOOL_EXECUTOR_IO_CONCURRENCY",),
@@ -68,7 +68,7 @@ SETTINGS: Final = (
         unit=Unit.COUNT,
         default=5,
         feed=Feed.BREAKER_FAILURES,
-        note="failures in a row of a web search backend: a model provider that fails never meets it",
+        note="Counts consecutive failures of a web search backend. Failures of a model provider do not trip it.",
     ),
     Setting(path=("SEARCH_TOOL_CIRCUIT_BREAKER_TIMEOUT",), unit=Unit.SECONDS, default=60, feed=Feed.BREAKER_WAIT),
     Setting(
@@ -76,7 +76,7 @@ SETTINGS: Final = (
         unit=Unit.COUNT,
         default=5,
         feed=Feed.BREAKER_FAILURES,
-        note="of the backends that search by a model",
+        note="Applies to search backends that use a model (grounding).",
     ),
     Setting(
         path=("SEARCH_TOOL_GROUNDING_CIRCUIT_BREAKER_TIMEOUT",), unit=Unit.SECONDS, default=60, feed=Feed.BREAKER_WAIT
@@ -187,12 +187,16 @@ PRESET: Final = Preset(
         CONTRACT,
         otherwise=GUIDE,
         unavailable={
-            "inFlight": "AIECS exports no metric of its runs: add spec.gate, or export agent_inflight_requests",
-            "queueWait": "AIECS does not measure it: add spec.gate, or export agent_queue_wait_seconds",
-            "queueDepth": "AIECS has no queue of runs: add spec.gate, or export agent_queue_depth",
-            "cacheHitRatio": "get_cache_stats()['hit_rate'] is always 1.0 or 0: export agent_cache_hits_total and "
-            "agent_cache_misses_total",
-            "upstreamCallRate": "AIECS does not count calls: export agent_upstream_calls_total",
+            "inFlight": (
+                "AIECS exports no metric for runs in flight. Add spec.gate, or export agent_inflight_requests."
+            ),
+            "queueWait": "AIECS does not measure queue wait. Add spec.gate, or export agent_queue_wait_seconds.",
+            "queueDepth": "AIECS has no run queue. Add spec.gate, or export agent_queue_depth.",
+            "cacheHitRatio": (
+                "get_cache_stats()['hit_rate'] is always 1.0 or 0. "
+                "Export agent_cache_hits_total and agent_cache_misses_total."
+            ),
+            "upstreamCallRate": "AIECS does not count provider calls. Export agent_upstream_calls_total.",
         },
     ),
     replace(

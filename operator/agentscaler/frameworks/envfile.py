@@ -42,12 +42,12 @@ class EnvFile:
                 continue
             head = _ASSIGNMENT.match(text, at)
             if head is None:
-                raise BrokenFile("is not KEY=value", self._line(at))
+                raise BrokenFile("the line is not of the form KEY=value", self._line(at))
             start = head.end()
             end = self._value_end(start)
             rest = _REST.match(text, end) if end is not None else None
             if end is None or rest is None:
-                raise BrokenFile("has a quote that is not closed, or text after one", self._line(start))
+                raise BrokenFile("the value has an unclosed quote, or text after its closing quote", self._line(start))
             self._values.setdefault(head["key"].upper(), []).append((start, end))
             at = rest.end()
 

@@ -55,7 +55,7 @@ def read(form: Format, text: str) -> Document:
         BrokenFile: It is not of its format, or too large.
     """
     if len(text) > MOST_CHARACTERS:
-        raise BrokenFile(f"has more than {MOST_CHARACTERS // 1024} KiB")
+        raise BrokenFile(f"the file is larger than {MOST_CHARACTERS // 1024} KiB")
     return _READERS[form](text)
 
 

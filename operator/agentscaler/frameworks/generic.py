@@ -8,4 +8,4 @@ from agentscaler.frameworks.catalogue import CONTRACT
 from agentscaler.frameworks.effective import DEFAULTS
 from agentscaler.frameworks.preset import Preset
 
-PRESET: Final = Preset("generic", CONTRACT, DEFAULTS, title="any agent that keeps the contract")
+PRESET: Final = Preset("generic", CONTRACT, DEFAULTS, title="Any agent that implements the agent contract")

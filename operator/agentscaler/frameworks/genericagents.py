@@ -32,7 +32,7 @@ SETTINGS: Final = (
         Unit.MINUTES,
         15,
         feed=Feed.CACHE_TTL,
-        note="whole minutes, cut off: the shortest lifetime is one",
+        note="Rounded down to whole minutes, with a minimum of one minute.",
     ),
     _agent("Performance:ConnectionPoolSize", Unit.COUNT, 100, feed=Feed.POOL),
     _agent("Performance:WorkflowBatchSize", Unit.COUNT, 50, note="nothing measures what a batch wins"),
@@ -69,7 +69,7 @@ SETTINGS: Final = (
         high=1000,
         optional=True,
         feed=Feed.POOL,
-        note="the package checks it at start and reads it nowhere else",
+        note="The package only validates it at startup. Your code has to apply it.",
     ),
     _agent(
         "MemoryCacheOptions:SizeLimit",
@@ -77,7 +77,7 @@ SETTINGS: Final = (
         None,
         place=Place.CODE,
         feed=Feed.CACHE_BYTES,
-        note="counts what your code gives each entry: with the guide's Size of 1 a limit in bytes is none",
+        note="Set the Size of each entry to its bytes. With a Size of 1, as in the guide, the limit has no effect.",
     ),
     _agent("MemoryCacheOptions:CompactionPercentage", Unit.RATIO, 0.05, place=Place.CODE, low=0, high=1),
     _agent("HttpClientHandler:MaxConnectionsPerServer", Unit.COUNT, 50, place=Place.CODE, feed=Feed.POOL),
@@ -94,7 +94,7 @@ SETTINGS: Final = (
         None,
         place=Place.CODE,
         feed=Feed.POOL,
-        note="twice the CPUs in the guide: fewer than the workers would leave some idle",
+        note="The guide uses twice the number of CPUs. A value below the workers would leave some of them idle.",
     ),
     _agent("MemoryOptimizedAgentPool:maxPoolSize", Unit.COUNT, None, place=Place.CODE, feed=Feed.POOL),
 )
@@ -137,13 +137,19 @@ PRESET: Final = Preset(
         CONTRACT,
         otherwise=GUIDE,
         unavailable={
-            "latency": "agent_execution_duration has no buckets: export agent_request_duration_seconds",
-            "inFlight": "GenericAgents exports no metric of its runs: add spec.gate, or export agent_inflight_requests",
-            "queueWait": "GenericAgents does not measure it: add spec.gate, or export agent_queue_wait_seconds",
-            "queueDepth": "GenericAgents has no queue: add spec.gate, or export agent_queue_depth",
-            "cacheHitRatio": "RecordCacheHit is the guide's own interface: export agent_cache_hits_total and "
-            "agent_cache_misses_total",
-            "upstreamCallRate": "calls are not counted: export agent_upstream_calls_total",
+            "latency": "agent_execution_duration has no buckets. Export agent_request_duration_seconds.",
+            "inFlight": (
+                "GenericAgents exports no metric for runs in flight. Add spec.gate, or export agent_inflight_requests."
+            ),
+            "queueWait": (
+                "GenericAgents does not measure queue wait. Add spec.gate, or export agent_queue_wait_seconds."
+            ),
+            "queueDepth": "GenericAgents has no run queue. Add spec.gate, or export agent_queue_depth.",
+            "cacheHitRatio": (
+                "RecordCacheHit exists only in the GenericAgents guide, not in the packages. "
+                "Export agent_cache_hits_total and agent_cache_misses_total."
+            ),
+            "upstreamCallRate": "GenericAgents does not count provider calls. Export agent_upstream_calls_total.",
         },
     ),
     replace(

@@ -26,13 +26,13 @@ def _int(text: str) -> int:
     try:
         return int(text)
     except ValueError:  # Python refuses thousands of digits
-        raise BrokenFile("holds a number that is out of range") from None
+        raise BrokenFile("a number is out of range") from None
 
 
 def _float(text: str) -> float:
     number = float(text)
     if isinf(number):
-        raise BrokenFile(f"holds a number that is out of range: {text}")
+        raise BrokenFile(f"the number {text} is out of range")
     return number
 
 
@@ -54,11 +54,11 @@ class JsonFile:
                 parse_constant=_no_constant,
             )
         except json.JSONDecodeError as error:
-            raise BrokenFile(f"is not JSON: {error.msg}", error.lineno) from None
+            raise BrokenFile(f"invalid JSON: {error.msg}", error.lineno) from None
         except RecursionError:
-            raise BrokenFile("is nested too deeply") from None
+            raise BrokenFile("the JSON is nested too deeply") from None
         if not isinstance(self._root, dict):
-            raise BrokenFile("is no JSON object", 1)
+            raise BrokenFile("the top-level value must be a JSON object", 1)
         self._values = _values(self._root)
 
     def get(self, path: tuple[str, ...]) -> Value | None:
@@ -104,7 +104,7 @@ class JsonFile:
 def _find(at: Any, path: tuple[str, ...]) -> tuple[dict[str, Any], str] | None:
     """Where a value stands. .NET reads `"A:B": 1` as it reads `"A": {"B": 1}`."""
     if not isinstance(at, dict):
-        raise BrokenFile(f"what holds {path[0]} must be an object")
+        raise BrokenFile(f"the parent of {path[0]} must be an object")
     for length in range(len(path), 0, -1):
         key = _key(at, ":".join(path[:length]))
         if key is None:
@@ -122,13 +122,13 @@ def _values(root: dict[str, Any]) -> set[str]:
 
     def walk(at: Any, path: str, level: int) -> None:
         if level > _DEEPEST:
-            raise BrokenFile("is nested too deeply")
+            raise BrokenFile("the JSON is nested too deeply")
         for key, value in enumerate(at) if isinstance(at, list) else at.items():
             here = f"{path}{key}".lower()
             if isinstance(value, dict | list):
                 walk(value, f"{here}:", level + 1)
             elif here in found:
-                raise BrokenFile(f"holds {here} twice: in sections and with colons")
+                raise BrokenFile(f"{here} is set twice, as nested sections and as a key with colons")
             else:
                 found.add(here)
 
@@ -144,20 +144,20 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     seen: set[str] = set()
     for name, _ in pairs:
         if name.lower() in seen:
-            raise BrokenFile(f"holds {name} twice: names know no case")
+            raise BrokenFile(f"{name} is set twice (keys are case-insensitive)")
         seen.add(name.lower())
     return dict(pairs)
 
 
 def _no_constant(name: str) -> Any:
-    raise BrokenFile(f"holds {name}, which is no JSON")
+    raise BrokenFile(f"{name} is not valid in JSON")
 
 
 def _blank(found: re.Match[str]) -> str:
     """Strings as they are; comments as blanks, so that lines and columns stay."""
     text = found[0]
     if text.startswith("/*") and not text.endswith("*/", 2):
-        raise BrokenFile("has a comment that is not closed", found.string.count("\n", 0, found.start()) + 1)
+        raise BrokenFile("a comment is not closed", found.string.count("\n", 0, found.start()) + 1)
     return text if text.startswith('"') else re.sub(r"[^\n]", " ", text)
 
 

@@ -16,7 +16,11 @@ from agentscaler.frameworks.preset import Metrics, Preset, gauge, histogram
 
 SETTINGS: Final = (
     Setting(
-        path=("N_JOBS_PER_WORKER",), unit=Unit.COUNT, default=10, feed=Feed.WORKERS, note="runs at a time in a pod"
+        path=("N_JOBS_PER_WORKER",),
+        unit=Unit.COUNT,
+        default=10,
+        feed=Feed.WORKERS,
+        note="The concurrency limit per pod.",
     ),
 )
 

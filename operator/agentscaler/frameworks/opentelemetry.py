@@ -75,8 +75,10 @@ PRESET: Final = Preset(
     replace(
         HTTP,
         unavailable={
-            "queueWait": "OpenTelemetry has no metric of it: add spec.gate, or export agent_queue_wait_seconds and "
-            "name it in spec.signals.overrides",
+            "queueWait": (
+                "OpenTelemetry defines no metric for queue wait. "
+                "Add spec.gate, or export agent_queue_wait_seconds and name it in spec.signals.overrides."
+            ),
         },
     ),
     replace(

@@ -149,4 +149,6 @@ def _check(adapter: Adapter, text: str, changes: list[tuple[Setting, Value]]) ->
         found = _present(adapter, document, setting, text)
         if found != units.ours(setting, made):
             line = files.line_of(text, setting.path)
-            raise BrokenFile(f"{adapter.name(setting)} cannot be changed in place: write it in a plainer form", line)
+            raise BrokenFile(
+                f"{adapter.name(setting)} cannot be changed in place; write it as a plain key and value", line
+            )

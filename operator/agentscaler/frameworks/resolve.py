@@ -55,8 +55,8 @@ def resolve(spec: AgentDeploymentSpec) -> Resolved:
 
 
 _MOVES_NOTHING: Final = {
-    Knob.CACHE: "tuning.cache moves nothing: a gate has no cache",
-    Knob.CIRCUIT_BREAKER: "tuning.circuitBreaker moves nothing: a gate has breakers for gate.providers only",
+    Knob.CACHE: "tuning.cache has no effect, because the gate has no cache.",
+    Knob.CIRCUIT_BREAKER: "tuning.circuitBreaker has no effect, because gate.providers is not set.",
 }
 
 
@@ -126,8 +126,8 @@ class _Limits:
             narrow = _within(held, ceil(low), floor(high))
             if narrow != held:
                 held, setting_name = narrow, self._adapter.name(setting)
-                takes = f"{setting_name} takes {ceil(low)} to {floor(high)}"
-                self.told.append(f"tuning.{name}: {takes}, so {held.min} to {held.max} holds")
+                takes = f"{setting_name} accepts only {ceil(low)} to {floor(high)}"
+                self.told.append(f"tuning.{name} is limited to the range {held.min} to {held.max}, because {takes}.")
         return held
 
 

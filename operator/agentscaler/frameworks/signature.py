@@ -13,7 +13,7 @@ from agentscaler.frameworks.registry import PRESETS
 _EXPECTED: Final = ("requests", "duration", "in_flight")
 """Without one of these nothing tells the work."""
 _MOST_NAMES: Final = 5
-GATE: Final = "add spec.gate, which measures any HTTP agent that has a spec.template"
+GATE: Final = "add spec.gate to measure an HTTP agent with the gate sidecar"
 
 
 @lru_cache
@@ -37,14 +37,16 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
     if not others[likely] and names(framework) & set(seen):
         return ""
     expected = ", ".join(metric_names(PRESETS[framework].metrics, _EXPECTED))
-    head = f"the pods answer their scrape, and none exports a metric of framework {framework} ({expected})"
+    head = f"Prometheus scrapes the pods, but none exports a metric of the framework {framework} ({expected})"
     if not seen:
-        mend = "check the port and the path that Prometheus scrapes, unless the agent exports them with its first run"
-        return f"{head}, nor one that looks like an agent's: {GATE}, or {mend}"
+        return (
+            f"{head} or any other application metric. Check the port and the path that Prometheus scrapes, or {GATE}. "
+            "Some agents export metrics only after their first run."
+        )
     shown = ", ".join(sorted(seen)[:_MOST_NAMES])
     if others[likely]:
-        return f"{head}; they export {shown}: set spec.framework: {likely}, or {GATE}"
-    return f"{head}; they export {shown}: {GATE}, or name those of its runs in spec.signals.overrides"
+        return f"{head}. They export {shown}. Set spec.framework: {likely}, or {GATE}."
+    return f"{head}. They export {shown}. Name the agent's metrics in spec.signals.overrides, or {GATE}."
 
 
 def metric_names(metrics: Metrics, of: Iterable[str] | None = None) -> tuple[str, ...]:

@@ -26,16 +26,16 @@ class TomlFile:
             self._document = tomlkit.parse(text)
             tomllib.loads(text)  # a second opinion: what agents read must be TOML beyond doubt
         except ParseError as error:
-            raise BrokenFile(f"is not TOML: {error}", error.line) from None
+            raise BrokenFile(f"invalid TOML: {error}", error.line) from None
         except (tomllib.TOMLDecodeError, TOMLKitError, RecursionError) as error:
-            raise BrokenFile(f"is not TOML: {error}") from None
+            raise BrokenFile(f"invalid TOML: {error}") from None
 
     def get(self, path: tuple[str, ...]) -> Value | None:
         """The value at a path; None: there is none."""
         at: Any = self._document
         for part in path:
             if not isinstance(at, MutableMapping):
-                raise BrokenFile(f"what holds {part} must be a table")
+                raise BrokenFile(f"the parent of {part} must be a table")
             if part not in at:
                 return None
             at = at[part]

@@ -31,7 +31,7 @@ HISTORY_TIMEOUT_FACTOR: Final = 4.0
 DETECTION_SHARE: Final = 0.4
 """Share of a pass's timeout that interval detection may use. The rest is reserved for the signals."""
 NO_SERVER: Final = (
-    "no Prometheus server is configured: the administrator has to set prometheus.default.url in the operator's settings"
+    "No Prometheus server is configured. Set prometheus.default.url in the Helm values or the operator's settings."
 )
 
 PendingDepartures = asyncio.Future[Mapping[str, Departures]]
@@ -251,12 +251,11 @@ class Collector:
                 groups.setdefault((request.server, request.preset), []).append(request)
                 continue
             if request.server in self._endpoints:
-                error = UnknownServer(f"there is no preset for framework {request.preset!r}")
+                error = UnknownServer(f"This operator does not know the framework {request.preset!r}. Upgrade it.")
             else:
                 names = ", ".join(sorted(self._endpoints))
-                error = UnknownServer(
-                    f"no server named {request.server!r} is configured; choose one of: {names}" if names else NO_SERVER
-                )
+                unconfigured = f"No Prometheus server named {request.server!r} is configured."
+                error = UnknownServer(f"{unconfigured} Set spec.prometheus to one of: {names}." if names else NO_SERVER)
             signal = Signal(None, Health.ERROR, None, str(error))
             unknown[request.uid] = Observation(
                 now, dict.fromkeys(SignalName, signal), problems=((error.reason.value, str(error)),)

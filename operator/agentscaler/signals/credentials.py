@@ -18,7 +18,7 @@ Version = tuple[tuple[int, int, int], ...]
 def lacking(server: Server) -> str:
     """What the administrator has to set before the server can be asked, for a condition; empty when nothing is."""
     if not server.url:
-        return f"prometheus.{server.name}.url is not set: write http://host:port"
+        return f"prometheus.{server.name}.url is not set; set it to http://host:port"
     for field, path, read in _files(server):
         try:
             if path:
@@ -80,7 +80,7 @@ def _files(server: Server) -> Iterator[tuple[str, str | None, Callable[[str], ob
 def _header(path: str) -> str:
     text = _line(path).strip()
     if not (text and text.isascii() and text.isprintable()):
-        raise NotConfigured(f"file {path} holds no text that a header can carry: put one line of ASCII there")
+        raise NotConfigured(f"file {path} is not a valid header value; it must contain one line of ASCII")
     return text
 
 
@@ -88,11 +88,11 @@ def _line(path: str) -> str:
     try:
         text = Path(path).read_text(encoding="utf-8").rstrip("\r\n")
     except OSError as error:
-        mend = "add the Secret or its key, or correct the path"
-        raise NotConfigured(f"file {path} cannot be read ({error.strerror}): {mend}") from error
+        remedy = "add the Secret or its key, or correct the path"
+        raise NotConfigured(f"file {path} cannot be read ({error.strerror}); {remedy}") from error
     except UnicodeDecodeError:
         # Without its cause: that one carries the content.
-        raise NotConfigured(f"file {path} is no text: put the value itself there") from None
+        raise NotConfigured(f"file {path} is not UTF-8 text; it must contain the plain value") from None
     if not text:
-        raise NotConfigured(f"file {path} is empty: put the value into the Secret")
+        raise NotConfigured(f"file {path} is empty; add the value to the Secret")
     return text

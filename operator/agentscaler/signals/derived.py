@@ -38,7 +38,7 @@ def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:
     """Runs in flight over the shortest window that holds a mean run; None where durations or rates are not known."""
     took = signals.get(SignalName.SERVICE_TIME)
     if took is not None and took.health is Health.IDLE:
-        return Signal(0.0, Health.FRESH, took.observed_at, "derived: no run has ended within 600 s", derived=True)
+        return Signal(0.0, Health.FRESH, took.observed_at, "derived: no run ended in the last 600 s", derived=True)
     if took is None or took.value is None or took.health not in _KNOWN:
         return None
     name, window = next((each for each in REQUEST_RATES if took.value <= each[1]), REQUEST_RATES[-1])
@@ -46,7 +46,7 @@ def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:
     if rate is None or rate.value is None or rate.health not in _KNOWN:
         return None
     worse = rate if rate.health is Health.PARTIAL else took
-    detail = f"derived: runs that ended within {window} s x their mean duration"
+    detail = f"derived: completion rate over {window} s times mean run duration"
     return Signal(rate.value * took.value, worse.health, worse.observed_at, detail, derived=True)
 
 

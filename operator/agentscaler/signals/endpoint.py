@@ -112,7 +112,7 @@ class Endpoint:
         except QueryError:
             return
         if found != self.abilities:
-            _logger.info("Prometheus server %s is asked by what it can do: %s", self.server.name, found)
+            _logger.info("Detected the capabilities of Prometheus server %s: %s", self.server.name, found)
         self.abilities = found
 
     async def ask(
@@ -181,7 +181,7 @@ class Endpoint:
         began = self._clock()
         left = deadline - began
         if left < LEAST_TIMEOUT_SECONDS:
-            raise TimedOut(f"no answer within {self.server.timeout_seconds:g} s")
+            raise TimedOut(f"no response within {self.server.timeout_seconds:g} s")
         client = self._client()
         client.punctual = self.abilities.punctual
         self.usage.queries += 1
@@ -216,9 +216,9 @@ class Endpoint:
         """Whether something has to be set before the server can be asked; a change of it is logged."""
         problem = self.lacking()
         if problem and problem != self._lacking:
-            _logger.error("Prometheus server %s cannot be asked: %s", self.server.name, problem)
+            _logger.error("Prometheus server %s cannot be queried: %s", self.server.name, problem)
         elif self._lacking and not problem:
-            _logger.info("Prometheus server %s can be asked now", self.server.name)
+            _logger.info("Prometheus server %s is now fully configured.", self.server.name)
         self._lacking = problem
         return bool(problem)
 
@@ -226,12 +226,12 @@ class Endpoint:
         self._down = Backoff(error, now + FIRST_PAUSE_SECONDS)
         if error.retry_after_seconds is not None:
             self._down.failed_again(error, now)
-        _logger.warning("Prometheus server %s fails: %s", self.server.name, error)
+        _logger.warning("Prometheus server %s is unavailable: %s", self.server.name, error)
 
     def _recovered(self) -> None:
         self._down = None
         self._learn_at = float("-inf")
-        _logger.info("Prometheus server %s answers again", self.server.name)
+        _logger.info("Prometheus server %s has recovered.", self.server.name)
 
     def _forget(self, now: float) -> None:
         """Drop the pauses of queries that nobody has asked for some minutes."""

@@ -44,11 +44,11 @@ def expression(server: Server, request: SignalRequest) -> str:
     promql = dict(server.demand_templates).get(template)
     if promql is None:
         names = ", ".join(sorted(name for name, _ in server.demand_templates))
-        known = f"choose one of: {names}" if names else "the administrator has configured none"
-        raise InvalidDemand(f"there is no demand template {template}; {known}")
+        known = f"use one of: {names}" if names else f"define it in prometheus.{server.name}.demandTemplates"
+        raise InvalidDemand(f"demand template {template} does not exist; {known}")
     wanted = {part.parameter for part in parse(promql) if part.parameter} - RESERVED
     if missing := sorted(wanted - given.keys()):
-        raise InvalidDemand(f"demand template {template} needs the parameter {missing[0]}")
+        raise InvalidDemand(f"demand template {template} requires the parameter {missing[0]}")
     if unknown := sorted(given.keys() - wanted):
         raise InvalidDemand(f"demand template {template} has no parameter {unknown[0]}")
     values = {**given, NAMESPACE: request.namespace, NAME: request.workload}
@@ -114,5 +114,5 @@ def refusal(server: Server, templates: Sequence[str], request: SignalRequest) ->
     except QueryError as error:
         return error
     if request.external_template not in templates:
-        return TooManyQueries("too many different demand templates for one server: use the template of another object")
+        return TooManyQueries("too many different demand templates are in use; use the same template as another object")
     return None

@@ -10,7 +10,7 @@ from typing import Final
 from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.derived import derive
-from agentscaler.signals.errors import QueryError
+from agentscaler.signals.errors import QueryError, TimedOut, Unreachable
 from agentscaler.signals.plan import PRESET
 from agentscaler.signals.readings import Kind, Reading
 from agentscaler.signals.request import FIELDS
@@ -97,12 +97,12 @@ class View:
         suffix = f":{source}" if source else ""
         newest, oldest = (self.rows[scope].get(name + suffix) for name in ("newest", "oldest"))
         if newest is None or oldest is None:
-            return Health.STALE, "the series are gone; the value is what the window still holds", None
+            return Health.STALE, "the series have ended; the value comes from older samples in the window", None
         limit = self.limits.stale_after
         if self.now - newest > limit:
             return Health.STALE, f"no sample for more than {limit:g} s", newest
         if self.now - oldest > limit:
-            return Health.PARTIAL, f"no sample of some pods for more than {limit:g} s", newest
+            return Health.PARTIAL, f"no sample from some pods for more than {limit:g} s", newest
         return self._lost(newest)
 
     def _lost(self, newest: float | None) -> tuple[Health | None, str, float | None]:
@@ -153,25 +153,29 @@ def observe(
     signals, problems = read(view, readings)
     derive(signals, {reading.signal: reading for reading in readings})
     if view.refused is not None:
-        problems.append((view.refused.reason.value, f"Prometheus server {server}: {view.refused}"))
+        problems.append((view.refused.reason.value, f"Prometheus server {server}: {view.refused}."))
     problems += [
-        (reading.error.reason.value, f"Prometheus server {server}: {reading.error}{_mend(reading)}")
+        (reading.error.reason.value, f"Prometheus server {server}: {str(reading.error).rstrip('.')}.{_remedy(reading)}")
         for reading in readings
         if reading.error is not None
     ]
     demand = signals.get(SignalName.EXTERNAL_DEMAND)
     if demand is not None and demand.health in {Health.EMPTY, Health.INVALID}:
-        message = "externalDemand: the template gives no number: check the parameters of spec.tuning.replicas"
-        problems.append((_REASONS[demand.health][0], f"{message}.externalDemand"))
+        message = (
+            "The externalDemand query returned no usable value. Check the template and the parameters in "
+            "spec.tuning.replicas.externalDemand."
+        )
+        problems.append((_REASONS[demand.health][0], message))
     up, known = view.rows[0].get(SignalName.TARGETS_UP), view.rows[0].get(SignalName.TARGETS)
     if known and up == 0:
-        problems.append((Reason.TARGETS_DOWN, "no pod answers its scrape: check that the agents run and listen"))
+        message = "Prometheus cannot scrape any pod. Check that the agents are running and listen on the metrics port."
+        problems.append((Reason.TARGETS_DOWN, message))
     lacking: dict[Health, list[SignalName]] = {}
-    absent = {each.signal: each.absent for each in readings if each.signal in unavailable and _has_no_rows(view, each)}
+    absent = {each.signal for each in readings if each.signal in unavailable and _has_no_rows(view, each)}
     for name in required:
         health = signals[name].health if name in signals else Health.EMPTY
         if health is Health.EMPTY and name in absent:
-            problems.append((Reason.SIGNALS_EMPTY, f"{name.value}: {absent[name]}"))
+            problems.append((Reason.SIGNALS_EMPTY, f"{name.value} has no series. {unavailable[name]}"))
         elif health in _REASONS:
             lacking.setdefault(health, []).append(name)
     if Health.PARTIAL in lacking and view.only_terminating and not any(each.partial for each in readings):
@@ -210,13 +214,17 @@ def _has_no_rows(view: View, reading: Reading) -> bool:
     return reading.scope == 0 and all(row not in view.rows[scope] for scope, row in reading.count_rows[:1])
 
 
-def _mend(reading: Reading) -> str:
-    """Where the user corrects a query that is of their own making."""
+def _remedy(reading: Reading) -> str:
+    """Return the sentence that says how to fix a failed query, if the error itself does not."""
+    if isinstance(reading.error, Unreachable):
+        return " Check that the server is running and that the operator can reach its url."
+    if isinstance(reading.error, TimedOut):
+        return " Check the load on the server, or raise its timeoutSeconds."
     own = [source for source in reading.sources if source != PRESET] if reading.scope == 1 else []
     if reading.error is None or reading.error.reason is not Reason.QUERY_REFUSED or not own:
         return ""
     names = {field: name for name, field in FIELDS.items()}
-    return f"; correct {' or '.join(f'spec.signals.overrides.{names.get(source, source)}' for source in own)}"
+    return f" Correct {' or '.join(f'spec.signals.overrides.{names.get(source, source)}' for source in own)}."
 
 
 def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Signal:
@@ -227,7 +235,7 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
         return _without_value(view, reading, value)
     health, detail, observed_at = _source_state(view, reading)
     if value < -TOLERANCE or value > reading.most + TOLERANCE:
-        return Signal(None, Health.INVALID, observed_at, f"{value:g} is not possible")
+        return Signal(None, Health.INVALID, observed_at, f"{value:g} is out of range")
     value = max(value, 0.0)  # what rounding left below zero: the core takes roots
     if reading.partial and health is not Health.STALE:
         health, detail = Health.PARTIAL, reading.partial
@@ -289,7 +297,7 @@ def _is_idle(view: View, reading: Reading) -> tuple[bool, str]:
     if row and view.rows[scope].get(row, 0.0) > 0:
         waiting = reading.waiting_row
         if not waiting[1] or view.rows[waiting[0]].get(waiting[1], 0.0) > 0:
-            return False, "runs were in flight all the time, and none was counted in the window"
+            return False, "runs were in flight throughout the window, but none was recorded"
     return True, ""
 
 
@@ -306,12 +314,15 @@ def _judge_quantile(view: View, reading: Reading, value: float, problems: list[t
     problems.append(
         (
             Reason.HISTOGRAM_SATURATED,
-            f"{name} lies above the highest bucket ({bound:g} s), by how much is not known: add buckets above it",
+            (
+                f"{name} is above the highest histogram bucket ({bound:g} s), so only a lower bound is known. "
+                "Add larger buckets."
+            ),
         )
     )
     if reading.target is not None and bound < reading.target:
-        return Health.INVALID, f"above {bound:g} s, where the buckets end: the objective cannot be judged"
-    return Health.FRESH, f"at least {bound:g} s, where the buckets end"
+        return Health.INVALID, f"above the highest bucket ({bound:g} s); the objective cannot be evaluated"
+    return Health.FRESH, f"at least {bound:g} s, the highest bucket"
 
 
 def _judge_bucket(
@@ -329,8 +340,11 @@ def _judge_bucket(
     if above <= WIDE * below:
         return None
     bucket = f"from {below:g} to {above:g} s"
-    message = f"the bucket {bucket} is too wide to judge an objective of {target:g} s: add buckets near that"
-    problems.append((Reason.HISTOGRAM_COARSE, f"{reading.signal.value}: {message}"))
+    message = (
+        f"The {reading.signal.value} histogram bucket {bucket} is too wide to evaluate an objective of {target:g} s. "
+        "Add buckets near the objective."
+    )
+    problems.append((Reason.HISTOGRAM_COARSE, message))
     if below < value < above:
-        return Health.INVALID, f"somewhere {bucket}: the objective cannot be judged"
+        return Health.INVALID, f"in the bucket {bucket}; the objective cannot be evaluated"
     return None

@@ -36,7 +36,7 @@ def parse(promql: str) -> tuple[Part, ...]:
         ValueError: It is no template; the text says why.
     """
     if not promql.strip() or len(promql) > MOST_CHARACTERS:
-        raise ValueError(f"write a PromQL expression of at most {MOST_CHARACTERS} characters")
+        raise ValueError(f"must be a PromQL expression of at most {MOST_CHARACTERS} characters")
     parts: list[Part] = []
     end = 0
     for token in _TOKEN.finditer(promql):
@@ -48,7 +48,7 @@ def parse(promql: str) -> tuple[Part, ...]:
         elif token["text"] is not None:
             parts += _string(token["text"], regex=promql[: token.start()].rstrip().endswith(("=~", "!~")))
         elif _PLACEHOLDER.search(token[0]):
-            raise ValueError('a placeholder stands inside a double-quoted string: queue="${queue}"')
+            raise ValueError('a placeholder must be inside a double-quoted string, for example queue="${queue}"')
         else:
             parts.append(Part(token[0]))
     if end != len(promql):
@@ -60,7 +60,7 @@ def _string(text: str, *, regex: bool) -> Iterable[Part]:
     at = 0
     for match in _PLACEHOLDER.finditer(text):
         if not _PARAMETER.fullmatch(match[1]):
-            raise ValueError(f"{match[0]} is no placeholder: letters, digits and '_'")
+            raise ValueError(f"{match[0]} is not a valid placeholder; use letters, digits and '_'")
         yield Part(text[at : match.start()])
         yield Part(parameter=match[1], regex=regex)
         at = match.end()
@@ -74,7 +74,7 @@ def check(name: str, promql: str) -> None:
         ValueError: The text says why.
     """
     if not _NAME.fullmatch(name):
-        raise ValueError(f"demand template {name!r}: its name must be a DNS label: lower case letters, digits and '-'")
+        raise ValueError(f"demand template {name!r}: the name must be a DNS label (lowercase letters, digits and '-')")
     try:
         parse(promql)
     except ValueError as error:

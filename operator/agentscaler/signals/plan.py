@@ -169,7 +169,7 @@ def _own(
         error = invalid
     if error is None and room < 1:
         error = TooManyQueries(
-            "too many different sets of overrides for one server: use the overrides of another object, or rename "
+            "too many different sets of spec.signals.overrides; use the same overrides as another object, or rename "
             "the metrics in the scrape configuration"
         )
     if error is not None:
@@ -206,10 +206,10 @@ def with_overrides(preset: Metrics, overrides: Overrides, dialect: Dialect) -> M
     for override in overrides:
         name, metric = override.field, override.metric
         if name not in _ALLOWED:
-            raise InvalidOverride(f"override {name!r}: there is no such signal")
+            raise InvalidOverride(f"override {name!r}: unknown signal")
         if metric.kind not in _ALLOWED[name]:
             kinds = " or ".join(_ALLOWED[name])
-            raise InvalidOverride(f"override of {name}: its kind must be {kinds}, not {metric.kind}")
+            raise InvalidOverride(f"override of {name}: kind must be {kinds}, not {metric.kind}")
         dialect.select(metric)
         changes[name] = (metric,) if name in OF_CONTAINERS else metric
     # Missing errors read as none, so both counters must come from one source.

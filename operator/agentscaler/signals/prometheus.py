@@ -53,8 +53,8 @@ class Answer:
         remarks = [warning for warning in self.warnings if not warning.startswith(_OWN_REMARK)]
         remarks += [info for info in self.infos if "partial" in info.lower() or "truncated" in info.lower()]
         if remarks:
-            return f"the server warns: {remarks[0][:MESSAGE_CHARACTERS]}"
-        return "the server says isPartial" if self.is_partial else ""
+            return f"the server returned a warning: {remarks[0][:MESSAGE_CHARACTERS]}"
+        return "the server marked the response as partial (isPartial)" if self.is_partial else ""
 
 
 class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library is untyped in parts
@@ -125,14 +125,12 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
         except (requests.RequestException, HTTPError) as error:
             # requests calls a time-out in the middle of an answer an error of the connection.
             if isinstance(error, requests.Timeout) or isinstance(error.__context__, ReadTimeoutError):
-                raise TimedOut(f"no answer within {self._server.timeout_seconds:g} s") from error
+                raise TimedOut(f"no response within {self._server.timeout_seconds:g} s") from error
             raise Unreachable(_cause(error)) from error
         except OSError as error:  # a certificate file
-            raise Unreachable(
-                f"cannot send the query: {error.strerror or 'a file of the server is missing'}"
-            ) from error
+            raise Unreachable(f"cannot send the query: {error.strerror or 'a certificate file is missing'}") from error
         except ValueError:  # its text may hold the header that cannot be sent
-            raise Unreachable("cannot send the query: a header or parameter of the server is not valid") from None
+            raise Unreachable("cannot send the query: a configured header or parameter is not valid") from None
         return _answer(body, result_type)
 
     def _renew(self) -> None:
@@ -149,7 +147,7 @@ def _read(response: requests.Response, limit_bytes: int, deadline: float) -> byt
     for chunk in response.iter_content(CHUNK_BYTES):
         size += len(chunk)
         if size > limit_bytes:
-            raise TooLarge(f"the answer exceeds {limit_bytes} bytes: raise max_response_bytes, or watch fewer objects")
+            raise TooLarge(f"the response exceeds {limit_bytes} bytes; raise maxResponseBytes or watch fewer objects")
         if time.monotonic() > deadline:  # a server that drips bytes never trips the socket's own time-out
             raise requests.ReadTimeout
         chunks.append(chunk)
@@ -162,15 +160,15 @@ def _check_status(response: requests.Response, body: bytes) -> None:
         return
     said = _error_text(body) or _plain_text(response, body) or response.reason or ""
     if status == requests.codes.too_many_requests:
-        raise Throttled("answered 429, too many requests", _seconds(response.headers.get("Retry-After")))
+        raise Throttled("HTTP 429: too many requests", _seconds(response.headers.get("Retry-After")))
     if status >= 500:
         if status == requests.codes.service_unavailable and said.startswith("timeout"):
-            raise TimedOut(f"answered {status}: the query took too long")
-        raise ServerError(f"answered {status}")
+            raise TimedOut(f"HTTP {status}: the query timed out")
+        raise ServerError(f"HTTP {status}")
     if status >= 400:
-        mend = ": check the server's credentials in the operator's settings" if status in {401, 403} else ""
-        raise Refused(f"answered {status}: {said}{mend}", status)
-    raise Garbage(f"answered {status}: write the address it redirects to as the server's url")
+        remedy = "; check the server's credentials in the operator's settings" if status in {401, 403} else ""
+        raise Refused(f"HTTP {status}: {said}{remedy}", status)
+    raise Garbage(f"HTTP {status}: redirects are not followed; set the server's url to the redirect target")
 
 
 def _error_text(body: bytes) -> str:
@@ -196,12 +194,12 @@ def _answer(body: bytes, result_type: str) -> Answer:
     try:
         envelope = json.loads(body)
     except (ValueError, RecursionError) as error:
-        raise Garbage("the answer is not JSON") from error
+        raise Garbage("the response is not JSON") from error
     data = envelope.get("data") if isinstance(envelope, dict) else None
     if not isinstance(data, dict) or envelope.get("status") != "success":
-        raise Garbage("the answer is not that of a Prometheus: check the server's url")
+        raise Garbage("the response is not a Prometheus API response; check the server's url")
     if data.get("resultType") != result_type or not isinstance(data.get("result"), list):
-        raise Garbage(f"the answer holds no {result_type}")
+        raise Garbage(f"the response does not contain a {result_type}")
     return Answer(
         data["result"],
         _texts(envelope.get("warnings")),
@@ -221,8 +219,8 @@ def _cause(error: BaseException) -> str:
         if isinstance(seen, ssl.SSLError):
             return f"TLS failed: {seen.reason or type(seen).__name__}"
         if isinstance(seen, OSError) and seen.strerror and not isinstance(seen, requests.RequestException):
-            return f"no connection: {seen.strerror.lower()}"
+            return f"connection failed: {seen.strerror.lower()}"
         seen = seen.__cause__ or seen.__context__
     if isinstance(error, requests.exceptions.ChunkedEncodingError):
-        return "the answer was cut off"
-    return "no connection: it was closed or could not be made"
+        return "the response was truncated"
+    return "connection failed: it was closed or could not be established"

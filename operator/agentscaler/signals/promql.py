@@ -22,8 +22,8 @@ SIGNAL: Final = "signal"
 OBJECT: Final = "obj"
 """Label that holds the name of the Deployment."""
 NEEDS_QUOTES: Final = (
-    "a name with more than letters, digits and '_' stands in quotes in a query, which this server does not know: "
-    "rename it where Prometheus scrapes it, or take Prometheus 3"
+    "this server does not support names with characters other than letters, digits and '_'; "
+    "rename it in the scrape configuration, or upgrade to Prometheus 3"
 )
 
 _METRIC = re.compile(METRIC_NAME)
@@ -51,7 +51,7 @@ def quote(text: str) -> str:
     try:
         text.encode()
     except UnicodeEncodeError as error:
-        raise InvalidOverride("a matcher holds characters that are not valid Unicode") from error
+        raise InvalidOverride("a matcher contains characters that are not valid Unicode") from error
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
@@ -78,7 +78,7 @@ def matcher(label: str, value: str) -> str:
     """
     if not _LABEL.fullmatch(label) or label.startswith("__"):
         raise InvalidOverride(
-            f"{label!r} is no label name: use letters, digits, '_', '.', '/' and '-', not starting with '__'"
+            f"{label!r} is not a valid label name; use letters, digits, '_', '.', '/' and '-', and no leading '__'"
         )
     name = as_label(label)
     return f"{name}=~{quote(value[1:])}" if value.startswith("~") else f"{name}={quote(value)}"
@@ -121,7 +121,9 @@ class Dialect:
             InvalidOverride: Name or labels are not valid.
         """
         if not _METRIC.fullmatch(metric.name):
-            raise InvalidOverride(f"{metric.name!r} is no metric name: use letters, digits, '_', ':', '.', '/' and '-'")
+            raise InvalidOverride(
+                f"{metric.name!r} is not a valid metric name; use letters, digits, '_', ':', '.', '/' and '-'"
+            )
         name = metric.name
         for each in (name, *(label for label, _ in metric.matchers)):
             if not self.abilities.quoted_names and not is_classic(each):

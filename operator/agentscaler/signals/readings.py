@@ -21,7 +21,7 @@ from agentscaler.signals.servers import Server
 from agentscaler.signals.templates import REQUEST_RATES
 
 _HIGHEST: Final = sys.float_info.max
-_NOT_EXPORTED: Final = "no metric carries it: neither the framework preset nor an override names one"
+_NOT_EXPORTED: Final = "neither the framework preset nor an override defines a metric for it"
 _NO_SERIES: Final = "no series"
 """What the detail of a signal begins with that nobody exports."""
 
@@ -125,7 +125,9 @@ def readings_of(
             error = own.error
         if (request.overrides, draft.row) in plan.refused and error is None:
             usual = ", ".join(f"{quantile:g}" for quantile in USUAL_QUANTILES)
-            error = TooManyQueries(f"too many different quantiles of {draft.signal.value}: use one of {usual}")
+            error = TooManyQueries(
+                f"too many different quantiles of {draft.signal.value} are in use; use one of {usual}"
+            )
         if draft.error is not None:
             error = draft.error
         known = bool(draft.sources) if draft.scope == 1 else draft.row in asked
@@ -175,7 +177,7 @@ def _quantiles(place: _Place, request: SignalRequest, window: int) -> list[Readi
                 kind=Kind.QUANTILE,
                 count_rows=(place.find(window_row("latencyCount", window)), *_rate_over(place, window)),
                 busy_row=busy,
-                uncounted="runs ended, but none with success",
+                uncounted="runs ended, but none succeeded",
                 target=request.latency_target_seconds,
             )
         )
@@ -226,4 +228,4 @@ def _note(dialect: Dialect, draft: Reading, window_seconds: int) -> str:
     if asked is None:
         return ""
     used = dialect.container_window(asked) if draft.signal is S.CPU_CORES else dialect.server.window(asked)
-    return "" if used == asked else f"over {used} s: {asked} s hold fewer than 4 scrapes"
+    return "" if used == asked else f"over {used} s, because {asked} s contain fewer than 4 scrapes"

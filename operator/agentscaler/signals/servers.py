@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
+from pydantic.alias_generators import to_camel
+
 from agentscaler.api.values import LABEL_NAME
 from agentscaler.signals import placeholders
 
@@ -77,11 +79,12 @@ class Server:
         for label in self.labels:
             if not _LABEL.fullmatch(label):
                 raise ValueError(
-                    f"server {self.name}: {label!r} is not a label name: letters, digits, '_', '.', '/' and '-'"
+                    f"server {self.name}: {label!r} is not a valid label name; "
+                    "use letters, digits, '_', '.', '/' and '-'"
                 )
         for field in ("timeout_seconds", "scrape_interval_seconds", "max_response_bytes"):
             if (value := getattr(self, field)) is not None and value <= 0:
-                raise ValueError(f"{field} of server {self.name}: must be above 0")
+                raise ValueError(f"server {self.name}: {to_camel(field)} must be greater than 0")
         for name, promql in self.demand_templates:
             try:
                 placeholders.check(name, promql)
@@ -92,33 +95,35 @@ class Server:
     def _check_url(self) -> None:
         parts = urlsplit(self.url)
         if parts.scheme not in {"http", "https"} or not parts.hostname:
-            raise ValueError(f"url of server {self.name}: write http://host:port or https://host:port")
+            raise ValueError(f"server {self.name}: url must have the form http://host:port or https://host:port")
         if parts.username or parts.password:
-            raise ValueError(f"url of server {self.name}: no credentials in it; use username and password_file")
+            raise ValueError(f"server {self.name}: url must not contain credentials; use username and passwordFile")
 
     def _check_credentials(self) -> None:
         user = self.username or self.username_file
         if self.username and self.username_file:
-            raise ValueError(f"server {self.name}: username and username_file exclude each other")
+            raise ValueError(f"server {self.name}: username and usernameFile are mutually exclusive")
         if self.bearer_token_file and (user or self.password_file):
-            raise ValueError(f"server {self.name}: bearer_token_file and username exclude each other")
+            raise ValueError(f"server {self.name}: bearerTokenFile and basic authentication are mutually exclusive")
         if bool(user) != bool(self.password_file):
-            raise ValueError(f"server {self.name}: username and password_file belong together")
+            raise ValueError(f"server {self.name}: basic authentication requires both username and passwordFile")
         if self.key_file and not self.cert_file:
-            raise ValueError(f"server {self.name}: key_file needs cert_file")
+            raise ValueError(f"server {self.name}: keyFile requires certFile")
         for name, value in self.headers:
             # The value is not shown: it may be a secret.
             if not _HEADER.fullmatch(name) or not (value.isascii() and value.isprintable()):
                 raise ValueError(
-                    f"server {self.name}: header {name!r} or its value is not valid: use one line of ASCII"
+                    f"server {self.name}: header {name!r} or its value is not valid; use one line of ASCII"
                 )
         names = [name.lower() for name, _ in (*self.headers, *self.header_files)]
         if bad := next((name for name, _ in self.header_files if not _HEADER.fullmatch(name)), ""):
-            raise ValueError(f"server {self.name}: {bad!r} is not the name of a header: use letters, digits and '-'")
+            raise ValueError(f"server {self.name}: {bad!r} is not a valid header name; use letters, digits and '-'")
         if twice := next((name for name in names if names.count(name) > 1), ""):
-            raise ValueError(f"server {self.name}: header {twice} is given twice: remove one of the two")
+            raise ValueError(f"server {self.name}: header {twice} is set twice; remove one of the two")
         if "authorization" in names and (self.bearer_token_file or user):
-            raise ValueError(f"server {self.name}: header Authorization and credentials exclude each other")
+            raise ValueError(
+                f"server {self.name}: the Authorization header and other credentials are mutually exclusive"
+            )
 
     @property
     def labels(self) -> tuple[str, ...]:

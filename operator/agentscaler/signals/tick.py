@@ -70,7 +70,7 @@ class Tick:
             for key, found in agents.items():
                 scope[key] = containers.joined(found, scope[key])
         except MALFORMED:
-            garbage = Garbage("the answer has rows of an unknown form")
+            garbage = Garbage("the response contains malformed results")
             self.failed.update(dict.fromkeys(((query.scope, row) for row in query.rows), garbage))
 
     def parse_slow(self, answer: Answer, at: float) -> Slow:
@@ -174,7 +174,7 @@ class Tick:
     def _blind(self, scope: int) -> str:
         rows = ("newest",) if scope == 0 else tuple(row for s, row in self.failed if s == scope and "newest:" in row)
         error = next((self.failed[scope, row] for row in rows if (scope, row) in self.failed), None)
-        return f"the age of the samples is not known: {error}" if error else ""
+        return f"the age of the samples is unknown: {error}" if error else ""
 
 
 def _same_buckets(metrics: Metrics) -> bool:
