@@ -49,7 +49,7 @@ def generate(preset: Preset) -> Iterator[str]:
 
 
 def _settings(adapter: Adapter) -> Iterator[str]:
-    tuned = [each for each in adapter.settings if each.feed is not None]
+    tuned = adapter.settings
     yield "## Settings"
     yield markdown.wrap(
         f"The operator writes these settings to `{adapter.file}`. "
@@ -84,13 +84,12 @@ def _table(adapter: Adapter, settings: list[Setting]) -> str:
 
 
 def _source(setting: Setting) -> str:
-    assert setting.feed is not None
     factor = "" if setting.ratio == 1 else f"{setting.ratio:g} times "
     return factor + _SOURCES.get(setting.feed, f"`{setting.feed.value}`")
 
 
 def _bounds(setting: Setting) -> str:
-    if not setting.number or (setting.low <= 1 and setting.high == MOST_COUNT):
+    if setting.low <= 1 and setting.high == MOST_COUNT:
         return ""
     return f", {setting.low:g} to {setting.high:g}" if setting.high < MOST_COUNT else f", at least {setting.low:g}"
 
@@ -98,8 +97,6 @@ def _bounds(setting: Setting) -> str:
 def _default(setting: Setting) -> str:
     if setting.default is None:
         return ""
-    if isinstance(setting.default, bool):
-        return str(setting.default).lower()
     return f"{setting.default} s" if setting.unit in units.DURATIONS else f"{setting.default}"
 
 

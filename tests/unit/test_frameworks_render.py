@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from agentscaler.core.policy import Mode
 from agentscaler.core.settings import Breaker, Cache, Settings
 from agentscaler.frameworks import aiecs, derive, files, units
-from agentscaler.frameworks.adapter import Adapter, Enforced, Feed, Format, Place, Setting, Unit
+from agentscaler.frameworks.adapter import Adapter, Feed, Format, Place, Setting, Unit
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.frameworks.render import entry_bytes_of, render
@@ -49,7 +49,7 @@ def everything(adapter: Adapter) -> str:
     """A user's file that has every section, so that optional settings are written as well."""
     document = files.read(adapter.format, "")
     for setting in adapter.settings:
-        if setting.place is Place.FILE and setting.number and setting.default is not None:
+        if setting.place is Place.FILE and setting.default is not None:
             default = setting.default
             if setting.unit in units.DURATIONS:
                 default = units.native(setting, max(float(default), setting.low))
@@ -68,7 +68,7 @@ def test_what_is_written_lies_within_the_limits_and_stays_as_it_is(
     document = files.read(adapter.format, made.text)
     for setting in adapter.settings:
         value = document.get(setting.path) if setting.place is Place.FILE else None
-        if value is None or not setting.number:
+        if value is None:
             continue
         low, high = units.limits(setting)
         assert low <= units.ours(setting, value) <= high, adapter.name(setting)
@@ -77,7 +77,7 @@ def test_what_is_written_lies_within_the_limits_and_stays_as_it_is(
 
 @pytest.mark.parametrize("name", ADAPTERS)
 def test_a_framework_has_settings_for_workers_and_for_a_cache_that_is_tuned(name: str) -> None:
-    feeds = {each.feed for each in adapter_of(name).settings if each.feed is not None}
+    feeds = {each.feed for each in adapter_of(name).settings}
     assert feeds & {Feed.WORKERS}
     caches = {Feed.CACHE_ENTRIES, Feed.CACHE_BYTES, Feed.CACHE_TTL}
     assert bool(feeds & caches) == (PRESETS[name].defaults.cache.mode is Mode.AUTO)
@@ -91,18 +91,12 @@ def test_names_of_settings_are_unique(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ADAPTERS)
-def test_nothing_feeds_a_setting_that_nobody_acts_on(name: str) -> None:
-    assert not [each for each in adapter_of(name).settings if each.feed and each.enforced is Enforced.NOBODY]
-
-
-@pytest.mark.parametrize("name", ADAPTERS)
-def test_decorative_settings_are_never_written(name: str) -> None:
+def test_settings_that_exist_only_in_code_are_not_written(name: str) -> None:
     adapter = adapter_of(name)
     text = render(adapter, DECIDED, everything(adapter), adapter.entry_bytes, restart=True).text
-    before, after = (files.read(adapter.format, each) for each in (everything(adapter), text))
     for setting in adapter.settings:
-        if setting.place is Place.FILE and not setting.written:
-            assert after.get(setting.path) == before.get(setting.path)
+        if setting.place is Place.CODE:
+            assert setting.path[0] not in text
 
 
 @pytest.mark.parametrize("name", ADAPTERS)

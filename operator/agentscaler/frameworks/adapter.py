@@ -28,8 +28,6 @@ class Unit(StrEnum):
     MINUTES = "min"
     GO_DURATION = "Go duration"
     TIME_SPAN = "TimeSpan"
-    FLAG = "true or false"
-    TEXT = "text"
 
 
 class Place(StrEnum):
@@ -37,8 +35,6 @@ class Place(StrEnum):
 
     FILE = "file"
     """The native settings file."""
-    ENVIRONMENT = "environment"
-    """The environment of the process, which belongs to the pod template: never written."""
     CODE = "code"
     """An argument in the agent's own code: an agent sets it from `tuning.json`."""
 
@@ -50,8 +46,6 @@ class Enforced(StrEnum):
     """The published package."""
     AGENT = "agent"
     """The agent's own code, in the way that the guide shows."""
-    NOBODY = "decorative"
-    """The value is accepted and changes nothing: it is shown, never written, and counts as no knob."""
 
 
 class Feed(StrEnum):
@@ -92,8 +86,7 @@ class Setting:
     hot: bool = False
     """Whether a running process can take it; else only a start reads it."""
     enforced: Enforced = Enforced.FRAMEWORK
-    feed: Feed | None = None
-    """None: it is only listed, and what the user's file says stays."""
+    feed: Feed
     optional: bool = False
     """Written only where the user's file has its section: a provider or a module that not every agent uses."""
     ratio: float = 1.0
@@ -103,22 +96,7 @@ class Setting:
     @property
     def written(self) -> bool:
         """Whether the operator ever writes it."""
-        return self.place is Place.FILE and self.feed is not None and self.enforced is not Enforced.NOBODY
-
-    @property
-    def number(self) -> bool:
-        """Whether it has limits."""
-        return self.unit not in {Unit.FLAG, Unit.TEXT}
-
-
-@dataclass(frozen=True, slots=True)
-class Advice:
-    """One piece of advice of the guide's, and what became of it."""
-
-    text: str
-    covered: bool
-    how: str
-    """By what it is covered, or why it is not."""
+        return self.place is Place.FILE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -134,7 +112,6 @@ class Adapter:
     entry_bytes: float = 0.0
     """Mean bytes of a cache entry: the ratio of the guide's own defaults, where metrics do not tell. 0: nothing counts
     entries."""
-    advice: tuple[Advice, ...] = ()
 
     def name(self, setting: Setting) -> str:
         """A setting's full name, as a person writes it."""

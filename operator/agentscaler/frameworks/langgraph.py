@@ -54,14 +54,4 @@ PRESET: Final = Preset(
     Adapter(file="langgraph.env", format=Format.ENV, settings=SETTINGS),
     "LangGraph's Agent Server",
     "langgraph-api 0.16.7",
-    """\
-`spec.framework: langgraph` ([example](../examples/langgraph.yaml)) reads the server's own `/metrics`. Set two
-variables in the pod template: `STATS_INTERVAL_SECS=5`, or the server looks at its workers once a minute, and
-`EXPOSE_INTERNAL_METRICS_PROMETHEUS=true`, or the duration and the errors of runs are unknown.
-
-Workers are `N_JOBS_PER_WORKER`, which only a start reads: `delivery.mode: Restart` writes it into `langgraph.env` and
-rolls the pods, and the example's `command` loads that file. With `Hot`, replicas alone move. Where API servers and
-queue workers are two Deployments, scale the workers; the API servers alone report the pending runs, so the workers
-get them by [`externalDemand`](signals.md#demand-templates). A graph in a server of your own takes the [gate](gate.md)
-instead.""",
 )

@@ -90,18 +90,4 @@ PRESET: Final = Preset(
     title="OpenTelemetry",
     checked="opentelemetry-instrumentation-asgi 0.66b2 and 0.67b1, opentelemetry-util-genai 1.3b0, google-adk 2.16.1, "
     "with opentelemetry-exporter-prometheus 0.66b2 and 0.42b0",
-    steps="""\
-For an agent that is instrumented already and shall have no gate: `spec.framework: opentelemetry`. Replicas follow its
-metrics. The other knobs are off, since nothing in the agent takes them; say how many runs a pod carries at a time:
-
-```yaml
-spec:
-  framework: opentelemetry
-  tuning: {workers: {initial: 20}}     # 8 where you say nothing
-```
-
-A run is a POST request to its HTTP server; of agents without HTTP metrics, a workflow, else an agent's invocation,
-where nested agents count each. Only HTTP servers tell what is in flight. Else it is
-[derived](signals.md#derived-running-work) from runs that have ended. An agent that answers at once and works on names
-its GenAI metric in `signals.overrides`.""",
 )

@@ -122,5 +122,3 @@ class Preset:
     """Name and language, as people write them."""
     checked: str = ""
     """What was read to say what its settings and metrics do, with the version."""
-    steps: str = ""
-    """What a person does to have it scaled, and should know of it; Markdown."""
