@@ -1,4 +1,4 @@
-"""The program `agentscaler`, also as `python -m agentscaler`."""
+"""The `agentscaler` program, also available as `python -m agentscaler`."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import sys
 
 
 def main() -> None:
-    """Run the command line. A gate starts beside every pod: it does without what the other commands import."""
+    """Run the command line. The gate starts in every pod, so it skips the imports of the other commands."""
     if sys.argv[1:3] == ["gate", "--drain"] and len(sys.argv) == 4:
         from agentscaler.gate.drain import begin  # noqa: PLC0415
 
-        # As the hook of a pod writes it: --admin=:15091. All else is for the command line to judge.
+        # The form that the preStop hook uses: --admin=:15091. The full parser handles any other form.
         option, _, port = sys.argv[3].rpartition(":")
         if option == "--admin=" and port.isdecimal():
             sys.exit(begin(int(port)) or 0)

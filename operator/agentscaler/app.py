@@ -1,4 +1,4 @@
-"""The operator as a process: builds the parts, runs them together, ends when one of them dies or is told to."""
+"""The operator process: builds the components, runs them, and exits on a signal or when one of them fails."""
 
 from __future__ import annotations
 
@@ -36,21 +36,25 @@ from agentscaler.telemetry import Telemetry
 logger = logging.getLogger(__name__)
 
 NESTING = 12_000
-"""The API server takes JSON of 10,000 levels: one such object must not make a LIST of all unreadable."""
+"""The recursion limit.
+
+The API server accepts JSON nested 10,000 levels deep, and such an object must not break a LIST.
+"""
 
 
-class Died(Exception):  # noqa: N818 (it is what happened)
-    """A part that has to run as long as the process has ended."""
+class Died(Exception):  # noqa: N818 (the name describes the event)
+    """A component that must run for the lifetime of the process has stopped."""
 
 
 async def run(settings: OperatorSettings) -> int:
-    """Run the operator until SIGTERM, SIGINT or the death of a part.
+    """Run the operator until SIGTERM, SIGINT or the failure of a component.
 
     Args:
         settings: From `operator_settings.load`.
 
     Returns:
-        The exit code: 0 after a signal, 1 when it cannot start or a part has died; the log says which and the mend.
+        The exit code: 0 after a signal, 1 if the operator cannot start or a component has failed. The log gives the
+            cause and the remedy.
     """
     logs.configure(settings.log_format, settings.log_level)
     sys.setrecursionlimit(NESTING)
@@ -60,7 +64,7 @@ async def run(settings: OperatorSettings) -> int:
         async with AsyncExitStack() as stack:
             await Operator(settings, stack).run(stop)
     except (CannotStart, ConfigException) as error:
-        logger.error("cannot start", extra={"error": str(error)})  # noqa: TRY400 (a mend for a person, not a crash)
+        logger.error("cannot start", extra={"error": str(error)})  # noqa: TRY400 (a configuration error needs no traceback)
         return 1
     except Died as error:
         logger.error("exiting after a fatal error", extra={"error": str(error)})  # noqa: TRY400 (as above)
@@ -73,18 +77,17 @@ async def run(settings: OperatorSettings) -> int:
 
 
 class Operator:
-    """All parts of one operator."""
+    """All components of one operator.
+
+    Args:
+        settings: From `operator_settings.load`.
+        stack: Closes the components.
+
+    Raises:
+        ConfigException: No configuration for the API server was found.
+    """
 
     def __init__(self, settings: OperatorSettings, stack: AsyncExitStack) -> None:
-        """Build the parts; nothing runs yet.
-
-        Args:
-            settings: From `operator_settings.load`.
-            stack: Closes what has to be closed.
-
-        Raises:
-            ConfigException: There is no way to the API server.
-        """
         self._settings = settings
         self._stack = stack
         configuration = load_configuration(settings.kubeconfig)
@@ -114,9 +117,9 @@ class Operator:
         """Run until `stop` is set.
 
         Raises:
-            CannotStart: The CRD or RBAC is missing.
-            Died: The CRD was removed.
-            ExceptionGroup: A part has died.
+            CannotStart: The CRD or an RBAC permission is missing.
+            Died: The CRD was deleted.
+            ExceptionGroup: A component has failed.
         """
         server = await self._serve()
         if not await _unless(stop, self._begin()):
@@ -130,7 +133,7 @@ class Operator:
 
     async def _work(self, stop: asyncio.Event, server: web.AppRunner) -> None:
         stop_watch = asyncio.Event()
-        # The loop comes first: at its end kopf cancels every task that is younger than itself.
+        # The loop starts first, because on exit kopf cancels every task that was created after it started.
         async with asyncio.TaskGroup() as group:
             loop = group.create_task(_essential("control loop", self._act(stop), stop))
             resync = group.create_task(_essential("resync", self._resync.run(), stop))
@@ -145,7 +148,7 @@ class Operator:
             stop_watch.set()
 
     async def _begin(self) -> None:
-        """Everything that has to hold before the first tick."""
+        """Check the preconditions of the first reconcile pass."""
         if lacking := self._collector.lacking():
             logger.error("not ready", extra={"mend": lacking})
         await self._resync.first()
@@ -170,14 +173,17 @@ class Operator:
         return election
 
     async def _act(self, stop: asyncio.Event) -> None:
-        """Tick whenever this process is the one that acts."""
+        """Run the control loop whenever this process is the leader."""
         if self._election is None:
             await self._lead(stop)
         else:
             await self._election.run(stop, partial(self._lead, stop))
 
     async def _lead(self, stop: asyncio.Event) -> None:
-        """One term, with nothing remembered from the one before: another leader may have acted meanwhile."""
+        """Run one term as the leader.
+
+        It starts without state, because another leader may have acted since the last term.
+        """
         loop = Loop(
             store=self._store,
             targets=Targets(self._api, self._settings.namespaces),
@@ -195,7 +201,7 @@ class Operator:
             self._telemetry.leads(is_leader=False)
 
     def _unready(self) -> str:
-        """Why the operator is not ready; empty when it is."""
+        """Return the reason why the operator is not ready, or "" if it is ready."""
         return self._resync.unready or self._watch.missing or self._permissions.lacking or self._collector.lacking()
 
     async def _serve(self) -> web.AppRunner:
@@ -221,7 +227,7 @@ class Operator:
 
 
 def _lease(settings: OperatorSettings) -> tuple[str, str] | None:
-    """Namespace and name of the Lease; None: the process acts alone."""
+    """Return the namespace and name of the Lease, or None if leader election is off."""
     if not settings.leader_election:
         return None
     namespace = settings.lease_namespace or own_namespace()
@@ -236,14 +242,14 @@ def _listen(stop: asyncio.Event) -> None:
 
 
 async def _essential(name: str, work: Awaitable[None], stop: asyncio.Event) -> None:
-    """Run a part that may only end after `stop`."""
+    """Run a component that must not return before `stop` is set."""
     await work
     if not stop.is_set():
         raise Died(f"The {name} task stopped unexpectedly.")
 
 
 async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
-    """Whether the work was done before `stop` was set; else it is cancelled."""
+    """Run `work`, cancel it if `stop` is set first, and return whether it finished."""
     working, stopping = asyncio.create_task(work), asyncio.create_task(stop.wait())
     await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
     stopping.cancel()

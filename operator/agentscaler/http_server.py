@@ -1,4 +1,4 @@
-"""What the outside may ask of the operator: /livez, /readyz, /metrics and /records."""
+"""The operator's HTTP endpoints: /livez, /readyz, /metrics and /records."""
 
 from __future__ import annotations
 
@@ -13,17 +13,26 @@ from agentscaler.telemetry import Telemetry
 
 
 class RecordSource(Protocol):
-    """Where full decision records are kept."""
+    """A store of full decision records."""
 
     def of(self, namespace: str, name: str) -> Sequence[Mapping[str, Any]]:
-        """The records of one object, oldest first, as plain JSON values."""
+        """Return the records of one object as JSON values, oldest first."""
 
 
 class Probes:
-    """Judges whether the operator lives and is ready.
+    """Liveness and readiness of the operator.
 
-    It lives while ticks end and LISTs are tried: an API server that is away is no reason to restart. It is ready once
-    the store has been synced, and while it may read what it needs.
+    It is live while reconcile passes finish and resyncs are attempted: an unavailable API server is no reason to
+    restart. It is ready once the store has synced, for as long as it has the permissions and configuration that it
+    needs.
+
+    Args:
+        telemetry: Provides the time at which the last pass ended.
+        tick_seconds: Time between two passes.
+        resync_seconds: Time between two resyncs.
+        tried_at: Returns the monotonic time of the last resync, successful or not.
+        unready: Returns the reason why the operator is not ready, or "".
+        standing_by: Returns whether this process is on standby.
     """
 
     def __init__(
@@ -36,16 +45,6 @@ class Probes:
         unready: Callable[[], str],
         standing_by: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Judge nothing yet.
-
-        Args:
-            telemetry: Knows when the last tick ended.
-            tick_seconds: Pace of ticks.
-            resync_seconds: Pace of LISTs.
-            tried_at: Monotonic time of the last LIST, successful or not.
-            unready: Why the operator is not ready; empty when it is.
-            standing_by: Whether another operator may act now, and this one does not.
-        """
         self._telemetry = telemetry
         self._tick_patience_seconds = max(60.0, 6 * tick_seconds)
         self._resync_patience_seconds = 3 * resync_seconds + 60.0
@@ -55,22 +54,22 @@ class Probes:
         self._started_at = time.monotonic()
 
     def dead(self) -> str:
-        """Why the operator should be restarted; empty when all is well."""
+        """Return the reason why the operator should be restarted, or "" if it is healthy."""
         now = time.monotonic()
         if now - self._tried_at() > self._resync_patience_seconds:
             return "The periodic resync with the API server has stopped."
         if not self._telemetry.ticked_at:
-            # Nothing ticks before the first LIST, and that may wait long for an API server.
+            # No pass runs before the first LIST, which may wait a long time for the API server.
             return ""
         return "The control loop has stopped." if now - self._telemetry.ticked_at > self._tick_patience_seconds else ""
 
     def unready(self) -> str:
-        """Why the operator is not ready; empty when it is."""
+        """Return the reason why the operator is not ready, or "" if it is ready."""
         return self._unready()
 
 
 def application(telemetry: Telemetry, probes: Probes, records: RecordSource) -> web.Application:
-    """The HTTP server's routes.
+    """Create the HTTP application.
 
     Args:
         telemetry: For /metrics.

@@ -1,4 +1,4 @@
-"""Logging: constant messages with keys and values, as JSON lines or as text."""
+"""Structured logging: constant messages with key-value pairs, as JSON lines or as text."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _LONGEST_VALUE = 300
 
 @dataclass(frozen=True, slots=True)
 class JsonText:
-    """A value of `extra` that is JSON already: it is written as it is."""
+    """A value for `extra` that is already JSON and is written unchanged."""
 
     text: str
 
@@ -23,15 +23,15 @@ class JsonText:
 
 
 def extras(record: logging.LogRecord) -> dict[str, Any]:
-    """What the caller passed by `extra`."""
+    """Return the fields that the caller passed in `extra`."""
     return {key: value for key, value in vars(record).items() if key not in _STANDARD}
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object a line."""
+    """Writes one JSON object per line."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """The line; what is not JSON by itself is written as text."""
+        """Format a record. Values that JSON cannot represent are written as strings."""
         said = extras(record)
         ready = {key: value.text for key, value in said.items() if isinstance(value, JsonText)}
         fields = {
@@ -48,10 +48,10 @@ class JsonFormatter(logging.Formatter):
 
 
 class TextFormatter(logging.Formatter):
-    """For people: `12:00:01 warning agentscaler.kube.watch.resync: message key=value`."""
+    """Writes readable lines: `12:00:01 warning agentscaler.kube.watch.resync: message key=value`."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """The line, and an exception below it."""
+        """Format a record, with its exception on the following lines."""
         clock = datetime.fromtimestamp(record.created).astimezone().strftime("%H:%M:%S")
         pairs = "".join(f" {key}={_short(str(value))}" for key, value in extras(record).items())
         line = f"{clock} {record.levelname.lower()} {record.name}: {record.getMessage()}{pairs}"
@@ -59,7 +59,7 @@ class TextFormatter(logging.Formatter):
 
 
 def _short(text: str) -> str:
-    """Full decision records are for machines: people have `agentscaler explain`."""
+    """Truncate a long value, such as a decision record. `agentscaler explain` shows those in readable form."""
     return text if len(text) <= _LONGEST_VALUE else f"{text[:_LONGEST_VALUE]}..."
 
 
@@ -68,7 +68,7 @@ def configure(log_format: str, log_level: str) -> None:
 
     Args:
         log_format: `json` or `text`.
-        log_level: Least level of our own logs; libraries speak from `warning` on.
+        log_level: The minimum level of the operator's own logs. Libraries log at `warning` and above.
     """
     handler = logging.StreamHandler()
     handler.setFormatter(JsonFormatter() if log_format == "json" else TextFormatter())

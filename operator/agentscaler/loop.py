@@ -1,7 +1,7 @@
-"""The control loop, where all parts meet: what is wanted, live and measured goes in, decisions are carried out.
+"""The control loop: combines each object's spec, live state and signals into a decision, and applies it.
 
-A tick looks at the objects that are due (they are decided) and at those where something is on its way (they are
-followed). Ticks never overlap, and a failure of one object stays its own.
+A tick is one reconcile pass. It decides on the objects that are due, and follows those with a change in progress. Ticks
+never overlap, and a failure on one object does not affect the others.
 """
 
 from __future__ import annotations
@@ -29,15 +29,28 @@ from agentscaler.watched_object import WatchedObject
 from agentscaler.wrong_framework import FrameworkCheck
 
 AT_ONCE: Final = 64
-"""Objects that are acted upon at the same time."""
+"""The number of objects that are reconciled concurrently."""
 FOLLOWED_SECONDS: Final = 180.0
-"""For so long what is on its way is looked at in every tick; after that at the object's own pace."""
+"""A change in progress is checked in every tick for this long, and then at the object's own interval."""
 
 log = logging.getLogger(__name__)
 
 
 class Loop:
-    """Ticks until it is told to stop."""
+    """Runs reconcile passes until it is stopped.
+
+    Args:
+        store: The AgentDeployments.
+        targets: Reads the live state.
+        collector: Reads the signals.
+        api: The API server, for writes.
+        records: Stores full decision records.
+        telemetry: The operator's own metrics.
+        gate_image: The image of the gate sidecar.
+        tick_seconds: Time between two passes.
+        wall: Unix seconds.
+        clock: Monotonic seconds.
+    """
 
     def __init__(
         self,
@@ -53,20 +66,6 @@ class Loop:
         wall: Callable[[], float] = time.time,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Read and write nothing yet.
-
-        Args:
-            store: What users want.
-            targets: Reads what is live.
-            collector: Reads the signals.
-            api: The API server, for writes.
-            records: Keeps full records of decisions.
-            telemetry: The operator's own metrics.
-            gate_image: Image of the gates that stand beside agents.
-            tick_seconds: Length of a tick.
-            wall: Unix seconds.
-            clock: Monotonic seconds.
-        """
         self._store = store
         self._targets = targets
         self._collector = collector
@@ -82,7 +81,7 @@ class Loop:
         self._shift = 0.0
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Tick until `stop` is set; what is being written then is finished. When cancelled it is left as it is."""
+        """Run until `stop` is set, then finish the writes in progress. Cancellation abandons those writes."""
         try:
             await self._ticks(stop)
             await self.finish()
@@ -99,7 +98,7 @@ class Loop:
             started = self._clock()
             try:
                 await self.tick(self._wall())
-            except Exception:  # the loop has to outlive whatever one tick meets
+            except Exception:  # The loop must survive any error in one pass.
                 log.exception("tick failed")
                 self._telemetry.failed()
             finally:
@@ -111,7 +110,7 @@ class Loop:
             await _sleep(stop, due - self._clock())
 
     async def finish(self) -> None:
-        """Wait for what is being written."""
+        """Wait for the writes in progress."""
         tasks = [watched.task for watched in self._watched.values() if watched.task is not None]
         await asyncio.gather(*tasks, return_exceptions=True)
 
@@ -119,7 +118,7 @@ class Loop:
         """Observe, decide and act once.
 
         Args:
-            now: The one time of this tick, Unix seconds.
+            now: The time that the whole pass uses, Unix seconds.
         """
         everyone = self._store.snapshot()
         self._forget({record.uid for record in everyone})
@@ -140,7 +139,7 @@ class Loop:
             )
         )
         if any(watched.memory is None and not watched.container for watched in chosen):
-            _name_containers(chosen, await looking)  # signals of containers need it
+            _name_containers(chosen, await looking)  # Container metrics need the container's name.
         departures = asyncio.ensure_future(_departures(chosen, looking, now))
         lives, observations, _ = await asyncio.gather(looking, self._collect(chosen, now, departures), departures)
         _name_containers(chosen, lives)
@@ -150,12 +149,12 @@ class Loop:
             watched.task = asyncio.create_task(
                 self._pass(watched, lives[uid], observations.get(uid) or Observation(now), now)
             )
-        # Writes may have to wait for tokens; whoever is not done then is left out of the next tick.
+        # Writes may wait for the rate limiter. An object that is still being written skips the next pass.
         await asyncio.wait([w.task for w in chosen if w.task is not None], timeout=self._tick_seconds)
         self._report(chosen, observations, lives, now)
 
     def _look(self, record: AgentDeploymentRecord, phases: Mapping[str, float], now: float) -> WatchedObject | None:
-        """The object, if this tick has to look at it."""
+        """Return the state of an object if this pass must process it, and None otherwise."""
         if record.deleting:
             return None
         watched = self._watched.setdefault(record.uid, WatchedObject(record))
@@ -191,9 +190,9 @@ class Loop:
         return await self._framework_check.tell(requests, observations, now)
 
     async def _recall(self, chosen: Iterable[WatchedObject], lives: Mapping[str, LiveState], now: float) -> None:
-        """Rebuild the memory of objects that this process sees for the first time."""
+        """Restore the controller state of objects that this process sees for the first time."""
         new = [watched for watched in chosen if watched.memory is None and watched.policy is not None]
-        # What has just been created has no past.
+        # A new object has no history.
         known = [watched.request for watched in new if watched.request is not None and watched.record.status]
         history = await self._collector.history(known, now) if known else {}
         for watched in new:
@@ -201,7 +200,7 @@ class Loop:
             try:
                 if live.known:
                     watched.memory = watched_object.recalled(watched, live, history.get(watched.record.uid, ()))
-            except Exception:  # one object's failure never disturbs the others
+            except Exception:  # A failure on one object must not affect the others.
                 log.exception("object failed", extra=watched.place)
                 self._failed(watched)
 
@@ -209,7 +208,7 @@ class Loop:
         async with self._slots:
             try:
                 await self._decide_and_act(watched, live, observation, now)
-            except Exception:  # one object's failure never disturbs the others
+            except Exception:  # A failure on one object must not affect the others.
                 log.exception("object failed", extra=watched.place)
                 self._failed(watched)
 
@@ -219,7 +218,7 @@ class Loop:
         if live.unread:
             live = watched.progress.brought_up(live)
         if watched.progress.is_ahead_of(live, now):
-            watched.due.at = now  # the LIST is older than our own last write: the next tick sees it
+            watched.due.at = now  # The LIST predates the operator's last write. Retry in the next pass.
             return
         record, policy = watched.record, watched.policy
         inputs = self._inputs(watched, live, observation, now)
@@ -229,7 +228,7 @@ class Loop:
         outcome = await self._actuator.act(inputs, watched.progress)
         if inputs.fresh and inputs.decision is not None and policy is not None:
             self._telemetry.decided(str(inputs.decision.reason))
-            if not watched.nothing_done:  # in the tick before; this is the same decision once more
+            if not watched.nothing_done:  # Otherwise this decision repeats that of the previous pass.
                 self._records.add(watched_object.record_of(watched, inputs, live, outcome.held(inputs.decision)))
         watched.acted(inputs, outcome, now)
         if "scale" in outcome.writes and outcome.replicas is not None:
@@ -243,7 +242,7 @@ class Loop:
         try:
             if not watched.failed:
                 return watched_object.inputs(watched, live, observation, now, in_flight)
-        except Exception:  # as above; and the object's user is told
+        except Exception:  # As above. The failure is also reported in the object's status.
             log.exception("object failed", extra=watched.place)
             self._failed(watched)
         return watched_object.failed_inputs(watched, live, observation, now, in_flight)
@@ -304,7 +303,7 @@ def _name_containers(chosen: Iterable[WatchedObject], lives: Mapping[str, LiveSt
 
 
 async def _sleep(stop: asyncio.Event, seconds: float) -> None:
-    """Wait, but not beyond the order to stop."""
+    """Wait for some seconds, or until `stop` is set."""
     try:
         await asyncio.wait_for(stop.wait(), max(0.0, seconds))
     except TimeoutError:

@@ -1,4 +1,4 @@
-"""Gauges for each object, made of its settings in force whenever /metrics is read."""
+"""Per-object gauges, built from the current settings whenever /metrics is scraped."""
 
 from __future__ import annotations
 
@@ -16,33 +16,32 @@ _GAUGES: Final = {
     "replicas": Gauge("replicas", "Desired number of replicas", "replicas"),
     **{value.field: value.gauge for value in KNOB_VALUES if value.gauge is not None},
 }
-"""By the place in `Settings`; the value there is None where it is left to the agent."""
+"""Gauges by attribute path in `Settings`. The value there is None if the operator does not tune the setting."""
 
 
 class ObjectGauges(Collector):
-    """The knobs in force of all objects.
+    """The current settings of all objects.
 
-    Settings are kept as they are, since a gauge that is set at each tick would cost more than all scrapes do.
+    They are stored as they are, because setting gauges in every pass would cost more than all scrapes together.
     """
 
     def __init__(self) -> None:
-        """Begin without objects."""
         self._in_force: dict[tuple[str, str], Settings] = {}
 
     def put(self, namespace: str, name: str, settings: Settings) -> None:
-        """These are in force for an object."""
+        """Store the current settings of an object."""
         self._in_force[namespace, name] = settings
 
     def forget(self, namespace: str, name: str) -> None:
-        """An object is gone."""
+        """Remove a deleted object."""
         self._in_force.pop((namespace, name), None)
 
     def clear(self) -> None:
-        """All are gone."""
+        """Remove all objects."""
         self._in_force.clear()
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
-        """A gauge for each knob, and the old one with all of them, which users' dashboards and alerts may read."""
+        """Yield a gauge for each setting, and the older combined gauge that dashboards and alerts may still use."""
         every = GaugeMetricFamily(
             "agentscaler_object_knob",
             "Current value of each tuned setting of an AgentDeployment. The unit depends on the knob label.",

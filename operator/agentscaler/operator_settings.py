@@ -1,4 +1,4 @@
-"""What the administrator configures, from a YAML file, the environment and flags, each over the one before."""
+"""The operator's configuration. Flags override environment variables, which override the YAML file."""
 
 from __future__ import annotations
 
@@ -21,48 +21,51 @@ _SERVER_FIELDS = tuple(field.name for field in fields(Server))
 
 
 class SettingsError(ValueError):
-    """The configuration is wrong; the text names each field and the mend."""
+    """The configuration is invalid. The message names each field and the remedy."""
 
 
 class OperatorSettings(BaseModel):
-    """Settings of the operator. In YAML the names are camelCase; in the environment AGENTSCALER_TICK_SECONDS."""
+    """The operator's settings.
+
+    A name is spelled `tickSeconds` in YAML and AGENTSCALER_TICK_SECONDS in the environment.
+    """
 
     model_config = ConfigDict(frozen=True, extra="forbid", alias_generator=to_camel, populate_by_name=True)
 
     prometheus: dict[str, Server] = Field(default_factory=dict)
-    """Prometheus servers by the name that `spec.prometheus` uses; no other is ever asked."""
+    """Prometheus servers, by the name that `spec.prometheus` uses. No other server is ever queried."""
     default_server: str = ""
-    """Server of objects that name none. Default: the one called `default`, else the only one."""
+    """The server for objects that do not name one. Default: the server called `default`, or else the only server."""
     namespaces: tuple[str, ...] = ()
-    """Where the operator works; empty: in the whole cluster."""
+    """The namespaces to watch. Empty means the whole cluster."""
     kubeconfig: str | None = None
-    """Path of a kubeconfig. Default: in a cluster the ServiceAccount, else KUBECONFIG and `~/.kube/config`."""
+    """Path of a kubeconfig. Default: the ServiceAccount in a cluster, otherwise KUBECONFIG or `~/.kube/config`."""
     tick_seconds: Annotated[float, Field(ge=1, le=60)] = 5.0
-    """Length of a tick, in seconds; objects are due by their own interval."""
+    """Seconds between two reconcile passes. Each object is reconciled at its own interval."""
     resync_seconds: Annotated[float, Field(ge=10, le=3600)] = 300.0
-    """Seconds between two LISTs of everything."""
+    """Seconds between two full lists of all AgentDeployments."""
     writes_per_second: Annotated[float, Field(gt=0, le=10_000)] = 100.0
-    """Writes to the API server, on average."""
+    """Limit on the average rate of writes to the API server."""
     write_burst: Annotated[int, Field(ge=1, le=10_000)] = 200
-    """Writes to the API server that may go out at once."""
+    """Number of writes to the API server that may be sent in a burst."""
     leader_election: bool = False
-    """Whether several operators share the work of one: one acts, the others stand by until its Lease ends."""
+    """Whether to use leader election. One replica is active, and the others take over when its Lease expires."""
     lease_namespace: str = ""
-    """Namespace of the Lease. Default: that of the pod that the operator runs in."""
+    """Namespace of the Lease. Default: the namespace of the operator's pod."""
     lease_name: Annotated[str, Field(pattern=r"^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$")] = "agentscaler"
-    """Name of the Lease; operators of one name are one."""
+    """Name of the Lease. Operators that use the same Lease elect one leader."""
     gate_image: Annotated[str, Field(min_length=1)] = f"agentscaler.dev/operator:{__version__}"
-    """Image of the gates that stand beside agents: the operator's own."""
-    health_address: str = "0.0.0.0"  # noqa: S104 (the kubelet and Prometheus come from outside of the pod)
-    """Address of /livez, /readyz, /metrics and /records."""
+    """Image of the gate sidecar. Default: the operator's own image."""
+    health_address: str = "0.0.0.0"  # noqa: S104 (the kubelet and Prometheus connect from outside the pod)
+    """Listen address for /livez, /readyz, /metrics and /records."""
     health_port: Annotated[int, Field(ge=0, le=65535)] = 8080
-    """Port of the same; 0 takes a free one."""
+    """Listen port for these endpoints. 0 selects a free port."""
     log_format: Literal["json", "text"] = "json"
-    """One JSON object a line, or text for people."""
+    """Log format: one JSON object per line, or readable text."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
-    """Least level that is logged."""
+    """Minimum log level."""
     object_metrics: bool = False
-    """Whether /metrics has gauges for each object; with many objects these are many series."""
+    """Whether /metrics has gauges for each AgentDeployment. With many objects, this adds many series."""
 
     @field_validator("prometheus", mode="before")
     @classmethod
@@ -75,7 +78,7 @@ class OperatorSettings(BaseModel):
     @field_validator("namespaces", mode="before")
     @classmethod
     def _listed(cls, value: Any) -> Any:
-        """The environment has no lists: names between commas."""
+        """Split a comma-separated list from the environment."""
         return [part.strip() for part in value.split(",") if part.strip()] if isinstance(value, str) else value
 
     @model_validator(mode="after")
@@ -89,23 +92,24 @@ class OperatorSettings(BaseModel):
 
     @property
     def servers(self) -> dict[str, Server]:
-        """All servers, and under `default` the one that objects without a word get."""
+        """All servers by name, with the default server also under `default`."""
         chosen = self.default_server or (next(iter(self.prometheus)) if len(self.prometheus) == 1 else "default")
         aliased = {"default": self.prometheus[chosen]} if chosen in self.prometheus else {}
         return {**self.prometheus, **aliased}
 
 
 def load(config: Path | None, environ: Mapping[str, str], flags: Mapping[str, Any]) -> OperatorSettings:
-    """Read the settings: file, then environment, then flags. Servers of one name are merged field by field.
+    """Read the settings from the file, the environment and the flags. Servers of the same name are merged by field.
 
     Args:
-        config: YAML file; None: there is none.
-        environ: Environment; `AGENTSCALER_` and a field's name in capitals. `AGENTSCALER_PROMETHEUS_URL` is the URL
-            of the server `default`, `AGENTSCALER_NAMESPACES` a list between commas.
-        flags: Field names to values; those that are None were not given.
+        config: The YAML file, or None.
+        environ: The environment. A variable is `AGENTSCALER_` plus a field's name in capitals.
+            `AGENTSCALER_PROMETHEUS_URL` is the URL of the server `default`, and `AGENTSCALER_NAMESPACES` is a
+            comma-separated list.
+        flags: Values by field name. None means that the flag was not given.
 
     Raises:
-        SettingsError: A field is wrong or unknown, or the file cannot be read.
+        SettingsError: A field is invalid or unknown, or the file cannot be read.
     """
     merged = _from_file(config)
     servers = merged.pop("prometheus", None) or {}
@@ -122,12 +126,12 @@ def _from_file(config: Path | None) -> dict[str, Any]:
     if config is None:
         return {}
     try:
-        # Everything stays as it is written until the model says what it is: `0042` may be the name of a tenant.
+        # Scalars stay strings until the model converts them: `0042` may be the name of a tenant.
         content = texts(decoded(config.read_bytes()))
     except (OSError, ValueError) as error:
         raise SettingsError(f"{config}: {error}") from error
     except yaml.YAMLError as error:
-        # Not the error's own text: it quotes the line, and that may hold a secret.
+        # The error's own message quotes the line, which may contain a secret.
         raise SettingsError(f"{config}{_place(error)}: invalid YAML") from None
     if content is None:
         return {}
@@ -153,7 +157,7 @@ def _from_environment(environ: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _merged_servers(low: Any, high: Any) -> Any:
-    """Both, field by field; what is no mapping of mappings is left for the model to refuse."""
+    """Merge two sets of servers by field. Input of any other shape is passed on for the model to reject."""
     if not isinstance(low, Mapping) or not isinstance(high, Mapping):
         return high or low
     merged = {**low, **high}
@@ -179,7 +183,7 @@ def _server(name: str, given: Any) -> Server:
         first = error.errors(include_url=False)[0]
         field, *rest = first["loc"] or ("",)
         if field in pairs and rest:
-            rest = [pairs[field][int(rest[0])][0]]  # the key of the entry, and not its number
+            rest = [pairs[field][int(rest[0])][0]]  # Report the entry's key instead of its index.
         place = ".".join([name, *([to_camel(str(field))] if field else []), *map(str, rest)])
         raise ValueError(f"{place}: {first['msg'].removeprefix('Value error, ')}") from None
 

@@ -1,4 +1,4 @@
-"""The operator's own metrics. No object's name is a label, except where the administrator asks for it."""
+"""The operator's own metrics. Object names appear as labels only if `objectMetrics` is enabled."""
 
 from __future__ import annotations
 
@@ -27,26 +27,24 @@ from agentscaler.kube.client.errors import KubeError
 from agentscaler.object_metrics import ObjectGauges
 
 FAILED_WRITES: Final = (Reason.FORBIDDEN, Reason.WRITE_FAILED)
-"""Outcomes of a pass over an object whose writes failed."""
+"""The outcomes of reconciling an object whose writes failed."""
 _NO_FAILURES: Final = {KubeError.__name__: 0} | {each.__name__: 0 for each in KubeError.__subclasses__()}
-"""Each error is there from the start, since `increase()`, and so an alert, does not see what begins a series."""
+"""Every error series starts at zero, because `increase()` and alerts miss the first value of a new series."""
 
 _TICK_BUCKETS = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
 
 
 class Telemetry:
-    """All metrics of one operator, in a registry of their own.
+    """All metrics of one operator, in their own registry.
+
+    Args:
+        object_metrics: Whether to export gauges for each object.
 
     Attributes:
-        ticked_at: Monotonic time at which the last tick ended; None before the first.
+        ticked_at: Monotonic time at which the last reconcile pass ended, or None before the first.
     """
 
     def __init__(self, *, object_metrics: bool = False) -> None:
-        """Start at zero.
-
-        Args:
-            object_metrics: Whether there are gauges for each object.
-        """
         self.registry = CollectorRegistry()
         self.ticked_at: float | None = None
         for process_wide in (ProcessCollector, PlatformCollector, GCCollector):
@@ -86,7 +84,7 @@ class Telemetry:
         self._writes = self._counter(
             "writes_total", "Writes to the API server, by kind and outcome.", "kind", "outcome"
         )
-        for outcome in FAILED_WRITES:  # there from the start, as _NO_FAILURES are
+        for outcome in FAILED_WRITES:  # Start at zero, like _NO_FAILURES.
             self._writes.labels("object", outcome)
         self._conflicts = self._gauge(
             "conflicts",
@@ -111,21 +109,13 @@ class Telemetry:
             self.registry.register(self._knobs)
 
     def ticked(self, seconds: float) -> None:
-        """A tick has ended.
-
-        Args:
-            seconds: How long it took.
-        """
+        """Record the end of a reconcile pass that took `seconds`."""
         self._tick_seconds.observe(seconds)
         self._ticked_at.set_to_current_time()
         self.ticked_at = time.monotonic()
 
     def leads(self, *, is_leader: bool) -> None:
-        """This process begins or ceases to act; one that stands by says nothing of objects and is owed no tick.
-
-        Args:
-            is_leader: Whether it acts.
-        """
+        """Record a change of leadership. A standby exports no object metrics and is not expected to run passes."""
         self._leader.set(is_leader)
         self.ticked_at = None
         if not is_leader:
@@ -135,91 +125,82 @@ class Telemetry:
                 self._knobs.clear()
 
     def skipped(self) -> None:
-        """A tick was left out because the one before was not done."""
+        """Record that a pass overran and delayed the next one."""
         self._skipped.inc()
 
     def resynced(self, ghosts: int) -> None:
-        """The store was compared with a LIST.
-
-        Args:
-            ghosts: How many objects were gone without an event.
-        """
+        """Record a resync that found `ghosts` objects that had been deleted without a watch event."""
         self._resynced_at.set_to_current_time()
         self._ghosts.inc(ghosts)
 
     def counted(self, *, valid: int, invalid: int) -> None:
-        """How many objects there are.
-
-        Args:
-            valid: Those whose spec parses.
-            invalid: The others.
-        """
+        """Record the number of objects with a valid and with an invalid spec."""
         self._objects.labels("valid").set(valid)
         self._objects.labels("invalid").set(invalid)
 
     def decided(self, reason: str) -> None:
-        """One decision was made for the reason."""
+        """Count a decision under its primary reason."""
         self._decisions.labels(reason).inc()
 
     def failed(self) -> None:
-        """Something unforeseen went wrong for one object."""
+        """Count an internal error."""
         self._failures.inc()
 
     def wrote(self, kind: str, outcome: str) -> None:
-        """One write.
+        """Count a write.
 
         Args:
-            kind: `scale`, `configmap`, `deployment`, `touch`, `status`, `event`, ...
-            outcome: `ok`, or the name of the `KubeError`.
+            kind: For example `scale`, `configmap`, `deployment`, `touch`, `status` or `event`.
+            outcome: `ok`, or the reason for the failure.
         """
         self._writes.labels(kind, outcome).inc()
 
     def conflicting(self, by_reason: Mapping[str, int]) -> None:
-        """How many objects are in conflict now, by reason."""
+        """Record the current number of objects in conflict, by reason."""
         self._conflicts.clear()
         for reason, count in by_reason.items():
             self._conflicts.labels(reason).set(count)
 
     def observed(self, observations: Iterable[Observation]) -> None:
-        """The health of all signals of all objects with pods as last seen."""
+        """Record the signal health in the latest observation of each object that has pods."""
         tally = Tally((name, signal.health) for seen in observations for name, signal in seen.signals.items())
         self._signals.clear()
         for (name, health), count in tally.items():
             self._signals.labels(name, health).set(count)
 
     def collected(self, queries: int, failures: int, seconds: float) -> None:
-        """The signals of one tick were collected.
+        """Record the signal collection of one pass.
 
         Args:
-            queries: HTTP queries sent.
-            failures: How many of them failed.
-            seconds: How long it took.
+            queries: The number of HTTP queries sent.
+            failures: The number of those that failed.
+            seconds: The duration.
         """
         self._queries.inc(queries)
         self._query_failures.inc(failures)
         self._query_seconds.observe(seconds)
 
     def in_force(self, namespace: str, name: str, settings: Settings) -> None:
-        """The knobs of one object; nothing happens unless the administrator asked for gauges for each object."""
+        """Record the current settings of an object, if per-object gauges are enabled."""
         if self._knobs is not None:
             self._knobs.put(namespace, name, settings)
 
     def forget(self, namespace: str, name: str) -> None:
-        """An object is gone."""
+        """Remove the gauges of a deleted object."""
         if self._knobs is not None:
             self._knobs.forget(namespace, name)
 
     def follow_requests(self, requests: Mapping[tuple[str, str], int], failures: Mapping[str, int]) -> None:
-        """Export the API server's counters whenever /metrics is read.
+        """Export the API client's counters whenever /metrics is scraped.
 
         Args:
-            requests: By (verb, resource); the live mapping.
-            failures: By error; the live mapping.
+            requests: The live mapping of counts by verb and resource.
+            failures: The live mapping of counts by error.
         """
         self.registry.register(_Requests(requests, failures))
 
     def text(self) -> bytes:
-        """What /metrics answers, in Prometheus' text format."""
+        """Render all metrics in the Prometheus text format."""
         return generate_latest(self.registry)
 
     def _counter(self, name: str, text: str, *labels: str) -> Counter:
@@ -230,14 +211,14 @@ class Telemetry:
 
 
 class _Requests:
-    """Counters that `KubeApi` keeps, read when asked for."""
+    """Exports the counters that `KubeApi` keeps."""
 
     def __init__(self, requests: Mapping[tuple[str, str], int], failures: Mapping[str, int]) -> None:
         self._requests = requests
         self._failures = failures
 
     def collect(self) -> Iterator[CounterMetricFamily]:
-        """The counters as they are now."""
+        """Yield the current counts."""
         sent = CounterMetricFamily(
             "agentscaler_kube_requests",
             "Requests sent to the API server, by verb and resource.",

@@ -1,4 +1,4 @@
-"""When objects are due, and when the next tick begins. Pure: times come in as arguments."""
+"""Computes when objects are due and when the next reconcile pass (tick) starts. All times are passed in."""
 
 from __future__ import annotations
 
@@ -9,47 +9,47 @@ from math import floor
 from typing import Final
 
 SAMPLE_LAG_SECONDS: Final = 0.5
-"""From the time of a sample until it can be read."""
+"""The delay between a sample's timestamp and the moment it can be queried."""
 _MOST_ALIGNED: Final = 20
-"""With more objects their samples lie everywhere, and no phase is better than another."""
+"""With more objects than this, samples are spread evenly and no phase is better than another."""
 _LEAST_GAIN_SECONDS: Final = 1.0
 
 
 @dataclass(slots=True)
 class Due:
-    """The rhythm of one object.
+    """The schedule of one object.
 
-    Objects of one namespace and interval fall into the same ticks, since a tick asks Prometheus only for the namespaces
-    that are due.
+    Objects with the same namespace and interval are due in the same ticks, because a tick queries Prometheus only for
+    the namespaces that are due.
     """
 
     at: float = 0.0
     """Unix seconds."""
     phase: float = 0.0
-    """Where in its interval it is due: a share of it, out of `phases`."""
+    """The position within its interval at which the object is due, from 0 to 1. See `phases`."""
     _follows_samples: bool = False
 
     def is_now(self, now: float, tick_seconds: float) -> bool:
-        """Whether this tick is the nearest one to the time at which it is due."""
+        """Return whether this tick is the one closest to the due time."""
         return self.at <= now + tick_seconds / 2
 
     def mend(self, now: float, interval_seconds: float) -> None:
-        """Due now where the clock went back, and not when it has got there again."""
+        """Make the object due now if the wall clock moved backwards."""
         if self.at > now + 2 * interval_seconds:
             self.at = now
 
     def decided(self, now: float, interval_seconds: float, sampled_at: float | None, tick_seconds: float) -> None:
-        """Plan the next decision.
+        """Schedule the next decision.
 
         Args:
-            now: When this one was made.
-            interval_seconds: Of the object.
-            sampled_at: Time of its newest sample, if known.
-            tick_seconds: Length of a tick.
+            now: The time of this decision.
+            interval_seconds: The object's interval.
+            sampled_at: The time of its newest sample, if known.
+            tick_seconds: Time between two ticks.
         """
         age = now - sampled_at if sampled_at is not None else 0.0
         if sampled_at is not None and 1.5 * tick_seconds < age <= interval_seconds:
-            # Decisions lie late after the samples: move them to just behind the next one.
+            # The samples are old at decision time, so move the decisions to just after the next sample.
             self._follows_samples = True
             self.at = sampled_at + interval_seconds + SAMPLE_LAG_SECONDS
         elif self._follows_samples and abs(self.at - now) <= interval_seconds / 2:
@@ -59,7 +59,7 @@ class Due:
             self.at = self._next(now, interval_seconds, tick_seconds)
 
     def _next(self, now: float, interval_seconds: float, tick_seconds: float) -> float:
-        """The next time after this tick on a grid that neither a pause nor a restart moves."""
+        """Return the next due time after this tick, on a grid that pauses and restarts do not shift."""
         if interval_seconds <= tick_seconds:
             return now  # every tick
         phase = interval_seconds * self.phase
@@ -68,10 +68,10 @@ class Due:
 
 
 def phases(groups: Iterable[str]) -> dict[str, float]:
-    """Where in their interval groups are due, so that about as many objects fall into each part of it.
+    """Assign each group a phase, so that objects are spread evenly over an interval.
 
-    A hash would put half of ten namespaces into one tick out of three. A new object moves the phases a little, and so
-    hardly any object to another tick.
+    A hash could put half of ten namespaces into one tick out of three. Adding an object shifts the phases only
+    slightly, so few objects move to another tick.
 
     Args:
         groups: The group of each object.
@@ -86,12 +86,12 @@ def phases(groups: Iterable[str]) -> dict[str, float]:
 
 
 def best_shift(sampled_at: Sequence[float], now: float, tick_seconds: float) -> float:
-    """By how much to put off the next tick so that fresh samples wait least; 0 where little would be gained.
+    """Return the delay of the next tick that minimizes the age of samples, or 0 if the gain would be small.
 
     Args:
-        sampled_at: Times of the newest samples of objects that are due at every tick.
-        now: When this tick began.
-        tick_seconds: Length of a tick.
+        sampled_at: Times of the newest samples of the objects that are due in every tick.
+        now: The start of this tick.
+        tick_seconds: Time between two ticks.
     """
     if not 0 < len(sampled_at) <= _MOST_ALIGNED:
         return 0.0

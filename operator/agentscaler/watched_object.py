@@ -1,4 +1,4 @@
-"""One object as the loop keeps it from tick to tick, and what it hands to the parts. Pure but for its own notes."""
+"""The state that the control loop keeps for one object between passes, and the inputs that it builds from it."""
 
 from __future__ import annotations
 
@@ -34,66 +34,66 @@ from agentscaler.signals.request import SignalRequest, overrides_of
 from agentscaler.tick_schedule import Due
 
 REQUIRED: Final = frozenset({SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_60})
-"""Signals without which demand is not known."""
+"""The signals without which demand is unknown."""
 BLOCKED_SECONDS: Final = 15
-"""Pace at which an object that is kept from its work is looked at again, if its own is slower."""
+"""A blocked object is retried after this time, if its own interval is longer."""
 STARTING_SECONDS: Final = 120.0
-"""For so long after its creation an object that is not fully known is decided in every tick."""
+"""For this long after its creation, an object with incomplete signals is reconciled in every pass."""
 
 
 @dataclass(slots=True)
 class WatchedObject:
-    """One object. Everything here but `record` may be lost, and is rebuilt."""
+    """The in-memory state of one object. Everything but `record` can be lost and is then rebuilt."""
 
     record: AgentDeploymentRecord
     progress: WriteProgress = field(default_factory=WriteProgress)
     policy: Policy | None = None
-    """None while the spec does not parse."""
+    """None while the spec is invalid."""
     effective: Mapping[str, Any] = field(default_factory=dict)
     absent: frozenset[Knob] = frozenset()
-    """Knobs that move nothing in its pods."""
+    """The settings that have no effect in the object's pods."""
     request: SignalRequest | None = None
     memory: Memory | None = None
-    """None until it has been recalled."""
+    """The controller state. None until it has been restored."""
     failed: bool = False
-    """The operator has failed on it in this tick."""
+    """Whether an internal error occurred on this object in the current pass."""
     decision: Decision | None = None
     due: Due = field(default_factory=Due)
     fresh: bool = False
-    """Whether this tick decides on it."""
+    """Whether the current pass makes a new decision."""
     waits: bool = False
-    """Something is on its way."""
+    """Whether a change is in progress."""
     waits_since: float = 0.0
     observation: Observation | None = None
     conflict: ConflictFacts | None = None
     nothing_done: bool = False
-    """Nothing came of its last decision, and nothing will before a person acts."""
+    """Whether the last decision had no effect and will have none until the user acts."""
     followed: bool = False
-    """It waits, and not for so long that its own pace is enough."""
+    """Whether a change is in progress and recent enough to be checked in every pass."""
     gates: gate_conditions.GateHistory = field(default_factory=gate_conditions.GateHistory)
     container: str = ""
-    """Of the agent, as last seen; empty while nothing live has told it."""
+    """The last known name of the agent's container, or ""."""
     departures: Departures = NO_DEPARTURES
     task: asyncio.Task[None] | None = None
     _generation: int = -1
 
     @property
     def interval_seconds(self) -> int:
-        """Pace of its decisions."""
+        """The time between two decisions."""
         return self.policy.interval_seconds if self.policy is not None else DEFAULTS.interval_seconds
 
     @property
     def place(self) -> dict[str, str]:
-        """For a line in the log."""
+        """The log fields that identify the object."""
         return {"namespace": self.record.namespace, "object": self.record.name}
 
     @property
     def at_rest(self) -> bool:
-        """Whether there are no pods on purpose, so that there is nothing to know."""
+        """Whether the object is scaled to zero, so that no signals are expected."""
         return self.decision is not None and self.decision.settings.replicas == 0
 
     def take(self, record: AgentDeploymentRecord) -> bool:
-        """Take in the record of now; whether its user has changed it, or it is new."""
+        """Store the current record and return whether the object is new or its spec has changed."""
         self.record = record
         if record.generation == self._generation:
             return False
@@ -108,7 +108,7 @@ class WatchedObject:
         return True
 
     def sees(self, container: str) -> None:
-        """Note which container is the agent's: an adopted Deployment may tell it, and may change it."""
+        """Record the name of the agent's container, which can change in an adopted Deployment."""
         self.container = container or self.container
         if self.request is not None and self.request.container != self.container:
             self.request = replace(self.request, container=self.container)
@@ -120,7 +120,7 @@ class WatchedObject:
         return self.departures
 
     def acted(self, inputs: Inputs, outcome: Outcome, now: float) -> None:
-        """Note what came of a tick."""
+        """Record the outcome of a pass."""
         if inputs.fresh and inputs.decision is not None:
             self.memory, self.decision = outcome.memory, inputs.decision
         self.nothing_done = status_conditions.nothing_done(inputs, outcome)
@@ -141,7 +141,7 @@ class WatchedObject:
         self.waits = waits
 
     def _is_starting(self, inputs: Inputs, outcome: Outcome, now: float) -> bool:
-        """Whether its first pods run and have not reported everything: each tick may be the one that makes it Ready."""
+        """Return whether the first pods are running but have not reported everything, so any pass may turn it Ready."""
         deployment = inputs.live.deployment
         if now - self.record.created_at > STARTING_SECONDS or deployment is None or not deployment.ready:
             return False
@@ -149,7 +149,7 @@ class WatchedObject:
 
 
 def recalled(watched: WatchedObject, live: LiveState, history: tuple[Observation, ...]) -> Memory:
-    """The memory of an object that this process sees for the first time: status, the live settings, Prometheus."""
+    """Restore the controller state of an object from its status, its live settings and its history in Prometheus."""
     record, policy = watched.record, watched.policy
     assert policy is not None
     watched.progress.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
@@ -158,7 +158,7 @@ def recalled(watched: WatchedObject, live: LiveState, history: tuple[Observation
     settings = settings_file.settings_of(text) if text else None
     target = _target(watched, live, memory)
     if settings is not None:
-        # The size that was last ordered: another one at the target is somebody's who wrote it meanwhile.
+        # Use the last requested replica count. A different live count means that someone else has changed it.
         ordered = memory.settings.replicas if memory.settings is not None else target.replicas
         settings = replace(settings, replicas=ordered, calls=None)
     return restore(policy, target, history, memory, in_force=settings)
@@ -167,7 +167,7 @@ def recalled(watched: WatchedObject, live: LiveState, history: tuple[Observation
 def inputs(
     watched: WatchedObject, live: LiveState, observation: Observation, now: float, in_flight: InFlight
 ) -> Inputs:
-    """What the act side gets: with a new decision where one is due and nothing blocks it."""
+    """Build the actuator's inputs, with a new decision if one is due and nothing blocks it."""
     watched.memory = _without(watched.memory, watched.absent)
     before = watched.memory or Memory()
     if watched.record.spec is not None and watched.record.spec.gate is not None:
@@ -196,7 +196,7 @@ def inputs(
 
 
 def _without(memory: Memory | None, absent: frozenset[Knob]) -> Memory | None:
-    """The memory without values of knobs that move nothing any more: they would be delivered for ever."""
+    """Remove settings that no longer have an effect from the state. Otherwise they would be delivered forever."""
     if memory is None or memory.settings is None:
         return memory
     settings = memory.settings
@@ -208,9 +208,9 @@ def _without(memory: Memory | None, absent: frozenset[Knob]) -> Memory | None:
 def failed_inputs(
     watched: WatchedObject, live: LiveState, observation: Observation, now: float, in_flight: InFlight
 ) -> Inputs:
-    """What the act side gets after a failure of our own: everything is held, and the user is told."""
+    """Build the actuator's inputs after an internal error: nothing is changed, and the status reports the error."""
     record = watched.record
-    # The same from tick to tick: the exception itself may hold numbers, and stands in the log.
+    # The message must be stable. The exception may contain changing numbers, so it is only logged.
     failure = Problem(
         Reason.INTERNAL_ERROR,
         "The operator hit an internal error on this object and keeps its replicas and settings unchanged. This is a "
@@ -234,7 +234,7 @@ def failed_inputs(
 
 
 def record_of(watched: WatchedObject, made: Inputs, live: LiveState, held: str = "") -> DecisionRecord:
-    """The full record of a decision. `held`: why its replicas did not move."""
+    """Build the full record of a decision. `held` is the reason why its replica count was not applied."""
     assert watched.policy is not None
     assert made.decision is not None
     record = made.record
@@ -244,7 +244,7 @@ def record_of(watched: WatchedObject, made: Inputs, live: LiveState, held: str =
         uid=record.uid,
         generation=record.generation,
         now=made.now,
-        # Without the template: nothing decides on it, and its environment may hold secrets.
+        # The template is omitted: no decision depends on it, and its environment may contain secrets.
         spec={key: value for key, value in record.spec_raw.items() if key != "template"},
         policy=watched.policy,
         target=_target(watched, live, made.before),
@@ -256,7 +256,7 @@ def record_of(watched: WatchedObject, made: Inputs, live: LiveState, held: str =
 
 
 def _target(watched: WatchedObject, live: LiveState, memory: Memory) -> Target:
-    """What is live; for a Deployment that is not there (any more) what it is going to be."""
+    """Return the live target or, if the Deployment does not exist, the target as it will be created."""
     record, policy = watched.record, watched.policy
     assert record.spec is not None
     assert policy is not None
@@ -278,7 +278,7 @@ def _target(watched: WatchedObject, live: LiveState, memory: Memory) -> Target:
 
 
 def _container(record: AgentDeploymentRecord) -> dict[str, object]:
-    """The agent's container as the template has it."""
+    """Return the agent's container from the pod template."""
     wanted = choices.container(record.spec) if record.spec is not None else None
     containers = _pod_spec(record).get("containers") or []
     return next((dict(each) for each in containers if each.get("name") == wanted), {})

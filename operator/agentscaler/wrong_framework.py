@@ -1,4 +1,4 @@
-"""Pods that answer their scrape and export nothing that their framework would: found, asked about once, and told."""
+"""Detects pods that are scraped but export none of their framework's metrics, and reports what they export instead."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from agentscaler.signals.collector import Collector
 from agentscaler.signals.request import SignalRequest
 
 PATIENCE_SECONDS: Final = 60.0
-"""For so long nothing may come of pods that answer: some export a metric with its first event."""
+"""How long scraped pods may export nothing. Some agents export a metric only after its first event."""
 AGAIN_SECONDS: Final = 600.0
-"""Between two questions about one object."""
+"""Time between two queries for one object."""
 MOST_AT_ONCE: Final = 5
-"""Questions in one tick: after a change of the scrape configuration all objects may be strangers."""
+"""Limit on the queries per pass. After a change to the scrape configuration, all objects may be affected."""
 
 
 @dataclass(slots=True)
@@ -30,25 +30,24 @@ class _Note:
 
 
 class FrameworkCheck:
-    """What is known of such objects."""
+    """Tracks the objects whose pods export none of the expected metrics.
+
+    Args:
+        collector: Queries the servers.
+    """
 
     def __init__(self, collector: Collector) -> None:
-        """Ask nothing yet.
-
-        Args:
-            collector: Asks the servers.
-        """
         self._collector = collector
         self._notes: dict[str, _Note] = {}
 
     async def tell(
         self, requests: Collection[SignalRequest], observations: Mapping[str, Observation], now: float
     ) -> dict[str, Observation]:
-        """The observations, with the problem of those whose pods export something else.
+        """Return the observations, with a WrongFramework problem added for objects whose pods export other metrics.
 
         Args:
-            requests: Of the objects of this tick.
-            observations: By uid.
+            requests: The objects of this pass.
+            observations: By UID.
             now: Unix seconds.
         """
         told = dict(observations)
@@ -73,7 +72,7 @@ class FrameworkCheck:
         return told
 
     def forget(self, uid: str) -> None:
-        """The object is gone."""
+        """Remove a deleted object."""
         self._notes.pop(uid, None)
 
     async def _ask(self, note: _Note, now: float) -> None:
@@ -84,7 +83,7 @@ class FrameworkCheck:
 
 
 def _is_silent(seen: Observation) -> bool:
-    """Whether pods answer, and there is no series of any run, not even an old one."""
+    """Return whether pods are scraped successfully but there is no series about runs, not even an old one."""
     empty = all(
         seen.signal(name).health is Health.EMPTY for name in (SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_600)
     )

@@ -1,7 +1,8 @@
-"""Files that people write: in the encoding that a file marks, and YAML as kubectl takes it.
+"""Reads user-written files: honors byte order marks, and parses YAML the way kubectl does.
 
-kubectl reads neither YAML 1.1 nor 1.2: `off` and `y` are booleans and `010` is eight, while `08:30` and `2026-01-31`
-are text. PyYAML by itself makes numbers and dates of the latter, and would judge another object than the API server.
+kubectl follows neither YAML 1.1 nor 1.2: `off` and `y` are booleans and `010` is eight, while `08:30` and `2026-01-31`
+are strings. PyYAML would turn the last two into a number and a date, and so validate a different object than the API
+server.
 """
 
 from __future__ import annotations
@@ -21,14 +22,14 @@ _FALSE: Final = ("false", "no", "n", "off")
 
 
 def decoded(content: bytes) -> str:
-    """The text of a file: UTF-8, or what its byte-order mark says, as files from Windows have one.
+    """Decode a file as UTF-8, or according to its byte order mark, which files from Windows often have.
 
     Raises:
-        ValueError: It is neither.
+        ValueError: The content is not valid in that encoding.
     """
     encoding = next((encoding for mark, encoding in _MARKS.items() if content.startswith(mark)), "utf-8")
     try:
-        # Files that were joined have a mark in the middle, too.
+        # Concatenated files also have marks in the middle.
         return re.sub("^\ufeff", "", content.decode(encoding), flags=re.MULTILINE)
     except UnicodeDecodeError as error:
         line = content[: error.start].count(b"\n") + 1
@@ -36,30 +37,30 @@ def decoded(content: bytes) -> str:
 
 
 def documents(text: str) -> list[Any]:
-    """All documents of a YAML or JSON text, as JSON values.
+    """Parse all documents of a YAML or JSON text into JSON values.
 
     Raises:
-        yaml.YAMLError: It is neither.
+        yaml.YAMLError: The text is neither YAML nor JSON.
     """
     if text.lstrip().startswith("{"):
         try:
             return list(_json_values(text))
         except ValueError:
-            pass  # YAML has braces, too
+            pass  # It may be YAML in flow style.
     return list(yaml.load_all(text, Loader=_KubernetesLoader))
 
 
 def texts(text: str) -> Any:
-    """One YAML document whose scalars stay the text that a person wrote: a tenant's number may begin with a zero.
+    """Parse one YAML document and keep its scalars as strings. A tenant ID, for example, may start with a zero.
 
     Raises:
-        yaml.YAMLError: It is not YAML.
+        yaml.YAMLError: The text is not YAML.
     """
     return yaml.load(text, Loader=_TextLoader)  # noqa: S506  (a safe loader)
 
 
 def _json_values(text: str) -> Iterator[Any]:
-    """JSON values one after the other, as `kubectl get -o json` and jq write them."""
+    """Parse concatenated JSON values, as `kubectl get -o json` and jq write them."""
     decoder = json.JSONDecoder(parse_float=_number)
     at = 0
     while rest := text[at:].lstrip():
@@ -69,7 +70,7 @@ def _json_values(text: str) -> Iterator[Any]:
 
 
 def _number(text: str) -> float | int:
-    """A whole number is one however it is written: the API server takes 3.0 and 3e0 for 3."""
+    """Parse a number, as an integer if it is whole. The API server accepts 3.0 and 3e0 as 3."""
     value = float(text)
     return int(value) if value.is_integer() else value
 
@@ -78,24 +79,24 @@ class _TextLoader(yaml.SafeLoader):
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  (PyYAML's way; it copies before it adds)
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
-        """Keys are text in JSON."""
+        """Convert keys to strings, as JSON requires."""
         return {_key(key, node): value for key, value in super().construct_mapping(node, deep=deep).items()}
 
 
 class _KubernetesLoader(_TextLoader):
     def whole(self, node: yaml.ScalarNode) -> int:
-        """Octal with a leading zero, and no number to the base of 60."""
+        """Parse an integer. A leading zero means octal, and base 60 is not supported."""
         text = node.value.replace("_", "").lower()
         sign, digits = (-1, text[1:]) if text[0] == "-" else (1, text.lstrip("+"))
         return sign * int(digits, 8 if re.fullmatch("0[0-7]+", digits) else 0)
 
     def fraction(self, node: yaml.ScalarNode) -> float | int:
-        """`.inf` and `.nan`, too, though JSON has neither."""
+        """Parse a float, including `.inf` and `.nan`, although JSON has neither."""
         text = node.value.replace("_", "").lower()
         return float(text.replace(".inf", "inf").replace(".nan", "nan")) if text[-1] in "fn" else _number(text)
 
     def truth(self, node: yaml.ScalarNode) -> bool:
-        """Whether it is one of the words for yes."""
+        """Parse a boolean."""
         return node.value.lower() in _TRUE
 
 

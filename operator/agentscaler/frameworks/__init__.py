@@ -1,1 +1,1 @@
-"""One declarative module per agent framework: metric names, defaults, native settings."""
+"""One declarative module per agent framework, with its metric names, defaults and native settings."""

@@ -1,4 +1,4 @@
-"""An agent framework's own settings as data: where each stands, its unit, its limits, and what feeds it."""
+"""Describes a framework's native settings: where each one is, its unit, its limits, and what it is derived from."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Format(StrEnum):
 
 
 class Unit(StrEnum):
-    """Unit and form of a native value. Limits and defaults of the two durations are given in seconds."""
+    """The unit and format of a native value. For the two duration formats, limits and defaults are in seconds."""
 
     COUNT = "count"
     BYTES = "bytes"
@@ -31,25 +31,25 @@ class Unit(StrEnum):
 
 
 class Place(StrEnum):
-    """Where the framework finds a setting."""
+    """Where the framework reads a setting."""
 
     FILE = "file"
     """The native settings file."""
     CODE = "code"
-    """An argument in the agent's own code: an agent sets it from `tuning.json`."""
+    """An argument in the agent's code. The agent sets it from `tuning.json`."""
 
 
 class Enforced(StrEnum):
-    """Who acts on a setting."""
+    """Who applies a setting."""
 
     FRAMEWORK = "framework"
     """The published package."""
     AGENT = "agent"
-    """The agent's own code, in the way that the guide shows."""
+    """The agent's own code, as the framework's guide shows."""
 
 
 class Feed(StrEnum):
-    """What a native value is made of; `derive` has the rules."""
+    """The tuned value from which a native setting is derived. The rules are in `derive`."""
 
     WORKERS = "workers"
     POOL = "at least workers"
@@ -63,10 +63,10 @@ class Feed(StrEnum):
 
 
 MOST_COUNT: Final = 2**31 - 1
-"""The highest whole number that every one of the languages reads."""
+"""The largest integer that all supported languages can parse."""
 
 Value = int | float | str | bool
-"""A native value as a settings file holds it."""
+"""A native value as a settings file stores it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,23 +74,23 @@ class Setting:
     """One setting of a framework."""
 
     path: tuple[str, ...]
-    """Its name, or its sections and then its name."""
+    """The sections, if any, followed by the name."""
     unit: Unit
     default: Value | None = None
-    """What holds where nobody sets it; None: nothing is said."""
+    """The framework's default, or None if it documents none."""
     place: Place = Place.FILE
     low: float = 1
-    """The framework's own lowest value, in `unit`."""
+    """The lowest value that the framework accepts, in `unit`."""
     high: float = MOST_COUNT
-    """The framework's own highest value, or the highest that its type holds."""
+    """The highest value that the framework or the setting's type accepts."""
     hot: bool = False
-    """Whether a running process can take it; else only a start reads it."""
+    """Whether a running process can apply a change. Otherwise the setting is read only at startup."""
     enforced: Enforced = Enforced.FRAMEWORK
     feed: Feed
     optional: bool = False
-    """Written only where the user's file has its section: a provider or a module that not every agent uses."""
+    """Written only if the user's file has its section, because not every agent uses that provider or module."""
     ratio: float = 1.0
-    """The native value is so many times what feeds it."""
+    """The factor between the native value and the value from which it is derived."""
     note: str = ""
 
     @property
@@ -101,26 +101,25 @@ class Setting:
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Adapter:
-    """The native settings of one framework. There is one of each: they are compared by identity, which is fast."""
+    """The native settings of one framework. There is one instance per framework, so identity comparison suffices."""
 
     file: str
-    """Name of the native file, in the ConfigMap with the settings and in the directory that pods mount."""
+    """The name of the native file, both in the settings ConfigMap and in the mounted directory."""
     format: Format
     separator: str = "."
-    """Between the parts of a path, as the framework's own documents write it."""
+    """The separator between the parts of a path, as the framework's documentation writes it."""
     settings: tuple[Setting, ...]
     entry_bytes: float = 0.0
-    """Mean bytes of a cache entry: the ratio of the guide's own defaults, where metrics do not tell. 0: nothing counts
-    entries."""
+    """The mean cache entry size if no metric reports it, from the guide's defaults. 0 if nothing counts entries."""
 
     def name(self, setting: Setting) -> str:
-        """A setting's full name, as a person writes it."""
+        """Return a setting's full name."""
         return self.separator.join(setting.path)
 
     def variable(self, setting: Setting) -> str:
-        """The environment variable that says the same; most loaders take it before the file. Empty: there is none."""
+        """Return the equivalent environment variable, or "" if there is none. Most loaders prefer it to the file."""
         return {Format.ENV: setting.path[0], Format.JSON: "__".join(setting.path)}.get(self.format, "")
 
     def fed(self, feed: Feed) -> tuple[Setting, ...]:
-        """The settings that are written from one value."""
+        """Return the written settings that are derived from one value."""
         return tuple(each for each in self.settings if each.feed is feed and each.written)

@@ -1,6 +1,6 @@
-"""AgentFlow, by its new name AgenticGoKit (Go): a TOML file, which the agent's own code reads, live with the client.
+"""AgentFlow, now AgenticGoKit (Go): a TOML file that the agent's code reads, and reloads with the Go client.
 
-What each setting does was read in the module of `PRESET.checked`.
+The behavior of each setting was checked in the source of `PRESET.checked`.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from agentscaler.frameworks.preset import Preset, counter, gauge
 
 
 def _agent(path: str, unit: Unit, default: Value | None, **more: Any) -> Setting:
-    """A key of the guide's own file. The published package reads none of them: the agent does, as the guide shows."""
+    """Describe a key of the guide's file. The published package ignores these keys, so the agent's code reads them."""
     return Setting(path=tuple(path.split(".")), unit=unit, default=default, enforced=Enforced.AGENT, **more)
 
 
 def _declared(path: str, unit: Unit, default: Value | None, **more: Any) -> Setting:
-    """A key that the package's configuration declares, and nothing in the package acts on: the agent's code can."""
+    """Describe a key that the package's configuration declares but does not use. The agent's code can apply it."""
     return _agent(path, unit, default, optional=True, **more)
 
 
 def _code(path: str, unit: Unit, default: Value | None = None, **more: Any) -> Setting:
-    """A field or a constant of the guide's own types."""
+    """Describe a field or a constant of the guide's types."""
     place, path_ = Place.CODE, tuple(path.split("."))
     return Setting(path=path_, unit=unit, default=default, place=place, hot=True, enforced=Enforced.AGENT, **more)
 
@@ -97,9 +97,9 @@ GUIDE: Final = replace(
     cache_misses=counter("mcp_cache_misses_total"),
     cache_bytes=gauge("mcp_cache_memory_usage_bytes"),
     cache_entries=gauge("mcp_cache_size_items"),
-    breaker_state=None,  # that of mcp_circuit_breaker_state has 1 for open and 2 for half-open
+    breaker_state=None,  # mcp_circuit_breaker_state uses 1 for open and 2 for half-open.
 )
-"""Requests and durations of the guide have the contract's names and one label more, `agent_name`."""
+"""The guide's request and duration metrics have the contract's names, with an extra `agent_name` label."""
 
 PRESET: Final = Preset(
     "agentflow",

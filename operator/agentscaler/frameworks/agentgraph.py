@@ -1,4 +1,4 @@
-"""AgentGraph (Rust): environment variables of its guide, which the agent's own code reads at start."""
+"""AgentGraph (Rust): the environment variables of its guide, which the agent's code reads at startup."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from agentscaler.frameworks.preset import Preset, histogram
 
 
 def _variable(name: str, unit: Unit, **more: Any) -> Setting:
-    """A variable of the guide's `ProductionConfig`, which the agent reads by `envy`."""
+    """Describe a variable of the guide's `ProductionConfig`, which the agent reads with `envy`."""
     return Setting(path=(name,), unit=unit, enforced=Enforced.AGENT, **more)
 
 
 def _breaker(name: str, unit: Unit, **more: Any) -> Setting:
-    """A field of the guide's own circuit breaker."""
+    """Describe a field of the guide's circuit breaker."""
     return Setting(path=("CircuitBreaker", name), unit=unit, place=Place.CODE, enforced=Enforced.AGENT, **more)
 
 
@@ -34,7 +34,7 @@ GUIDE: Final = replace(
     requests=histogram("agent_response_time_ms"),
     failed_requests=None,
     duration=histogram("agent_response_time_ms", scale=0.001),
-    queue_wait=None,  # durations are without it
+    queue_wait=None,  # The durations do not include it.
     successful_duration=histogram("agent_response_time_ms", scale=0.001),
 )
 

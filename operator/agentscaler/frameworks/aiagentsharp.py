@@ -1,6 +1,6 @@
-"""AIAgentSharp (C#): objects of its guide that the host binds to appsettings.json, and makes anew with the C# library.
+"""AIAgentSharp (C#): the classes of its guide, which the host binds to appsettings.json and reloads with the C# client.
 
-What each setting does was read in the package of `PRESET.checked`, which has no settings file of its own.
+The behavior of each setting was checked in the source of `PRESET.checked`, which has no settings file of its own.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from agentscaler.frameworks.preset import Metric, MetricKind, Preset, gauge
 
 
 def _host(path: str, unit: Unit, default: Value | None, **more: Any) -> Setting:
-    """An argument of one of the guide's classes, under the name of the class: the host binds it."""
+    """Describe an argument of one of the guide's classes. The host binds it from the section named after the class."""
     return Setting(path=tuple(path.split(":")), unit=unit, default=default, enforced=Enforced.AGENT, **more)
 
 
@@ -56,11 +56,14 @@ GUIDE: Final = replace(
     success_ratio=gauge("SuccessRate"),
     duration=None,
     mean_duration=gauge("ResponseTime", scale=0.001),
-    queue_wait=None,  # durations are without it
+    queue_wait=None,  # The durations do not include it.
     successful_duration=None,
     in_flight=Metric("ConcurrentRequests", MetricKind.GAUGE),
 )
-"""Properties of the guide's own metrics, for a host that exports gauges of these names: means, in milliseconds."""
+"""The properties of the guide's metrics class, for a host that exports them as gauges.
+
+Times are means in milliseconds.
+"""
 
 PRESET: Final = Preset(
     "aiagentsharp",

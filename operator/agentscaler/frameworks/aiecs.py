@@ -1,6 +1,6 @@
-"""AIECS (Python): environment variables that pydantic-settings reads once, and arguments in the agent's code.
+"""AIECS (Python): environment variables that pydantic-settings reads once, at startup.
 
-What each setting does was read in the package of `PRESET.checked`.
+The behavior of each setting was checked in the source of `PRESET.checked`.
 """
 
 from __future__ import annotations
@@ -63,10 +63,10 @@ GUIDE: Final = replace(
     failed_requests=None,
     successful_requests=counter("execute_success_total"),
     duration=histogram("execute_latency_seconds"),
-    queue_wait=None,  # durations are without it
+    queue_wait=None,  # The durations do not include it.
     successful_duration=histogram("execute_latency_seconds"),
 )
-"""What the package's `ExecutorMetrics.with_metrics("execute")` makes around a function, if the agent's code uses it."""
+"""The metrics that `ExecutorMetrics.with_metrics("execute")` records, if the agent's code uses that decorator."""
 
 PRESET: Final = Preset(
     "aiecs",

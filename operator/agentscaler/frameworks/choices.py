@@ -1,4 +1,4 @@
-"""What the spec says beside the policy: framework, server, container, external demand, delivery; with defaults."""
+"""The parts of the spec outside the policy, with defaults: framework, server, container, external demand, delivery."""
 
 from __future__ import annotations
 
@@ -16,32 +16,32 @@ DEFAULT_RESTART_INTERVAL_SECONDS: Final = 3600
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """How changed settings reach the pods, every default filled in."""
+    """How changed settings reach the pods, with all defaults applied."""
 
     restart: bool
-    """Whether pods may be restarted for it."""
+    """Whether pods may be restarted to apply a change."""
     min_restart_interval_seconds: int
     base: tuple[str, str] | None = None
-    """ConfigMap and key of the settings file to start from; the key is empty where the framework's name holds."""
+    """The ConfigMap and key of the base settings file. An empty key means the framework's file name."""
 
 
 def framework(spec: AgentDeploymentSpec) -> str:
-    """Name of the framework preset."""
+    """Return the name of the framework preset."""
     return spec.framework or DEFAULT_FRAMEWORK
 
 
 def exporter(spec: AgentDeploymentSpec) -> str:
-    """Name of the preset whose metrics the pods export: a gate has those of the contract, whatever stands behind it."""
+    """Return the preset whose metrics the pods export. The gate exports the contract's metrics for any framework."""
     return DEFAULT_FRAMEWORK if spec.gate is not None else framework(spec)
 
 
 def server(spec: AgentDeploymentSpec) -> str:
-    """Name of the Prometheus server."""
+    """Return the name of the Prometheus server."""
     return spec.prometheus or DEFAULT_SERVER
 
 
 def container(spec: AgentDeploymentSpec) -> str | None:
-    """Name of the agent's container. None: the adopted Deployment tells it."""
+    """Return the name of the agent's container, or None if it must be read from the adopted Deployment."""
     if spec.container is None and spec.template is not None:
         metadata = spec.template.metadata
         names = [each.name for each in spec.template.spec.containers]
@@ -50,13 +50,13 @@ def container(spec: AgentDeploymentSpec) -> str | None:
 
 
 def external(spec: AgentDeploymentSpec) -> ExternalDemand | None:
-    """Demand beside that of the agent's own signals, if there is any."""
+    """Return the external demand, if one is configured."""
     replicas = spec.tuning.replicas if spec.tuning is not None else None
     return replicas.external_demand if replicas is not None else None
 
 
 def delivery(spec: AgentDeploymentSpec) -> Delivery:
-    """How changed settings reach the pods."""
+    """Return how changed settings reach the pods."""
     given = spec.delivery
     if given is None:
         return Delivery(restart=False, min_restart_interval_seconds=DEFAULT_RESTART_INTERVAL_SECONDS)

@@ -1,4 +1,4 @@
-"""From the values of `tuning.json` to what a native setting is made of, in our units. Pure."""
+"""Derives the values of native settings from those of `tuning.json`, still in the operator's units."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from agentscaler.core.settings import Settings
 from agentscaler.frameworks.adapter import Feed, Setting
 
 CHANGED_ENTRY: Final = 1.5
-"""A mean entry counts as another one only when it is so many times larger or smaller: each change is a new file."""
+"""The mean entry size is updated only if it changes by more than this factor, because each update rewrites the file."""
 
 _ROUNDING: Final = 0.02
 
 
 def value(setting: Setting, settings: Settings, entry_bytes: float, present: float | None) -> float | None:
-    """What a setting is to be; None where the value that feeds it is left to the agent.
+    """Return the desired value of a setting, or None if the operator does not tune its source.
 
     Args:
-        setting: A setting that something feeds.
-        settings: What was decided.
-        entry_bytes: Mean bytes of a cache entry.
-        present: What the user's file says, or the framework's default; None: neither says anything.
+        setting: The native setting.
+        settings: The decided settings.
+        entry_bytes: The mean size of a cache entry.
+        present: The value in the user's file or else the framework's default, if there is one.
     """
     cache, breaker, feed = settings.cache, settings.breaker, setting.feed
     found: float | None = None
@@ -47,15 +47,15 @@ def value(setting: Setting, settings: Settings, entry_bytes: float, present: flo
 
 
 def pool(workers: float, present: float | None) -> float:
-    """A pool that the workers share: raised to them, and never lowered below what the user or the framework says."""
+    """Size a pool that the workers share: at least the workers, and never below the configured size."""
     return max(workers, present or 0.0)
 
 
 def failures(rate_percent: int | None, minimum_calls: int | None) -> int | None:
-    """Failures in a row that stand for a failure rate: the share of the fewest calls that ours judges by, rounded up.
+    """Convert a failure rate to consecutive failures: that share of the minimum number of calls, rounded up.
 
-    A breaker that counts has no rate. With as many failures as ours needs at the very least it never opens earlier
-    than ours on the first calls, and opens on an outage as fast.
+    A breaker that counts failures has no rate. With this count, it never opens earlier on the first calls than a
+    rate-based breaker would, and it opens as quickly in an outage.
     """
     if rate_percent is None or minimum_calls is None:
         return None
@@ -63,23 +63,23 @@ def failures(rate_percent: int | None, minimum_calls: int | None) -> int | None:
 
 
 def entries(max_bytes: int, entry_bytes: float) -> int:
-    """Entries that fit into so many bytes."""
+    """Return the number of entries that fit into `max_bytes`."""
     return round(max_bytes / entry_bytes)
 
 
 def mean_entry(learned: float | None, kept: float | None, guess: float) -> float:
-    """Mean bytes of a cache entry.
+    """Choose the mean size of a cache entry, in bytes.
 
     Args:
-        learned: Out of the metrics of now; None: they do not tell.
-        kept: What the file that is in force was made with; None: not known.
-        guess: The ratio of the guide's own defaults.
+        learned: The size according to the current metrics, if they report it.
+        kept: The size with which the current file was rendered, if known.
+        guess: The size that the guide's defaults imply.
     """
     known = learned if learned is not None and learned > 0 else None
     if kept is None or kept <= 0:
         return known or guess
     if known is None and abs(kept - guess) < _ROUNDING * guess:
-        return guess  # it was made with the guess, and whole entries have rounded it
+        return guess  # The file was rendered with the guess, which whole entries have rounded.
     if known is not None and not 1 / CHANGED_ENTRY <= known / kept <= CHANGED_ENTRY:
         return known
     return kept

@@ -1,4 +1,4 @@
-"""The effective policy in the user's words and units: the content of `status.effective`."""
+"""Renders the effective policy with the spec's field names and units, for `status.effective`."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ def describe(
     unavailable: Mapping[str, str] | None = None,
     narrowed: Sequence[str] = (),
 ) -> dict[str, Any]:
-    """Every value that holds for an object, under the names of the spec. What is not set at all is left out.
+    """Return every effective value of an object under its name in the spec. Unset values are omitted.
 
     Args:
-        spec: What the user wrote.
-        policy: What holds.
-        adapter: Of the framework; None: it has no settings file.
-        unavailable: Signals that the framework's own metrics cannot tell, and why.
-        narrowed: Where the framework's limits are narrower than what was asked for.
+        spec: The user's spec.
+        policy: The effective policy.
+        adapter: The framework's native settings, or None if it has no settings file.
+        unavailable: The signals that the framework's metrics cannot provide, each with the reason.
+        narrowed: Notes on bounds that the framework's limits have narrowed.
     """
     objectives, deliver = policy.objectives, delivery(spec)
     return _compact(
@@ -63,7 +63,7 @@ def describe(
 
 
 def _unavailable(spec: AgentDeploymentSpec, unavailable: Mapping[str, str]) -> dict[str, str]:
-    """Without those that the user has named a metric for."""
+    """Drop the signals for which the user has an override."""
     own = set((spec.signals and spec.signals.overrides) or {})
     return {signal: why for signal, why in unavailable.items() if signal not in own}
 
@@ -76,7 +76,7 @@ def _base(deliver: Delivery, adapter: Adapter | None) -> dict[str, str] | None:
 
 
 def _metrics(spec: AgentDeploymentSpec) -> dict[str, str]:
-    """Names of the user's own metrics. A `latency` without a `duration` stands for both."""
+    """Return the metric names of the overrides. If only `latency` is given, it also serves as `duration`."""
     metrics = {name: override.metric for name, override in ((spec.signals and spec.signals.overrides) or {}).items()}
     if "latency" in metrics:
         metrics.setdefault("duration", metrics["latency"])
@@ -129,7 +129,7 @@ def _quantile(objective: QuantileObjective | None) -> dict[str, Any] | None:
 
 
 def _percent(ratio: float | None) -> dict[str, str] | None:
-    """The percentage in decimal, as exact as it was written."""
+    """Format a ratio as a decimal percentage, with the precision that the user wrote."""
     if ratio is None:
         return None
     percent = format(Decimal(str(ratio)) * 100, "f")
@@ -137,7 +137,7 @@ def _percent(ratio: float | None) -> dict[str, str] | None:
 
 
 def _decimal(number: float) -> str:
-    """The number as people write it, without an exponent."""
+    """Format a number without an exponent."""
     return format(Decimal(str(number)), "f")
 
 
@@ -160,7 +160,7 @@ def _rules(rules: ScalingRules) -> dict[str, Any]:
 
 
 def _external(spec: AgentDeploymentSpec) -> dict[str, Any] | None:
-    """As it is written: it has no defaults."""
+    """Return the external demand as written. It has no defaults."""
     given = external(spec)
     return given.model_dump(mode="json", by_alias=True, exclude_none=True) if given is not None else None
 
@@ -190,6 +190,6 @@ def _time(minute: int) -> str:
 
 
 def _compact(value: dict[str, Any]) -> dict[str, Any]:
-    """The value without keys that say nothing."""
+    """Remove keys whose value is None or an empty mapping, recursively."""
     kept = {key: _compact(each) if isinstance(each, dict) else each for key, each in value.items()}
     return {key: each for key, each in kept.items() if each is not None and each != {}}

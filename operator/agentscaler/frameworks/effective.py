@@ -1,7 +1,7 @@
-"""The effective policy of an object: its spec, with every default filled in by the framework preset.
+"""Computes the effective policy of an object: its spec, with defaults from the framework preset.
 
-Only values that the user did not give are ever adjusted: a default bound moves out to what the user asked for, a
-default start moves into the bounds. So min <= initial <= max holds for every spec that the API server accepts.
+Only values that the user did not set are adjusted. A default bound widens to include the user's values, and a default
+initial value moves into the bounds. So min <= initial <= max holds for every spec that the API server accepts.
 """
 
 from __future__ import annotations
@@ -64,15 +64,15 @@ DEFAULTS: Final = Policy(
         wait_duration_in_open_state_seconds=Range(min=5, max=300),
     ),
 )
-"""What holds for a framework that says nothing else, and for a user who says nothing at all."""
+"""The policy that applies if neither the preset nor the user sets anything."""
 
 
 def effective(spec: AgentDeploymentSpec, preset_defaults: Policy = DEFAULTS) -> Policy:
-    """The policy that `decide` gets for a spec.
+    """Return the policy that `decide` uses for a spec.
 
     Args:
-        spec: what the user wrote.
-        preset_defaults: what the framework preset says where the user said nothing.
+        spec: The user's spec.
+        preset_defaults: The preset's values for the fields that the user did not set.
     """
     tuning = spec.tuning or Tuning()
     interval, window = _pace(spec, tuning, preset_defaults)
@@ -92,7 +92,10 @@ def effective(spec: AgentDeploymentSpec, preset_defaults: Policy = DEFAULTS) -> 
 
 
 def _pace(spec: AgentDeploymentSpec, tuning: Tuning, default: Policy) -> tuple[int, int]:
-    """Interval and window, the window not the shorter one, or what happens between two decisions is never seen."""
+    """Return the interval and the window.
+
+    The window covers the interval, so that no event falls between two decisions.
+    """
     given = spec.signals.window_seconds if spec.signals else None
     if tuning.interval_seconds is None:
         window = default.window_seconds if given is None else given
@@ -197,7 +200,7 @@ def _breaker(given: CircuitBreaker | None, default: BreakerPolicy) -> BreakerPol
 
 
 class _Bounds(Protocol):
-    """What the ranges of the resource have in common."""
+    """The fields that all ranges of the resource have."""
 
     @property
     def min(self) -> int | None: ...
@@ -214,7 +217,7 @@ def _sub_range(given: _Bounds | None, default: Range | None, mode: Mode) -> Rang
 
 
 def _range(low: int | None, high: int | None, start: int | None, default: Range | None, mode: Mode) -> Range | None:
-    """A range out of what the user gave. None: neither the user nor the preset says anything about the value."""
+    """Build a range from the user's values. Return None if neither the user nor the preset sets any."""
     if default is None:
         known = [value for value in (low, start, high) if value is not None]
         if not known:
@@ -226,12 +229,12 @@ def _range(low: int | None, high: int | None, start: int | None, default: Range 
 def _bounds(
     low: int | None, high: int | None, start: int | None, default: Range, mode: Mode = Mode.AUTO
 ) -> tuple[int, int, int | None]:
-    """Bounds and start: what the user gave stands, defaults give way."""
+    """Return the bounds and the initial value. The user's values take precedence, and defaults adapt to them."""
     given = [value for value in (low, start, high) if value is not None]
     lowest = low if low is not None else min([default.min, *given])
     highest = high if high is not None else max([default.max, *given])
     if start is None and default.initial is not None and mode is Mode.AUTO:
-        # The other modes deliver a start, so there it has to be the user's own.
+        # The other modes deliver the initial value, so it must come from the user.
         start = min(max(default.initial, lowest), highest)
     return lowest, highest, start
 
@@ -245,7 +248,7 @@ def _size(given: int | str | None) -> int | None:
 
 
 def _behavior(given: BehaviorSpec) -> Behavior:
-    """What is left out of a given `behavior` is as the HPA fills it in."""
+    """Convert a `behavior`, with the HPA's defaults for omitted fields."""
     return Behavior(
         scale_up=_rules(given.scale_up or ScalingRulesSpec(), HPA_SCALE_UP),
         scale_down=_rules(given.scale_down or ScalingRulesSpec(), HPA_SCALE_DOWN),

@@ -1,4 +1,4 @@
-"""Files of environment variables: `KEY=value` lines, as dotenv and shells read them."""
+"""Environment files: `KEY=value` lines, as dotenv libraries and shells read them."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _BLANK: Final = re.compile(r"[ \t]*(?:#[^\r\n]*)?(?:\r?\n|$)")
 
 
 class EnvFile:
-    """One such file. Comments, order and quotes of what is not changed stay; of a key that stands twice both change.
+    """An environment file. Edits preserve comments, order and quotes, and change every occurrence of a key.
 
-    Names know no case, as in the loaders of the frameworks that take such files (pydantic-settings, envy): a second
-    spelling beside the user's would be a duplicate to them.
+    Keys are case-insensitive, as in the loaders that these frameworks use (pydantic-settings, envy). They would treat a
+    second spelling as a duplicate.
 
     Raises:
         BrokenFile: A line is neither an assignment nor a comment, or a quote is not closed.
@@ -30,7 +30,7 @@ class EnvFile:
     def __init__(self, text: str) -> None:
         self._text = text.removeprefix("\ufeff")
         self._values: dict[str, list[tuple[int, int]]] = {}
-        """Where the values of a key stand, first and last character."""
+        """The start and end offsets of each key's values."""
         self._scan()
 
     def _scan(self) -> None:
@@ -52,13 +52,13 @@ class EnvFile:
             at = rest.end()
 
     def _value_end(self, start: int) -> int | None:
-        """Where a value ends; None: its quote is not closed. Time grows with its length, and no faster."""
+        """Return the end of a value, in linear time, or None if its quote is not closed."""
         quote = {"'": _SINGLE, '"': _DOUBLE}.get(self._text[start : start + 1])
         if quote is not None:
             closed = quote.match(self._text, start)
             return None if closed is None else closed.end()
         line = _PLAIN.match(self._text, start)
-        assert line is not None  # it matches nothing, too
+        assert line is not None  # The pattern also matches the empty string.
         comment = _COMMENT.search(self._text, start, line.end())
         end = line.end() if comment is None else comment.start()
         return start + len(self._text[start:end].rstrip(" \t"))
@@ -67,7 +67,7 @@ class EnvFile:
         return self._text.count("\n", 0, at) + 1
 
     def get(self, path: tuple[str, ...]) -> Value | None:
-        """The last value of a variable, without its quotes; None: it is not there."""
+        """Return the last value of a variable without its quotes, or None if it is not set."""
         (key,) = path
         places = self._values.get(key.upper())
         if not places:
@@ -77,11 +77,11 @@ class EnvFile:
         return value[1:-1] if value[:1] in {"'", '"'} else value
 
     def has(self, section: tuple[str, ...]) -> bool:
-        """There are no sections."""
+        """Return whether `section` is the top level. The format has no sections."""
         return not section
 
     def set(self, path: tuple[str, ...], value: Value) -> None:
-        """Give a variable a value that needs no quotes."""
+        """Set a variable to a value that needs no quotes."""
         (key,) = path
         written = str(value).lower() if isinstance(value, bool) else str(value)
         places = self._values.get(key.upper())
@@ -94,5 +94,5 @@ class EnvFile:
         self._scan()
 
     def text(self) -> str:
-        """The whole file."""
+        """Return the whole file."""
         return self._text

@@ -1,13 +1,13 @@
-"""What is wrong with a settings file of the user's."""
+"""The error for an invalid settings file."""
 
 from __future__ import annotations
 
 
-class BrokenFile(ValueError):  # noqa: N818 (it says what happened)
-    """A settings file cannot be read, or not be changed where it has to be.
+class BrokenFile(ValueError):  # noqa: N818 (the name describes the problem)
+    """A settings file cannot be parsed, or a required change cannot be made to it.
 
     Attributes:
-        line: Where, counted from 1; None: it is not known.
+        line: The line number, starting at 1, or None if it is unknown.
     """
 
     def __init__(self, why: str, line: int | None = None) -> None:

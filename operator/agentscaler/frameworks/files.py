@@ -1,4 +1,4 @@
-"""Native settings files as documents: read, change single values, write back; all else stays as it is."""
+"""Reads native settings files, changes single values and writes them back, preserving everything else."""
 
 from __future__ import annotations
 
@@ -14,27 +14,27 @@ from agentscaler.frameworks.tomlfile import TomlFile
 
 
 class Document(Protocol):
-    """A settings file that has been read."""
+    """A parsed settings file."""
 
     def get(self, path: tuple[str, ...]) -> Value | None:
-        """The value at a path; None: there is none.
+        """Return the value at a path, or None if there is none.
 
         Raises:
-            BrokenFile: Something else than a single value stands there, or in its way.
+            BrokenFile: The path does not lead to a scalar.
         """
 
     def has(self, section: tuple[str, ...]) -> bool:
-        """Whether there is such a section."""
+        """Return whether a section exists."""
 
     def set(self, path: tuple[str, ...], value: Value) -> None:
-        """Put a value at a path, in the place of the present one.
+        """Set or replace the value at a path.
 
         Raises:
             BrokenFile: As for `get`.
         """
 
     def text(self) -> str:
-        """The whole file."""
+        """Return the whole file."""
 
 
 _READERS: Final[Mapping[Format, Callable[[str], Document]]] = {
@@ -45,14 +45,14 @@ _READERS: Final[Mapping[Format, Callable[[str], Document]]] = {
 
 
 MOST_CHARACTERS: Final = 2**16
-"""Beyond the settings of any agent. All of a ConfigMap has a MiB, and reading so much TOML takes a second."""
+"""More than any agent's settings need. A ConfigMap can hold 1 MiB, and parsing that much TOML takes a second."""
 
 
 def read(form: Format, text: str) -> Document:
-    """Read a settings file.
+    """Parse a settings file.
 
     Raises:
-        BrokenFile: It is not of its format, or too large.
+        BrokenFile: It is not valid in its format, or it is too large.
     """
     if len(text) > MOST_CHARACTERS:
         raise BrokenFile(f"the file is larger than {MOST_CHARACTERS // 1024} KiB")
@@ -60,7 +60,7 @@ def read(form: Format, text: str) -> Document:
 
 
 def line_of(text: str, path: tuple[str, ...]) -> int:
-    """The line where a path stands, as well as can be told: its parts one after the other; the first line else."""
+    """Estimate the line of a path by searching for its parts in order. Return 1 if none is found."""
     at = 0
     for part in path:
         found = re.compile(rf"(?<![\w-]){re.escape(part)}(?![\w-])", re.IGNORECASE).search(text, at)

@@ -1,4 +1,4 @@
-"""The generic preset: an agent that keeps the contract of docs/contract.md, whatever it is written in."""
+"""The generic preset: an agent in any language that implements the agent contract."""
 
 from __future__ import annotations
 

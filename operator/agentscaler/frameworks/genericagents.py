@@ -1,6 +1,6 @@
-"""GenericAgents (C#): appsettings.json, read at start.
+"""GenericAgents (C#): appsettings.json, read at startup.
 
-What each setting does was read in the packages of `PRESET.checked`.
+The behavior of each setting was checked in the source of `PRESET.checked`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from agentscaler.frameworks.preset import Preset, counter, histogram
 
 
 def _agent(path: str, unit: Unit, default: Value | None, **more: Any) -> Setting:
-    """A key of the guide's own sections. The published package binds none of them: the agent does."""
+    """Describe a key of the guide's sections. The published packages ignore these keys, so the agent binds them."""
     return Setting(path=tuple(path.split(":")), unit=unit, default=default, enforced=Enforced.AGENT, **more)
 
 
@@ -65,11 +65,13 @@ GUIDE: Final = replace(
     requests=histogram("agent_execution_duration"),
     failed_requests=counter("agent_execution_failure"),
     duration=histogram("agent_execution_duration", scale=0.001),
-    queue_wait=None,  # durations are without it
+    queue_wait=None,  # The durations do not include it.
     successful_duration=None,
 )
-"""What the package's exporter writes where the agent's code calls `RecordAgentMetrics`: sums and counts in
-milliseconds, without buckets and labels."""
+"""What the package exports if the agent calls `RecordAgentMetrics`.
+
+These are sums in milliseconds and counts, without buckets or labels.
+"""
 
 PRESET: Final = Preset(
     "genericagents",

@@ -1,6 +1,6 @@
-"""Settings files in JSON as .NET reads them: comments and trailing commas are fine, names know no case.
+"""JSON settings files as .NET reads them: comments and trailing commas are allowed, and keys are case-insensitive.
 
-There is no writer that keeps comments: the file that is written has none.
+Comments are not preserved in the written file.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ from typing import Any, Final
 from agentscaler.frameworks.adapter import Value
 from agentscaler.frameworks.errors import BrokenFile
 
-# What is not closed matches to its end, so that no character is looked at from more than one start.
+# An unclosed string or comment matches to its end, which keeps the scan linear.
 _STRING: Final = r'"(?:[^"\\\n]|\\.)*"?'
 _STRING_OR_COMMENT: Final = re.compile(rf"{_STRING}|//[^\n]*|/\*.*?(?:\*/|\Z)", re.DOTALL)
 _TRAILING_COMMA: Final = re.compile(rf"{_STRING}|,(?=\s*[}}\]])", re.DOTALL)
 _HALF: Final = re.compile("[\ud800-\udfff]")
 _DEEPEST: Final = 64
-"""Levels of objects and lists that .NET reads."""
+"""The maximum nesting depth that .NET reads."""
 
 
 def _int(text: str) -> int:
     try:
         return int(text)
-    except ValueError:  # Python refuses thousands of digits
+    except ValueError:  # Python rejects integers with thousands of digits.
         raise BrokenFile("a number is out of range") from None
 
 
@@ -37,10 +37,10 @@ def _float(text: str) -> float:
 
 
 class JsonFile:
-    """One such file.
+    """A JSON settings file.
 
     Raises:
-        BrokenFile: It is not JSON, no object, nested more deeply than .NET reads, or holds a name twice.
+        BrokenFile: It is not a JSON object, is nested more deeply than .NET allows, or has a duplicate key.
     """
 
     def __init__(self, text: str) -> None:
@@ -62,7 +62,7 @@ class JsonFile:
         self._values = _values(self._root)
 
     def get(self, path: tuple[str, ...]) -> Value | None:
-        """The value at a path; None: there is none, or null."""
+        """Return the value at a path, or None if it is missing or null."""
         found = _find(self._root, path)
         if found is None:
             return None
@@ -73,7 +73,7 @@ class JsonFile:
         return value
 
     def has(self, section: tuple[str, ...]) -> bool:
-        """Whether there is such a section."""
+        """Return whether a section exists."""
         found = _find(self._root, section)
         if found is not None:
             return isinstance(found[0][found[1]], dict)
@@ -81,7 +81,7 @@ class JsonFile:
         return any(path.startswith(below) for path in self._values)
 
     def set(self, path: tuple[str, ...], value: Value) -> None:
-        """Put a value at a path; sections that are missing are made."""
+        """Set the value at a path, creating missing sections."""
         found = _find(self._root, path)
         if found is not None:
             holder, key = found
@@ -94,15 +94,15 @@ class JsonFile:
         at[path[-1]] = value
 
     def text(self) -> str:
-        """The whole file, indented by two."""
+        """Return the whole file, indented by two spaces."""
         text = json.dumps(self._root, indent=2, ensure_ascii=False)
         if not text.isascii() and _HALF.search(text):
-            text = json.dumps(self._root, indent=2)  # no API server holds half a character but by its escape
+            text = json.dumps(self._root, indent=2)  # The API server can store a lone surrogate only as an escape.
         return text + "\n"
 
 
 def _find(at: Any, path: tuple[str, ...]) -> tuple[dict[str, Any], str] | None:
-    """Where a value stands. .NET reads `"A:B": 1` as it reads `"A": {"B": 1}`."""
+    """Locate a value. .NET treats `"A:B": 1` like `"A": {"B": 1}`."""
     if not isinstance(at, dict):
         raise BrokenFile(f"the parent of {path[0]} must be an object")
     for length in range(len(path), 0, -1):
@@ -117,7 +117,7 @@ def _find(at: Any, path: tuple[str, ...]) -> tuple[dict[str, Any], str] | None:
 
 
 def _values(root: dict[str, Any]) -> set[str]:
-    """The paths of all values in lower case, with colons, as .NET knows them."""
+    """Return the paths of all values as .NET compares them: in lowercase, joined with colons."""
     found: set[str] = set()
 
     def walk(at: Any, path: str, level: int) -> None:
@@ -154,7 +154,7 @@ def _no_constant(name: str) -> Any:
 
 
 def _blank(found: re.Match[str]) -> str:
-    """Strings as they are; comments as blanks, so that lines and columns stay."""
+    """Keep strings and replace comments with spaces, so that line and column numbers stay the same."""
     text = found[0]
     if text.startswith("/*") and not text.endswith("*/", 2):
         raise BrokenFile("a comment is not closed", found.string.count("\n", 0, found.start()) + 1)

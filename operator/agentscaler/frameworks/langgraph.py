@@ -1,6 +1,6 @@
-"""LangGraph's Agent Server (Python): workers by an environment variable that only a start reads, and its own metrics.
+"""LangGraph's Agent Server (Python): its metrics, and the environment variable that sets workers at startup.
 
-Names are those that the package of `PRESET.checked` was seen to export, and those of its queue by its source.
+The metric names were observed in the output of `PRESET.checked`. Those of the queue come from its source.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _RUNS: Final = "lg_api_run_execution_latency"
 _WAITS: Final = "lg_api_run_queue_wait_time_1st_attempt"
 
 QUEUE: Final = Metrics(requests=histogram(_WAITS), queue_wait=histogram(_WAITS, scale=0.001))
-"""Runs that began: they count where the ended ones are not exported."""
+"""Started runs, the fallback if completed runs are not exported."""
 METRICS: Final = Metrics(
     requests=histogram(_RUNS),
     failed_requests=histogram(_RUNS, ("status", "~error|timeout")),

@@ -1,6 +1,6 @@
-"""OpenTelemetry: metrics of HTTP servers and of generative AI, as agents in any language export them.
+"""OpenTelemetry: the HTTP server and generative AI metrics, which agents in any language export.
 
-Names and labels are those that the packages of `PRESET.checked` were seen to export.
+The names and labels were observed in the output of `PRESET.checked`.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from agentscaler.frameworks.preset import Metric, Metrics, Preset, gauge, histog
 
 _SECONDS: Final = ("_seconds", "_s")
 _MILLISECONDS: Final = ("_milliseconds", "_ms")
-"""Units as exporters write them: the long one, and the short one of old versions."""
+"""Unit suffixes: the long form, and the short form of older exporters."""
 _POST: Final = ("http_request_method", "POST")
 _OLD_POST: Final = ("http_method", "POST")
-"""A run is asked for by POST; probes and pages are not."""
+"""Runs are POST requests. Probes and page loads are not."""
 _FAILED, _SUCCEEDED = ("error_type", "~.+"), ("error_type", "")
 _IN_FLIGHT: Final = "http_server_active_requests|http_server_active_requests__request_"
 
@@ -29,7 +29,7 @@ def _timed(names: str, *matchers: tuple[str, str], units: tuple[str, str] = _SEC
 
 
 def _runs(names: str) -> Metrics:
-    """Runs of agents that tell their duration, and whether it ended in an error."""
+    """Describe runs that are measured by a duration histogram with an error label."""
     return Metrics(
         requests=_timed(names),
         failed_requests=_timed(names, _FAILED),
@@ -39,9 +39,9 @@ def _runs(names: str) -> Metrics:
 
 
 AGENTS: Final = _runs("gen_ai_invoke_agent_duration")
-"""Each agent of a run counts, nested ones too: the last resort."""
+"""The last fallback, because every agent invocation counts as a run, including nested ones."""
 WORKFLOWS: Final = replace(_runs("gen_ai_invoke_workflow_duration|gen_ai_workflow_duration"), otherwise=AGENTS)
-"""As agents export it, and as the conventions' text has it."""
+"""The name that agents export, and the name in the semantic conventions."""
 OLD_HTTP: Final = Metrics(
     requests=_timed("http_server_duration", _OLD_POST, units=_MILLISECONDS),
     failed_requests=_timed("http_server_duration", _OLD_POST, ("http_status_code", "~5.."), units=_MILLISECONDS),
@@ -52,7 +52,7 @@ OLD_HTTP: Final = Metrics(
     in_flight=replace(gauge(_IN_FLIGHT, _OLD_POST), late=True),
     otherwise=WORKFLOWS,
 )
-"""The conventions of before, which Python's instrumentation still follows where nobody chooses."""
+"""The old HTTP conventions, which Python's instrumentation still uses by default."""
 HTTP: Final = Metrics(
     requests=_timed("http_server_request_duration", _POST),
     failed_requests=_timed("http_server_request_duration", _POST, ("http_response_status_code", "~5..")),

@@ -1,4 +1,4 @@
-"""What a framework preset says: which metric carries which signal, and the policy that holds by default."""
+"""Framework presets: the metric behind each signal, and the default policy."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from agentscaler.frameworks.adapter import Adapter
 class MetricKind(StrEnum):
     """How a metric is read."""
 
-    HISTOGRAM = "Histogram"  # classic `_bucket/_sum/_count` or native, found out by itself
+    HISTOGRAM = "Histogram"  # classic (`_bucket`, `_sum`, `_count`) or native, detected automatically
     COUNTER = "Counter"
     GAUGE = "Gauge"
 
@@ -27,44 +27,44 @@ class Metric:
     """
 
     name: str
-    """Several with `|` between them are spellings of one: an agent exports it under one of them."""
+    """Alternative spellings are separated by `|`. An agent exports the metric under one of them."""
     kind: MetricKind
     matchers: tuple[tuple[str, str], ...] = ()
     scale: float = 1.0
-    """Factor to the signal's unit, 0.001 for milliseconds."""
+    """The factor that converts it to the signal's unit, for example 0.001 for milliseconds."""
     late: bool = False
-    """Its series comes with the first run: a pod without one has done none, and is no unknown one."""
+    """Whether the series appears only with the first run. A pod without it is then idle, not unknown."""
     shared: bool = False
-    """Every pod reports the same number, that of the whole service."""
+    """Whether every pod reports the same value, that of the whole service."""
 
 
 def counter(name: str, *matchers: tuple[str, str]) -> Metric:
-    """A counter, in the signal's unit."""
+    """Describe a counter that is already in the signal's unit."""
     return Metric(name, MetricKind.COUNTER, matchers)
 
 
 def gauge(name: str, *matchers: tuple[str, str], scale: float = 1.0) -> Metric:
-    """A gauge."""
+    """Describe a gauge."""
     return Metric(name, MetricKind.GAUGE, matchers, scale)
 
 
 def histogram(name: str, *matchers: tuple[str, str], scale: float = 1.0) -> Metric:
-    """A histogram, classic or native."""
+    """Describe a classic or native histogram."""
     return Metric(name, MetricKind.HISTOGRAM, matchers, scale)
 
 
 OF_GATES: Final = frozenset({"bypassing", "provider_calls", "outside_calls"})
-"""Fields of `Metrics` that only a gate exports, whatever stands behind it."""
+"""The fields of `Metrics` that only the gate exports, for any framework."""
 OF_CONTAINERS: Final = frozenset({"memory", "cpu"})
-"""Fields of `Metrics` that every process and container has."""
+"""The fields of `Metrics` that every process and container has."""
 
 
 @dataclass(frozen=True, slots=True)
 class Metrics:
-    """Which metric carries what. None: the framework does not export it, and the signal is never available."""
+    """The metric for each quantity. None means that the framework does not export it, so the signal is unavailable."""
 
     requests: Metric | None = None
-    """Runs that ended: a counter, a histogram's count, or a gauge of runs per second."""
+    """Completed runs: a counter, a histogram's count, or a gauge of runs per second."""
     failed_requests: Metric | None = None
     duration: Metric | None = None
     successful_duration: Metric | None = None
@@ -86,39 +86,39 @@ class Metrics:
     upstream_calls: Metric | None = None
     applied_generation: Metric | None = None
     memory: tuple[Metric, ...] = ()
-    """First that exists for a pod wins: the container's working set, then the process's resident memory."""
+    """For each pod, the first that exists is used: the container's working set, then the process's resident memory."""
     cpu: tuple[Metric, ...] = ()
     successful_requests: Metric | None = None
-    """Stands in where failed runs are not counted: what did not succeed has failed."""
+    """The fallback if failed runs are not counted: every run that did not succeed has failed."""
     success_ratio: Metric | None = None
-    """Gauge of the share of runs that succeeded, where nothing is counted."""
+    """A gauge of the share of successful runs, the fallback if there are no counters."""
     mean_duration: Metric | None = None
-    """Gauge of the mean duration of a run, where there is no histogram. Nothing tells its quantiles."""
+    """A gauge of the mean run duration, the fallback if there is no histogram. It provides no quantiles."""
     cache_entries: Metric | None = None
     bypassing: Metric | None = None
     provider_calls: Metric | None = None
     outside_calls: Metric | None = None
     otherwise: Metrics | None = None
-    """Other names for the same: they count for an object that has no series of the ones above, signal by signal."""
+    """Alternative metrics. They are used, signal by signal, for an object that has no series of the ones above."""
     unavailable: Mapping[str, str] = field(default_factory=dict)
-    """Signals that the framework's own metrics cannot tell, by name, and why or what would."""
+    """The signals that the framework's metrics cannot provide, each with the reason and the remedy."""
 
     @property
     def chain(self) -> tuple[Metrics, ...]:
-        """These names, and the other ones in the order in which they count."""
+        """These metrics and their alternatives, in order of precedence."""
         return (self, *(self.otherwise.chain if self.otherwise is not None else ()))
 
 
 @dataclass(frozen=True, slots=True)
 class Preset:
-    """A framework as data."""
+    """The description of one framework."""
 
     name: str
     metrics: Metrics
     defaults: Policy = field(default_factory=Policy)
     adapter: Adapter | None = None
-    """The framework's own settings file; None: it has none, and reads `tuning.json` alone."""
+    """The framework's native settings file. None if it has none and reads only `tuning.json`."""
     title: str = ""
-    """Name and language, as people write them."""
+    """The framework's name and language, for the documentation."""
     checked: str = ""
-    """What was read to say what its settings and metrics do, with the version."""
+    """The package and version against which the settings and metrics were checked."""

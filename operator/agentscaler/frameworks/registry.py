@@ -1,4 +1,4 @@
-"""Every framework preset, by the name that `spec.framework` takes."""
+"""All framework presets, by their name in `spec.framework`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The native settings file: what was decided, put into the user's own file. Pure."""
+"""Renders the native settings file by putting the decided settings into the user's base file."""
 
 from __future__ import annotations
 
@@ -13,33 +13,33 @@ from agentscaler.frameworks.errors import BrokenFile
 
 @dataclass(frozen=True, slots=True)
 class Rendered:
-    """A native file."""
+    """A rendered native file."""
 
     text: str
     withheld: tuple[Setting, ...] = ()
-    """Settings that were to change and were not written, since only a start reads them."""
+    """Settings that should change but were not written, because they are read only at startup."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Broken:
-    """Why there is no file."""
+    """The reason why a file could not be rendered."""
 
     why: str
     line: int | None
 
 
 def render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float, *, restart: bool) -> Rendered:
-    """Put what was decided into a settings file. All else in it stays as it is.
+    """Put the decided settings into a settings file and preserve everything else.
 
     Args:
-        adapter: The framework's.
-        settings: What was decided; what is left to the agent is left to the file.
-        base: The user's own file; empty: there is none.
-        entry_bytes: Mean bytes of a cache entry.
-        restart: Whether settings that only a start reads may be written.
+        adapter: The framework's native settings.
+        settings: The decided settings. A value that is not tuned keeps what the file says.
+        base: The user's base file, or "" if there is none.
+        entry_bytes: The mean size of a cache entry.
+        restart: Whether settings that are read only at startup may be written.
 
     Raises:
-        BrokenFile: The base cannot be read, or holds something else where a value has to stand.
+        BrokenFile: The base file cannot be parsed, or a tuned setting has a value of the wrong type.
     """
     made = _rendered(adapter, settings, base, entry_bytes, restart=restart)
     if isinstance(made, _Broken):
@@ -47,7 +47,7 @@ def render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float, 
     return made
 
 
-@lru_cache(maxsize=8192)  # objects at rest are looked at again and again, those with a broken file, too
+@lru_cache(maxsize=8192)  # Unchanged objects are rendered in every pass, including those with a broken file.
 def _rendered(
     adapter: Adapter, settings: Settings, base: str, entry_bytes: float, *, restart: bool
 ) -> Rendered | _Broken:
@@ -65,7 +65,7 @@ def _render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float,
         if not setting.written or (setting.optional and not document.has(setting.path[:-1])):
             continue
         if derive.value(setting, settings, entry_bytes, None) is None:
-            continue  # left to the agent, whatever the file says
+            continue  # Not tuned, so the value in the file does not matter.
         if not (restart or setting.hot) and not _is_readable(adapter, document, setting, base):
             withheld.append(setting)
             continue
@@ -76,7 +76,7 @@ def _render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float,
         made = units.native(setting, wanted)
         known = stated if setting.feed is Feed.POOL else present
         if known is not None and units.ours(setting, made) == known:
-            continue  # the same value in whatever words the user has written it; a pool that is large enough
+            continue  # The file has the same value in another notation, or a pool that is large enough.
         if restart or setting.hot:
             changes.append((setting, made))
         elif stated is None or units.ours(setting, made) != stated:
@@ -90,12 +90,12 @@ def _render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float,
 
 @lru_cache(maxsize=8192)
 def entry_bytes_of(adapter: Adapter, text: str, max_bytes: int | None, *, restart: bool) -> float | None:
-    """Mean bytes of a cache entry that a native file was made with; None where it does not tell.
+    """Recover the mean cache entry size with which a native file was rendered. Return None if that is not possible.
 
     Args:
-        adapter: The framework's.
-        text: The file that is in force.
-        max_bytes: The cache's size in the settings that it was made for.
+        adapter: The framework's native settings.
+        text: The current file.
+        max_bytes: The cache size for which it was rendered.
         restart: As for `render`.
     """
     for setting in adapter.fed(Feed.CACHE_ENTRIES):
@@ -112,7 +112,7 @@ def entry_bytes_of(adapter: Adapter, text: str, max_bytes: int | None, *, restar
 
 
 def _present(adapter: Adapter, document: files.Document, setting: Setting, text: str) -> float | None:
-    """What the file says, in our unit."""
+    """Return the value in the file, in the operator's unit."""
     try:
         return _ours(adapter, setting, document.get(setting.path))
     except BrokenFile as error:
@@ -123,7 +123,7 @@ def _present(adapter: Adapter, document: files.Document, setting: Setting, text:
 
 def _ours(adapter: Adapter, setting: Setting, value: Value | None) -> float | None:
     if adapter.format is Format.TOML and isinstance(value, str) and setting.unit not in units.DURATIONS:
-        raise ValueError("must be a number without quotes")  # the other two formats take a text for a number
+        raise ValueError("must be a number without quotes")  # The other two formats accept a string for a number.
     return None if value is None else units.ours(setting, value)
 
 
@@ -136,14 +136,14 @@ def _is_readable(adapter: Adapter, document: files.Document, setting: Setting, t
 
 
 def _default(setting: Setting) -> float | None:
-    """The framework's default in our unit; that of a duration is given in seconds already."""
+    """Return the framework's default in the operator's unit. The default of a duration is already in seconds."""
     if setting.default is None or setting.unit in units.DURATIONS:
         return None if setting.default is None else float(setting.default)
     return units.ours(setting, setting.default)
 
 
 def _check(adapter: Adapter, text: str, changes: list[tuple[Setting, Value]]) -> None:
-    """Read the file as the agent will: whatever a writer made of a strange file, nothing wrong is ever delivered."""
+    """Parse the result as the agent will, so that an unusual base file never leads to a wrong value being delivered."""
     document = files.read(adapter.format, text)
     for setting, made in changes:
         found = _present(adapter, document, setting, text)

@@ -1,4 +1,4 @@
-"""What holds for one spec: its framework, and its policy within the framework's own limits. Pure."""
+"""Resolves a spec to its framework preset and to a policy within the framework's limits."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ from agentscaler.frameworks.registry import PRESETS
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """A spec with everything that follows from it."""
+    """Everything that follows from a spec."""
 
     preset: Preset
     policy: Policy
     narrowed: tuple[str, ...]
-    """Where the framework's limits are narrower than what was asked for, a sentence each."""
+    """One sentence for each bound that the framework's limits narrow and each setting that has no effect."""
     effective: Mapping[str, Any]
     """The content of `status.effective`."""
     absent: frozenset[Knob] = frozenset()
-    """Knobs that move nothing in these pods: nobody is told a value of them."""
+    """The settings that have no effect in these pods. They are neither tuned nor shown."""
 
 
 def resolve(spec: AgentDeploymentSpec) -> Resolved:
-    """Everything that follows from a spec.
+    """Resolve a spec.
 
     Raises:
-        KeyError: There is no preset of the framework that it names: an older operator reads a newer resource.
+        KeyError: The framework has no preset, which happens if an older operator reads a newer resource.
     """
     preset = PRESETS[choices.framework(spec)]
     policy = effective(spec, preset.defaults)
@@ -61,7 +61,7 @@ _MOVES_NOTHING: Final = {
 
 
 def _absent(spec: AgentDeploymentSpec, adapter: Adapter | None) -> frozenset[Knob]:
-    """What a gate does not have, unless the framework's own settings hold it."""
+    """Return the settings that the gate does not have, unless the framework's native settings use them."""
     if spec.gate is None:
         return frozenset()
     fed = [str(each.feed) for each in adapter.settings if each.written] if adapter is not None else []
@@ -74,15 +74,15 @@ def _absent(spec: AgentDeploymentSpec, adapter: Adapter | None) -> frozenset[Kno
 
 
 def within_limits(policy: Policy, adapter: Adapter, *, restart: bool) -> tuple[Policy, tuple[str, ...]]:
-    """A policy that asks for nothing that the framework's own settings cannot hold.
+    """Narrow a policy to the values that the framework's native settings accept.
 
     Args:
-        policy: What was asked for.
-        adapter: The framework's settings.
-        restart: Whether settings that only a start reads are delivered.
+        policy: The requested policy.
+        adapter: The framework's native settings.
+        restart: Whether settings that are read only at startup are delivered.
 
     Returns:
-        The policy, and a sentence for each value whose bounds had to give way.
+        The policy, and one sentence for each value whose bounds were narrowed.
     """
     limits = _Limits(adapter, restart=restart)
     workers = policy.workers
@@ -109,7 +109,7 @@ def within_limits(policy: Policy, adapter: Adapter, *, restart: bool) -> tuple[P
 
 
 class _Limits:
-    """The limits of settings that hold a value of ours as it is; those that not every agent has do not count."""
+    """Applies the limits of the native settings that take a tuned value directly. Optional settings are ignored."""
 
     def __init__(self, adapter: Adapter, *, restart: bool) -> None:
         self._adapter = adapter
@@ -117,7 +117,7 @@ class _Limits:
         self.told: list[str] = []
 
     def of(self, feed: Feed, name: str, asked: Range) -> Range:
-        """The bounds within the limits."""
+        """Return the requested range, narrowed to the limits."""
         held = asked
         for setting in self._adapter.fed(feed):
             if setting.optional or not (setting.hot or self._restart):
@@ -139,12 +139,12 @@ def _within(asked: Range, least: int, most: int) -> Range:
 
 
 def reports_settings(spec: AgentDeploymentSpec) -> bool:
-    """Whether a metric tells which settings an agent has in force."""
+    """Return whether a metric reports which settings the agent has applied."""
     chain = PRESETS[choices.exporter(spec)].metrics.chain
     named = spec.signals is not None and "appliedGeneration" in (spec.signals.overrides or {})
     return named or any(metrics.applied_generation for metrics in chain)
 
 
 def takes_settings(spec: AgentDeploymentSpec) -> bool:
-    """Whether anything in the agent reads what is decided for it."""
+    """Return whether anything in the agent reads the tuned settings."""
     return PRESETS[choices.framework(spec)].adapter is not None or reports_settings(spec)

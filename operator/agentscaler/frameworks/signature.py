@@ -1,4 +1,4 @@
-"""By which metrics a framework is known, and what it means when pods export others. Pure."""
+"""Recognizes a framework by its metric names, and explains a mismatch with what the pods export."""
 
 from __future__ import annotations
 
@@ -11,26 +11,26 @@ from agentscaler.frameworks.preset import OF_CONTAINERS, Metric, MetricKind, Met
 from agentscaler.frameworks.registry import PRESETS
 
 _EXPECTED: Final = ("requests", "duration", "in_flight")
-"""Without one of these nothing tells the work."""
+"""Without at least one of these, the load is unknown."""
 _MOST_NAMES: Final = 5
 GATE: Final = "add spec.gate to measure an HTTP agent with the gate sidecar"
 
 
 @lru_cache
 def names(framework: str) -> frozenset[str]:
-    """Names of series that a framework's preset reads, those of any process left out."""
+    """Return the series names that a framework's preset reads, without process and container metrics."""
     return frozenset(_series(PRESETS[framework].metrics, (field.name for field in fields(Metrics))))
 
 
 def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
-    """What to tell of pods that answer their scrape and export nothing that their framework would.
+    """Build the message for scraped pods that export none of their framework's load metrics.
 
     Args:
-        framework: As the object names it.
-        seen: Names of series of the pods that look like those of agents.
+        framework: The framework that the object names.
+        seen: The names of the pods' application metrics.
 
     Returns:
-        Empty: some are of this framework alone, which has done no run yet.
+        The message, or "" if the names point only to this framework, which means that no run has happened yet.
     """
     others = {name: len((_telling(name) - names(framework)) & set(seen)) for name in PRESETS if name != framework}
     likely = max(others, key=lambda name: others[name])
@@ -50,11 +50,11 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
 
 
 def metric_names(metrics: Metrics, of: Iterable[str] | None = None) -> tuple[str, ...]:
-    """Names of a preset's metrics as people write them, first those that count first.
+    """Return the base names of a preset's metrics, in order of precedence.
 
     Args:
-        metrics: Of the preset.
-        of: Fields of `Metrics`; None: all but what any process has.
+        metrics: The preset's metrics.
+        of: Fields of `Metrics`. None selects all except process and container metrics.
     """
     chosen = [field.name for field in fields(Metrics)] if of is None else of
     found = (name for metric in _metrics(metrics, chosen) for name in metric.name.split("|")[:1])
@@ -63,7 +63,7 @@ def metric_names(metrics: Metrics, of: Iterable[str] | None = None) -> tuple[str
 
 @lru_cache
 def _telling(framework: str) -> frozenset[str]:
-    """Names of series by which a framework's preset would know the work."""
+    """Return the series names from which a framework's preset reads the load."""
     return frozenset(_series(PRESETS[framework].metrics, _EXPECTED))
 
 

@@ -1,4 +1,4 @@
-"""Settings files in TOML. Comments and order stay."""
+"""TOML settings files. Edits preserve comments and order."""
 
 from __future__ import annotations
 
@@ -14,24 +14,24 @@ from agentscaler.frameworks.errors import BrokenFile
 
 
 class TomlFile:
-    """One such file.
+    """A TOML settings file.
 
     Raises:
-        BrokenFile: It is not TOML.
+        BrokenFile: It is not valid TOML.
     """
 
     def __init__(self, text: str) -> None:
         text = text.removeprefix("\ufeff")
         try:
             self._document = tomlkit.parse(text)
-            tomllib.loads(text)  # a second opinion: what agents read must be TOML beyond doubt
+            tomllib.loads(text)  # A stricter second parser: agents must be able to read the file.
         except ParseError as error:
             raise BrokenFile(f"invalid TOML: {error}", error.line) from None
         except (tomllib.TOMLDecodeError, TOMLKitError, RecursionError) as error:
             raise BrokenFile(f"invalid TOML: {error}") from None
 
     def get(self, path: tuple[str, ...]) -> Value | None:
-        """The value at a path; None: there is none."""
+        """Return the value at a path, or None if there is none."""
         at: Any = self._document
         for part in path:
             if not isinstance(at, MutableMapping):
@@ -45,7 +45,7 @@ class TomlFile:
         return value
 
     def has(self, section: tuple[str, ...]) -> bool:
-        """Whether there is such a table."""
+        """Return whether a table exists."""
         at: Any = self._document
         for part in section:
             if not isinstance(at, MutableMapping) or part not in at:
@@ -54,7 +54,7 @@ class TomlFile:
         return isinstance(at, MutableMapping)
 
     def set(self, path: tuple[str, ...], value: Value) -> None:
-        """Put a value at a path; tables that are missing are made."""
+        """Set the value at a path, creating missing tables."""
         at: Any = self._document
         for part in path[:-1]:
             if part not in at:
@@ -65,5 +65,5 @@ class TomlFile:
         at[path[-1]] = value
 
     def text(self) -> str:
-        """The whole file."""
+        """Return the whole file."""
         return tomlkit.dumps(self._document)

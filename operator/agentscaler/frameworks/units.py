@@ -1,4 +1,4 @@
-"""Between the units of `tuning.json` (counts, bytes, seconds, percent) and the native form of a setting. Pure."""
+"""Converts between the units of `tuning.json` (counts, bytes, seconds, percent) and the native format of a setting."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _FACTORS: Final = {
     Unit.MINUTES: 60.0,
     Unit.RATIO: 100.0,
 }
-"""How many of our units one of theirs is; 1 for all others."""
+"""The size of each native unit in the operator's unit. It is 1 for all others."""
 DURATIONS: Final = frozenset({Unit.GO_DURATION, Unit.TIME_SPAN})
 """Units whose limits and defaults are given in seconds."""
 _FREE: Final = frozenset({Unit.RATIO, *DURATIONS})
@@ -26,14 +26,14 @@ _TIME_SPAN: Final = re.compile(
     r"(?:(?P<days>[0-9]{1,7})\.)?(?P<hours>[01]?[0-9]|2[0-3]):(?P<minutes>[0-5]?[0-9])"
     r"(?::(?P<seconds>[0-5]?[0-9](?:\.[0-9]{1,7})?))?"
 )
-"""What .NET takes for what it says: more hours than a day has would be days, or refused."""
+"""The forms that .NET parses as written. It reads more than 23 hours as days, or rejects the value."""
 
 
 def native(setting: Setting, ours: float) -> Value:
-    """A value of ours in the form of a setting, always within the framework's limits; fractions are cut off.
+    """Convert a value to a setting's native format, clamped to the framework's limits. Fractions are truncated.
 
     Args:
-        setting: A setting with limits.
+        setting: The native setting.
         ours: Runs, entries, calls, bytes, seconds or percent.
     """
     number = ours / _FACTORS.get(setting.unit, 1.0)
@@ -48,10 +48,10 @@ def native(setting: Setting, ours: float) -> Value:
 
 
 def ours(setting: Setting, value: Value) -> float:
-    """A native value in our unit.
+    """Convert a native value to the operator's unit.
 
     Raises:
-        ValueError: It has not the form of the setting: an agent that wants a whole number refuses 8.0 and 1_000.
+        ValueError: The value has the wrong format. For example, an agent that expects an integer rejects 8.0 and 1_000.
     """
     whole = isinstance(value, int) or (isinstance(value, str) and _WHOLE.fullmatch(value) is not None)
     if isinstance(value, bool) or not (whole or setting.unit in _FREE):
@@ -68,7 +68,7 @@ def ours(setting: Setting, value: Value) -> float:
 
 
 def limits(setting: Setting) -> tuple[float, float]:
-    """The framework's limits in our unit."""
+    """Return the framework's limits in the operator's unit."""
     factor = _FACTORS.get(setting.unit, 1.0)
     return setting.low * factor, setting.high * factor
 

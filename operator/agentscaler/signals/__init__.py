@@ -1,1 +1,1 @@
-"""From Prometheus to observations: PromQL templates, batched queries and the health of every signal."""
+"""Reads the signals of many objects from Prometheus and assesses their health."""

@@ -1,4 +1,4 @@
-"""What the PromQL of one server can do: it is asked, since names and versions of servers and proxies do not tell it."""
+"""Capability detection for PromQL servers. Names and versions do not reveal what a server or a proxy supports."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from agentscaler.signals.prometheus import Answer, PrometheusClient
 
 LONG_BYTES: Final = 16_000
-"""Length of a query that every server takes. VictoriaMetrics refuses more than 16,384 by default."""
+"""A query length that every server accepts. VictoriaMetrics rejects more than 16,384 bytes by default."""
 
 _TIME: Final = "vector(time())"
 _HISTOGRAM: Final = "histogram_count(vector(0))"
@@ -23,32 +23,32 @@ _EVERYTHING: Final = f"{_TIME} or histogram_count({_QUOTED})"
 
 @dataclass(frozen=True, slots=True)
 class Abilities:
-    """What a server can do."""
+    """The capabilities of a server."""
 
     native_histograms: bool = True
-    """Whether it knows `histogram_count` and its kin: one unknown function fails a whole query."""
+    """Whether it has `histogram_count` and related functions. One unknown function fails a whole query."""
     quoted_names: bool = True
-    """Whether names may hold more than letters, digits and '_'."""
+    """Whether names may contain characters other than letters, digits and '_'."""
     long_queries: bool = True
     """Whether a query may be longer than `LONG_BYTES`."""
     punctual: bool = True
-    """Whether a query for now is evaluated now. VictoriaMetrics looks 30 s back, unless it is told not to."""
+    """Whether it evaluates a query at the requested time. By default, VictoriaMetrics evaluates 30 s earlier."""
 
 
 ALL: Final = Abilities()
-"""Those of a Prometheus of today. Any server is taken for one until it has said what it is."""
+"""The capabilities of a current Prometheus. They are assumed for every server until detection succeeds."""
 
 
 def find(client: PrometheusClient, at: float, timeout_seconds: float) -> Abilities:
-    """Ask a server what it can do: one question where it can do everything, else a few more.
+    """Detect the capabilities of a server. This takes one query if it supports everything, and a few more otherwise.
 
     Args:
-        client: Of the server; it is told to be punctual from here on.
-        at: Unix seconds, now.
-        timeout_seconds: For all questions together.
+        client: The server's client. Its `punctual` attribute is modified.
+        at: The current time, Unix seconds.
+        timeout_seconds: Limit for all queries together.
 
     Raises:
-        QueryError: The server does not tell.
+        QueryError: The server did not respond.
     """
     deadline = time.monotonic() + timeout_seconds
     client.punctual = True
@@ -67,16 +67,16 @@ def find(client: PrometheusClient, at: float, timeout_seconds: float) -> Abiliti
     answer = taken(_EVERYTHING)
     if answer is not None and _is_punctual(answer, at):
         return ALL
-    punctual = _is_punctual(ask(_TIME), at)  # a server that refuses even this refuses for another reason
+    punctual = _is_punctual(ask(_TIME), at)  # If even this fails, the cause is not a missing capability.
     histograms, quoted, long = (taken(promql) is not None for promql in (_HISTOGRAM, _QUOTED, _LONG))
     if not punctual:
         client.punctual = False
-        punctual = taken(_TIME) is None  # where it does not know how to be told, it is left alone
+        punctual = taken(_TIME) is None  # A server that rejects the extra parameters does not get them.
     return Abilities(histograms, quoted, long, punctual)
 
 
 def _is_punctual(answer: Answer, at: float) -> bool:
-    """Whether the time that the server has told is the one it was asked for."""
+    """Return whether the server evaluated `time()` at the requested time."""
     try:
         return all(abs(float(row["value"][1]) - at) < 1 for row in answer.result if row["metric"] == {})
     except (KeyError, TypeError, ValueError, IndexError):

@@ -1,4 +1,4 @@
-"""Observations of many objects in one tick."""
+"""Collects the observations of many objects in one reconcile pass."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from agentscaler.signals.slow import SlowResults
 from agentscaler.signals.tick import MALFORMED, Tick
 
 GONE_SECONDS: Final = 900.0
-"""An object that was not asked for during this time takes part in no query; the longest interval is 300 s."""
+"""An object that was not requested for this long is dropped from the plan. The longest reconcile interval is 300 s."""
 HISTORY_TIMEOUT_FACTOR: Final = 4.0
-"""Range queries are asked once after a start; together they may take this many times longer than a tick's."""
+"""The range queries after a restart may together take this many times the timeout of a pass."""
 DETECTION_SHARE: Final = 0.4
 """Share of a pass's timeout that interval detection may use. The rest is reserved for the signals."""
 NO_SERVER: Final = (
@@ -39,7 +39,7 @@ PendingDepartures = asyncio.Future[Mapping[str, Departures]]
 
 
 class _Group:
-    """The objects of one server, preset and scrape interval, and what is kept from tick to tick."""
+    """The objects of one server, preset and scrape interval, with the state that is kept between passes."""
 
     def __init__(self) -> None:
         self.plan: Plan | None = None
@@ -51,7 +51,7 @@ class _Group:
         return [request for request, _ in self._seen.values()]
 
     def saw(self, requests: Sequence[SignalRequest], clock: float) -> bool:
-        """Note the objects of a tick; whether the plan has to change."""
+        """Record the objects of a pass and return whether the plan must be rebuilt."""
         changed = False
         for request in requests:
             known = self._seen.get(request.uid)
@@ -64,15 +64,15 @@ class _Group:
 
 
 class Collector:
-    """Asks the servers and judges what they say. For one event loop; ticks do not overlap.
+    """Queries the servers and assesses the results. Use it from one event loop, one pass at a time.
 
     Args:
-        servers: By name; no other server is ever asked.
-        presets: By name.
-        clock: Monotonic seconds, for paces and back-off.
+        servers: Servers by name. No other server is ever queried.
+        presets: Framework presets by name.
+        clock: Monotonic seconds, for schedules and backoff.
 
     Attributes:
-        last_tick_queries: Queries sent by the last `collect`, by (server, preset).
+        last_tick_queries: Number of signal queries that the last `collect` sent, by server and preset.
     """
 
     def __init__(
@@ -91,21 +91,21 @@ class Collector:
 
     @property
     def queries(self) -> int:
-        """HTTP queries sent since the start."""
+        """The number of HTTP queries sent since startup."""
         return sum(endpoint.usage.queries for endpoint in self._endpoints.values())
 
     @property
     def failures(self) -> int:
-        """Queries without an answer since the start."""
+        """The number of failed queries since startup."""
         return sum(endpoint.usage.failures for endpoint in self._endpoints.values())
 
     @property
     def seconds(self) -> float:
-        """Time spent in queries since the start, concurrent ones added up."""
+        """The time spent in queries since startup. Concurrent queries are added up."""
         return sum(endpoint.usage.seconds for endpoint in self._endpoints.values())
 
     def lacking(self) -> str:
-        """What the administrator has to set before all servers can be asked; empty when nothing is."""
+        """Describe the configuration that is missing before all servers can be queried. Return "" if there is none."""
         if not self._endpoints:
             return NO_SERVER
         return "; ".join(dict.fromkeys(problem for each in self._endpoints.values() if (problem := each.lacking())))
@@ -113,17 +113,17 @@ class Collector:
     async def collect(
         self, requests: Sequence[SignalRequest], now: float, departures: PendingDepartures | None = None
     ) -> dict[str, Observation]:
-        """One observation for each object.
+        """Return one observation for each object.
 
-        Never raises for a server: what cannot be read has health Error, and `problems` say why.
+        A server failure never raises. The affected signals have the health Error, and `problems` gives the cause.
 
         Args:
             requests: One for each object.
-            now: The one evaluation time of all queries, Unix seconds.
+            now: The evaluation time of all queries, Unix seconds.
             departures: Terminating and deleted pods. It is awaited after the queries, so both can run concurrently.
 
         Returns:
-            By uid.
+            Observations by UID.
         """
         groups, observations = self._grouped(requests, now)
         self.last_tick_queries = {}
@@ -139,17 +139,17 @@ class Collector:
     async def history(
         self, requests: Sequence[SignalRequest], now: float, seconds: int = 600, step_seconds: int = 15
     ) -> Mapping[str, tuple[Observation, ...]]:
-        """What was observed before, out of Prometheus, to fill the windows after a start.
+        """Read past observations from Prometheus, to refill the controller's windows after a restart.
 
         Args:
             requests: One for each object.
-            now: End, Unix seconds.
-            seconds: How far back.
-            step_seconds: Between two observations.
+            now: End of the period, Unix seconds.
+            seconds: Length of the period.
+            step_seconds: Time between two observations.
 
         Returns:
-            By uid, oldest first; empty for objects whose server does not answer. Only demand, load and memory
-            signals are in it, and only where they were fresh at that time: in a gap none. Each lookup makes it anew.
+            Observations by UID, oldest first, and none for objects whose server does not respond. They contain only the
+                demand, load and memory signals that were fresh at the time. Each lookup builds them again.
         """
         groups, unknown = self._grouped(requests, now)
         await self._learn(groups, now)
@@ -161,14 +161,14 @@ class Collector:
             past = Past(made, members, start=now - seconds, end=now, step_seconds=step_seconds)
             parts.append(past)
             deadline = self._clock() + endpoint.server.timeout_seconds * HISTORY_TIMEOUT_FACTOR
-            for query in past.queries:  # one after the other: the answers are large
+            for query in past.queries:  # Sequentially, because the responses are large.
                 left = deadline - self._clock()
                 (answer,) = await endpoint.ask([(query.promql, past.call(query))], left)
                 if not isinstance(answer, QueryError):
                     await asyncio.to_thread(past.take, query, answer)
         return ChainMap(*(dict(parts[0]), *parts[1:]))  # type: ignore[arg-type]  # it is read only
 
-    async def pods_in_flight(  # noqa: PLR0917 (the callers' order)
+    async def pods_in_flight(  # noqa: PLR0917 (the order that callers use)
         self,
         server: str,
         preset: str,
@@ -177,18 +177,20 @@ class Collector:
         now: float,
         overrides: tuple[Override, ...] = (),
     ) -> dict[str, float]:
-        """Runs in flight by pod, of pods with fresh samples only; infinite where a first run would not show yet.
+        """Return the runs in flight by pod, for pods with fresh samples.
+
+        The value is infinite for a pod whose first run would not be visible yet.
 
         Args:
-            server: Its name.
-            preset: Its name.
-            namespace: Of the object.
+            server: Name of the server.
+            preset: Name of the framework preset.
+            namespace: Namespace of the object.
             workload: Name of the Deployment.
             now: Unix seconds.
-            overrides: Those of the object's `SignalRequest`.
+            overrides: The overrides of the object's `SignalRequest`.
 
         Returns:
-            Empty when nothing is known.
+            An empty mapping if nothing is known.
         """
         request = SignalRequest("", namespace, workload, server, preset, overrides=overrides)
         groups, _ = self._grouped([request], now)
@@ -218,7 +220,7 @@ class Collector:
         return derived.work_by_pod(found, late=late)
 
     async def agent_names(self, request: SignalRequest, now: float) -> frozenset[str] | None:
-        """Names of the series of an object's pods that look like an agent's own; None when nobody can tell.
+        """Return the names of the application metrics that an object's pods export, or None if the query fails.
 
         Args:
             request: The object.
@@ -237,7 +239,7 @@ class Collector:
             return None
 
     async def close(self) -> None:
-        """End threads and connections."""
+        """Stop the threads and close the connections."""
         for endpoint in self._endpoints.values():
             endpoint.close()
 
@@ -284,7 +286,7 @@ class Collector:
         return groups
 
     def _plan(self, key: tuple[str, str, int], requests: Sequence[SignalRequest]) -> Plan:
-        """The plan of all objects seen lately: not all are due in each tick, and queries must not change with them."""
+        """Return the plan for all recently seen objects, so that queries do not depend on which objects are due."""
         name, preset, interval_seconds = key
         group = self._groups.setdefault(key, _Group())
         endpoint = self._endpoints[name]
@@ -323,20 +325,20 @@ class Collector:
     async def _query(
         self, key: tuple[str, str, int], requests: Sequence[SignalRequest], now: float, spent: float
     ) -> Tick:
-        """Ask for the objects of one group, in what is left of the tick's time after `spent` seconds."""
+        """Send the queries of one group, within the timeout that is left after `spent` seconds."""
         made = self._plan(key, requests)
         endpoint = self._endpoints[key[0]]
         slow = self._groups[key].slow
         clock = self._clock()
-        # Only the namespaces of objects that are due are asked for; what has none of them is not asked at all.
+        # Only the namespaces of due objects are queried. A query without any such namespace is skipped.
         namespaces = made.namespaces(requests)
         probe, *others = [(query, namespaces[query.scope]) for query in made.quick if query.scope in namespaces]
         due = slow.due(made.slow, namespaces, clock)[: made.slow_slots]
         everywhere = set[str]()
         demands = external.queries(endpoint.server, made.demand_templates, requests, endpoint.abilities)
         others += [(query, everywhere) for query in demands]
-        queries = [probe, *due, *others]  # the longest come early, so that none is left over at the end
-        # Back-off knows a query by its text without namespaces, since those change from tick to tick.
+        queries = [probe, *due, *others]  # Slow queries start early, so that none runs alone at the end.
+        # Backoff identifies a query by its text without namespaces, which change between passes.
         answers = await endpoint.ask(
             [
                 (query.name or query.promql, instant(made.dialect.narrowed(query.promql, only), now))

@@ -1,4 +1,4 @@
-"""Memory and CPU are those of the agent's container. The kubelet has a series for each container of a pod. Pure."""
+"""Selects the memory and CPU series of the agent's container. The kubelet has a series for every container of a pod."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from agentscaler.signals.promql import OBJECT, Dialect, as_label, one_of
 from agentscaler.signals.servers import Server
 
 ANY: Final = ("container", "~.+")
-"""The matcher that leaves out what is measured of a whole pod."""
+"""The matcher that excludes the series for a whole pod."""
 MEASURED_PODS: Final = "memoryPods"
-"""Row of the number of pods whose memory is known."""
+"""Row with the number of pods whose memory is known."""
 NEWEST: Final = "memoryNewest"
-"""Row of the time of the newest sample of memory."""
+"""Row with the time of the newest memory sample."""
 MOST_NAMES: Final = 20
-"""Where the agents' containers have more names than that, the series of all containers are asked for."""
+"""If the agent containers have more distinct names than this, all containers are queried."""
 _LABELS: Final = ("exported_container", "container")
-"""A scrape that sets labels of its own renames those of the series."""
+"""Prometheus renames a series' own label to `exported_*` if the scrape configuration sets the same label."""
 
 
 def labels_of(metrics: Iterable[Metric]) -> str:
-    """What to keep of the series of some metrics, so that `container_of` can tell the containers apart.
+    """Return the labels that an aggregation must keep so that `container_of` can identify the container.
 
-    Nothing where the series are of the process itself, or where a matcher says which container is meant.
+    There are none for process metrics, or if a matcher already selects the container.
     """
     return ",".join(_LABELS) if any(map(_tells_containers, metrics)) else ""
 
 
 def container_of(labels: Mapping[str, str]) -> str:
-    """The container that a row is of; empty where it is of the pod's process."""
+    """Return the container that a result belongs to, or "" for a process metric."""
     return labels.get("exported_container") or labels.get("container", "")
 
 
@@ -42,18 +42,21 @@ def _tells_containers(metric: Metric) -> bool:
 
 
 def names_of(server: Server, containers: Iterable[str]) -> tuple[str, ...]:
-    """The names that queries may be narrowed to, so that other containers cost nothing; empty where they may not.
+    """Return the container names to which queries can be restricted, or nothing if they cannot be restricted.
 
     Args:
-        server: One whose pods have an `exported_` label may have containers with such a label as well.
-        containers: Those of the agents; one that is not known yet has an empty name.
+        server: If its pod label starts with `exported_`, the container label may have been renamed too.
+        containers: Names of the agent containers. A name that is not known yet is empty.
     """
     names = tuple(sorted(set(containers)))
     return names if all(names) and len(names) <= MOST_NAMES and not server.pod_label.startswith("exported_") else ()
 
 
 def _containers_first(metrics: Iterable[Metric]) -> Iterator[Metric]:
-    """A user's own metric without a word on containers holds whole pods as well: they count where nothing else does."""
+    """Yield each metric, preceded by its per-container form if it has no container matcher.
+
+    Without a matcher, an override also selects whole pods. Those count only if no container series exists.
+    """
     for metric in metrics:
         if _tells_containers(metric) and not any(label in _LABELS for label, _ in metric.matchers):
             yield replace(metric, matchers=(*metric.matchers, ANY))
@@ -61,7 +64,7 @@ def _containers_first(metrics: Iterable[Metric]) -> Iterator[Metric]:
 
 
 def narrowed(metric: Metric, names: tuple[str, ...]) -> Metric:
-    """A metric of all containers, of those with some names only."""
+    """Restrict a metric that selects all containers to the containers with these names."""
     if not names or ANY not in metric.matchers:
         return metric
     only = ("container", f"~{one_of(names)}")
@@ -71,13 +74,13 @@ def narrowed(metric: Metric, names: tuple[str, ...]) -> Metric:
 def of_pods(
     d: Dialect, metrics: Iterable[Metric], names: tuple[str, ...], read: Callable[[Metric], str], within: str
 ) -> str:
-    """Of each pod its containers, or its process where nobody measures them.
+    """Build the expression for each pod's containers, or for its process if it has no container metrics.
 
     Args:
-        d: How to write it.
-        metrics: Of a pod the first one counts that knows it.
-        names: Of `names_of`.
-        read: What is wanted of a metric.
+        d: The PromQL dialect.
+        metrics: For each pod, the first metric that has a series counts.
+        names: The result of `names_of`.
+        read: Builds the expression for one metric.
         within: Aggregation over the series of one container.
     """
     vectors = [
@@ -89,11 +92,11 @@ def of_pods(
 
 
 def joined(agents: Mapping[str, float], processes: Mapping[str, float]) -> dict[str, float]:
-    """One set of rows for all pods of an object.
+    """Merge two sets of rows into one for all pods of an object.
 
     Args:
-        agents: Of the pods whose containers are measured, the rows of the agent's container.
-        processes: Of the other pods.
+        agents: Rows of the agent's container, from the pods that have container metrics.
+        processes: Rows from the other pods.
     """
     result = {**processes, **agents}
     for row, value in agents.items():
@@ -105,6 +108,6 @@ def joined(agents: Mapping[str, float], processes: Mapping[str, float]) -> dict[
         elif row == S.MEMORY_MEAN_BYTES:
             here, there = agents.get(MEASURED_PODS, 1.0), processes.get(MEASURED_PODS, 1.0)
             result[row] = (value * here + other * there) / (here + there)
-        else:  # CPU, and how many pods are measured
+        else:  # CPU and the number of measured pods
             result[row] = value + other
     return result

@@ -1,4 +1,4 @@
-"""The secrets of a server: files that rotate, may be missing, and whose content is told to nobody but the server."""
+"""Server credentials. They are files that may rotate or be missing, and their content never appears in a message."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from agentscaler.signals.errors import NotConfigured
 from agentscaler.signals.servers import Server
 
 Version = tuple[tuple[int, int, int], ...]
-"""Changes when one of the files does."""
+"""Changes whenever one of the files changes."""
 
 
 def lacking(server: Server) -> str:
-    """What the administrator has to set before the server can be asked, for a condition; empty when nothing is."""
+    """Describe the setting that must be fixed before the server can be queried. Return "" if there is none."""
     if not server.url:
         return f"prometheus.{server.name}.url is not set; set it to http://host:port"
     for field, path, read in _files(server):
@@ -29,10 +29,10 @@ def lacking(server: Server) -> str:
 
 
 def tls_version(server: Server) -> Version:
-    """Of the files that are read only when a connection is made.
+    """Return the version of the TLS files, which are read only when a connection is opened.
 
     Raises:
-        NotConfigured: One of them is missing.
+        NotConfigured: A file is missing.
     """
     files = (server.ca_file, server.cert_file, server.key_file)
     try:
@@ -43,16 +43,16 @@ def tls_version(server: Server) -> Version:
 
 
 class Credentials(AuthBase):
-    """Reads the files for each request."""
+    """Authenticates requests. The files are read again for each request."""
 
     def __init__(self, server: Server) -> None:
         self._server = server
 
     def __call__(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
-        """The request with everything that the server wants to see.
+        """Add the configured headers and credentials to a request.
 
         Raises:
-            NotConfigured: A file is missing or holds nothing that can be sent.
+            NotConfigured: A file is missing, or its content cannot be sent.
         """
         server = self._server
         for name, path in server.header_files:
@@ -61,13 +61,13 @@ class Credentials(AuthBase):
             request.headers["Authorization"] = f"Bearer {_header(server.bearer_token_file)}"
         elif server.password_file:
             user = _line(server.username_file) if server.username_file else server.username or ""
-            # As bytes: requests would take text for Latin-1.
+            # Pass bytes, because requests would encode text as Latin-1.
             HTTPBasicAuth(user.encode(), _line(server.password_file).encode())(request)
         return request
 
 
 def _files(server: Server) -> Iterator[tuple[str, str | None, Callable[[str], object]]]:
-    """Each file that is read, with how it is read."""
+    """Yield the field name, the path and the reader of each credential file."""
     yield "bearerTokenFile", server.bearer_token_file, _header
     yield "usernameFile", server.username_file, _line
     yield "passwordFile", server.password_file, _line
@@ -91,7 +91,7 @@ def _line(path: str) -> str:
         remedy = "add the Secret or its key, or correct the path"
         raise NotConfigured(f"file {path} cannot be read ({error.strerror}); {remedy}") from error
     except UnicodeDecodeError:
-        # Without its cause: that one carries the content.
+        # The cause is dropped because it contains the file's content.
         raise NotConfigured(f"file {path} is not UTF-8 text; it must contain the plain value") from None
     if not text:
         raise NotConfigured(f"file {path} is empty; add the value to the Secret")

@@ -1,7 +1,8 @@
-"""Running work of agents that have no gauge of it, out of what has ended. Pure.
+"""Derives concurrency from completed runs, for agents without an in-flight gauge.
 
-By Little's law the mean number of runs in flight is the rate of runs times their mean duration. A run counts when it
-has ended: the value rises late, and a fall may be long runs that still go on, so the core believes one late.
+By Little's law, the mean number of runs in flight is the completion rate times the mean duration. A run counts only
+after it has ended. The value therefore rises late, and a drop may hide long runs that are still in progress, so the
+core delays scale-in.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ _KNOWN: Final = {Health.FRESH, Health.PARTIAL}
 
 
 def derive(signals: dict[SignalName, Signal], readings: Mapping[SignalName, Reading]) -> None:
-    """Running work where no gauge tells it.
+    """Fill in the runs in flight if no gauge reports them.
 
-    Whose running work is not the preset's gauge has no queue either, unless there is a series of one: a queue that does
-    not exist is not an unknown one.
+    If they do not come from the preset's gauge and there is no queue series, the agent is assumed to have no queue. The
+    queue signals are then removed, so that they do not count as unknown.
     """
     foreign = readings[SignalName.IN_FLIGHT].scope == 1
     if signals[SignalName.IN_FLIGHT].health is Health.EMPTY and (work := running_work(signals)) is not None:
@@ -35,7 +36,10 @@ def derive(signals: dict[SignalName, Signal], readings: Mapping[SignalName, Read
 
 
 def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:
-    """Runs in flight over the shortest window that holds a mean run; None where durations or rates are not known."""
+    """Estimate the runs in flight over the shortest window that covers a mean run.
+
+    Return None if the duration or the rate is unknown.
+    """
     took = signals.get(SignalName.SERVICE_TIME)
     if took is not None and took.health is Health.IDLE:
         return Signal(0.0, Health.FRESH, took.observed_at, "derived: no run ended in the last 600 s", derived=True)
@@ -51,17 +55,17 @@ def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:
 
 
 def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict[str, float]:
-    """Runs in flight of each pod: by the gauge, else by those that have ended. Who is absent is not known.
+    """Return the runs in flight of each pod, from its gauge or else from completed runs. Unknown pods are omitted.
 
     Args:
-        found: Rows of `templates.work_by_pod`, by pod.
-        late: Whether the gauge comes with a pod's first run.
+        found: The rows of `templates.work_by_pod`, by pod.
+        late: Whether the gauge appears only with a pod's first run.
     """
     gauge, ended = (found.get(name, {}) for name in (SignalName.IN_FLIGHT, SignalName.SERVICE_TIME))
     known = {**ended, **gauge}
     if gauge and not late:
-        return known  # who answers without a gauge that others have is no idle pod
-    # Without a gauge a first run shows when it has ended: these pods leave after all others.
+        return known  # A pod that lacks a gauge that other pods have is unknown, not idle.
+    # Without a gauge, a first run is visible only after it has ended, so these pods are removed last.
     first = 0.0 if gauge else inf
     silent = {pod: first for pod, answers in found.get(ANSWERING, {}).items() if answers and known}
     return {**silent, **known}

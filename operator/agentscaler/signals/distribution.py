@@ -1,4 +1,4 @@
-"""The distribution of run durations, out of classic bucket rows or a native histogram."""
+"""Parses the distribution of run durations from classic bucket rows or a native histogram."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from agentscaler.signals.promql import OBJECT, SIGNAL
 ROW: Final = BUCKETS
 
 Shares = tuple[tuple[float, float], ...]
-"""(upper bound in the metric's unit, share of observations at or below it), rising."""
+"""Pairs of an upper bound, in the metric's unit, and the share of observations at or below it, in ascending order."""
 
 
 def parse(result: Iterable[Any], namespace_label: str) -> dict[tuple[str, str], Shares]:
-    """The shares of every object in an answer; objects without observations are left out.
+    """Return the distribution of every object in a response. Objects without observations are omitted.
 
     Args:
         result: Rows of an instant query.
@@ -52,7 +52,7 @@ def _of_native(histogram: Any) -> Shares:
     shares: list[tuple[float, float]] = []
     below = 0.0
     for _, left, right, count in histogram.get("buckets", ()):
-        if float(left) > (shares[-1][0] if shares else 0.0):  # empty buckets are left out of the answer
+        if float(left) > (shares[-1][0] if shares else 0.0):  # The response omits empty buckets.
             shares.append((float(left), min(1.0, below / total)))
         below += float(count)
         if isfinite(float(right)):

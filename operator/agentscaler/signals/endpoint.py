@@ -1,4 +1,4 @@
-"""One server as the collector sees it: bounded threads, one deadline for all queries, and back-off."""
+"""Sends queries to one server, with a bounded thread pool, a shared deadline and backoff."""
 
 from __future__ import annotations
 
@@ -18,31 +18,31 @@ from agentscaler.signals.promql import NEEDS_QUOTES, is_classic
 from agentscaler.signals.servers import Server
 
 THREADS: Final = 4
-"""Concurrent queries to one server, whose own limit is 20 for all its users."""
+"""Concurrent queries per server. Prometheus' default limit is 20 for all of its clients together."""
 FIRST_PAUSE_SECONDS: Final = 1.0
 LONGEST_PAUSE_SECONDS: Final = 15.0
 LONGEST_ASKED_PAUSE_SECONDS: Final = 30.0
-"""The most that a Retry-After is followed."""
+"""The longest Retry-After that is honored."""
 LEAST_TIMEOUT_SECONDS: Final = 0.05
 LEARN_SECONDS: Final = 60.0
-"""Pace of the question what the server can do: another one may stand behind its address by now."""
+"""Time between two capability detections. The server behind an address may be replaced."""
 
 Call = Callable[[PrometheusClient, float], Answer]
-"""Asks with a time-out in seconds."""
+"""Sends one query with a timeout in seconds."""
 
 _logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
 class Backoff:
-    """Pauses that double from failure to failure."""
+    """Exponential backoff after failures."""
 
     error: QueryError
     until: float
     pause_seconds: float = FIRST_PAUSE_SECONDS
 
     def failed_again(self, error: QueryError, now: float) -> None:
-        """Wait twice as long as before, or as long as the server asks for."""
+        """Double the pause, or use the server's Retry-After."""
         self.pause_seconds = min(2 * self.pause_seconds, LONGEST_PAUSE_SECONDS)
         self.error = error
         asked = error.retry_after_seconds
@@ -51,26 +51,26 @@ class Backoff:
 
 @dataclass(slots=True)
 class Usage:
-    """What queries for signals cost so far, for telemetry."""
+    """The cumulative cost of queries, for telemetry."""
 
     queries: int = 0
     failures: int = 0
     seconds: float = 0.0
-    """Summed over queries, also over concurrent ones."""
+    """The sum over all queries, including concurrent ones."""
 
 
 class Endpoint:
     """Sends queries to one server.
 
-    While the server fails as a whole, only the first query of a batch is sent, when its pause is over; if it
-    succeeds the others follow at once. A query that fails alone has a pause of its own.
+    While the whole server is failing, only the first query of a batch is sent, as a probe after each pause. If it
+    succeeds, the others follow at once. A query that fails on its own has its own backoff.
 
     Args:
         server: The server.
         clock: Monotonic seconds.
 
     Attributes:
-        abilities: What the server can do, as far as `learn` has found out.
+        abilities: The capabilities of the server, as far as `learn` has detected them.
     """
 
     def __init__(self, server: Server, clock: Callable[[], float]) -> None:
@@ -87,7 +87,7 @@ class Endpoint:
         self._learn_at = float("-inf")
 
     def lacking(self) -> str:
-        """What has to be set before the server can be asked; empty when nothing is."""
+        """Describe the setting that must be fixed before the server can be queried. Return "" if there is none."""
         return lacking(self.server) or self._unquotable()
 
     @property
@@ -96,16 +96,16 @@ class Endpoint:
         return self._down is None and not self.lacking()
 
     async def learn(self, at: float) -> None:
-        """Find out what the server can do, where that is due. What it does not tell stays as it was.
+        """Detect the server's capabilities if that is due. A failure keeps the previous result.
 
         Args:
-            at: Unix seconds, now.
+            at: The current time, Unix seconds.
         """
         now = self._clock()
         if now < self._learn_at or self._down is not None or lacking(self.server):
             return
         self._learn_at = now + LEARN_SECONDS
-        limit = self.server.timeout_seconds / 2  # the other half is left for the tick
+        limit = self.server.timeout_seconds / 2  # The other half is reserved for the pass.
         loop = asyncio.get_running_loop()
         try:
             found = await loop.run_in_executor(self._threads, lambda: abilities.find(self._client(), at, limit))
@@ -118,11 +118,11 @@ class Endpoint:
     async def ask(
         self, calls: Sequence[tuple[str, Call]], timeout_seconds: float | None = None
     ) -> list[Answer | QueryError]:
-        """Send a batch; results in the same order.
+        """Send a batch of queries and return the results in the same order.
 
         Args:
-            calls: (text of the query, how to ask it).
-            timeout_seconds: For the whole batch; the server's own by default.
+            calls: Pairs of the key that backoff uses for a query, and the call that sends it.
+            timeout_seconds: Limit for the whole batch. The default is the server's timeout.
         """
         if self._is_lacking():
             return [NotConfigured(self._lacking)] * len(calls)
@@ -159,7 +159,7 @@ class Endpoint:
                 of_server = errors[0]
             if of_server is not None:
                 self._went_down(of_server, now)
-                return [of_server] * len(calls)  # one cause, said once
+                return [of_server] * len(calls)  # The same error for all, so that it is reported once.
         for text, answer in asked:
             if isinstance(answer, Answer):
                 self._failing.pop(text, None)
@@ -194,7 +194,7 @@ class Endpoint:
             self.usage.seconds += self._clock() - began
 
     def _client(self) -> PrometheusClient:
-        """That of this thread."""
+        """Return the client of the current thread."""
         client: PrometheusClient | None = getattr(self._local, "client", None)
         if client is None:
             client = self._local.client = PrometheusClient(self.server)
@@ -202,7 +202,7 @@ class Endpoint:
         return client
 
     def _unquotable(self) -> str:
-        """Which label of the server's configuration the server itself cannot read."""
+        """Describe a configured label name that the server cannot parse. Return "" if there is none."""
         unusual = [label for label in self.server.labels if not is_classic(label)]
         if not unusual or self.abilities.quoted_names:
             return ""
@@ -213,7 +213,7 @@ class Endpoint:
         return failing is not None and now < failing.until
 
     def _is_lacking(self) -> bool:
-        """Whether something has to be set before the server can be asked; a change of it is logged."""
+        """Return whether the configuration is incomplete, and log each change."""
         problem = self.lacking()
         if problem and problem != self._lacking:
             _logger.error("Prometheus server %s cannot be queried: %s", self.server.name, problem)
@@ -234,13 +234,13 @@ class Endpoint:
         _logger.info("Prometheus server %s has recovered.", self.server.name)
 
     def _forget(self, now: float) -> None:
-        """Drop the pauses of queries that nobody has asked for some minutes."""
+        """Drop the backoff state of queries that have not been sent for several minutes."""
         long_ago = now - 10 * LONGEST_ASKED_PAUSE_SECONDS
         for text in [text for text, failing in self._failing.items() if failing.until < long_ago]:
             del self._failing[text]
 
     def close(self) -> None:
-        """End the threads and connections; running queries end by their time-out."""
+        """Stop the threads and close the connections. Running queries end at their timeout."""
         self._threads.shutdown(wait=False, cancel_futures=True)
         for client in self._clients:
             client.close()

@@ -1,4 +1,4 @@
-"""Why a query has no answer. Messages name no number that changes from tick to tick: they stand in conditions."""
+"""Query errors. Their messages appear in conditions, so they contain no number that changes between passes."""
 
 from __future__ import annotations
 
@@ -10,28 +10,28 @@ class QueryError(Exception):
 
     reason = Reason.QUERY_FAILED
     of_server = True
-    """Whether all other queries to the server fail for the same cause."""
+    """Whether all other queries to the server fail for the same reason."""
     retry_after_seconds: float | None = None
 
 
 class Unreachable(QueryError):  # noqa: N818 (the names say what happened, as in httpx)
-    """No connection, or it broke: refused, reset, TLS, name resolution."""
+    """The connection failed or broke: refused, reset, TLS or name resolution."""
 
 
 class NotConfigured(QueryError):  # noqa: N818 (see Unreachable)
-    """Not asked: the administrator has not said how, or a file of the server is missing. No secret is in the text."""
+    """The query was not sent because a setting or a credential file is missing. The message contains no secret."""
 
     reason = Reason.SERVER_NOT_CONFIGURED
 
 
 class TimedOut(QueryError):  # noqa: N818 (see Unreachable)
-    """No whole answer in time; one query may be too heavy where others are not."""
+    """No complete response arrived in time. One query may be too expensive while others succeed."""
 
     of_server = False
 
 
 class Refused(QueryError):  # noqa: N818 (see Unreachable)
-    """A 4xx other than 429: Prometheus understood and says no. `status` is the HTTP status."""
+    """Prometheus rejected the query with a 4xx status other than 429, which is stored in `status`."""
 
     reason = Reason.QUERY_REFUSED
 
@@ -42,13 +42,13 @@ class Refused(QueryError):  # noqa: N818 (see Unreachable)
 
 
 class ServerError(QueryError):
-    """A 5xx."""
+    """The server responded with a 5xx status."""
 
     of_server = False
 
 
 class Throttled(QueryError):  # noqa: N818 (see Unreachable)
-    """A 429; `retry_after_seconds` where the server says it."""
+    """The server responded with 429. `retry_after_seconds` is set if it sent Retry-After."""
 
     def __init__(self, message: str, retry_after_seconds: float | None) -> None:
         super().__init__(message)
@@ -56,39 +56,39 @@ class Throttled(QueryError):  # noqa: N818 (see Unreachable)
 
 
 class Garbage(QueryError):  # noqa: N818 (see Unreachable)
-    """Status 200, but not the answer of a Prometheus."""
+    """The response is not a valid Prometheus API response."""
 
     of_server = False
 
 
 class TooLarge(QueryError):  # noqa: N818 (see Unreachable)
-    """The answer exceeds the server's `max_response_bytes`."""
+    """The response exceeds the server's `max_response_bytes`."""
 
     of_server = False
 
 
 class TooManyQueries(QueryError):  # noqa: N818 (see Unreachable)
-    """Not asked: the queries of all objects together exceed what one tick may send."""
+    """The query was not sent because the pass would exceed its query budget."""
 
     reason = Reason.TOO_MANY_QUERIES
     of_server = False
 
 
 class InvalidOverride(QueryError):  # noqa: N818 (see Unreachable)
-    """Not asked: an override is no selector of series, or of the wrong kind."""
+    """The query was not sent because an override is not a valid selector or has the wrong kind."""
 
     reason = Reason.QUERY_REFUSED
     of_server = False
 
 
 class InvalidDemand(QueryError):  # noqa: N818 (see Unreachable)
-    """Not asked: there is no demand template of that name, or the parameters do not fit it."""
+    """The query was not sent because the demand template does not exist or the parameters do not match it."""
 
     reason = Reason.QUERY_REFUSED
     of_server = False
 
 
 class UnknownServer(QueryError):  # noqa: N818 (see Unreachable)
-    """Not asked: the object names a server that the administrator did not configure."""
+    """The query was not sent because the object names a server that is not configured."""
 
     reason = Reason.UNKNOWN_PROMETHEUS

@@ -1,7 +1,7 @@
-"""Demand that stands elsewhere than in the agent, a broker's backlog for one: the administrator's own PromQL.
+"""Queries for external demand, such as a broker's backlog, from the administrator's PromQL templates.
 
-What a tenant writes into the parameters of a template is quoted, and in a regular expression taken literally: it can
-choose a value, and never change the query.
+Parameter values from a tenant are quoted, and escaped inside regular expressions. They can select a value but never
+change the structure of the query.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from agentscaler.signals.servers import Server
 NAMESPACE: Final = "namespace"
 NAME: Final = "name"
 RESERVED: Final = frozenset({NAMESPACE, NAME})
-"""Placeholders that the operator fills in by itself: namespace of the object, name of its Deployment."""
+"""Placeholders that the operator fills in: the object's namespace and the name of its Deployment."""
 
 
 def render(promql: str, values: Mapping[str, str]) -> str:
-    """The template with the values in their places; each placeholder has one."""
+    """Substitute values into a template. Every placeholder must have one."""
     return "".join(part.text if not part.parameter else _literal(part, values) for part in parse(promql))
 
 
@@ -35,10 +35,10 @@ def _literal(part: Part, values: Mapping[str, str]) -> str:
 
 
 def expression(server: Server, request: SignalRequest) -> str:
-    """What is asked for one object: one number, whatever labels the template leaves.
+    """Build the expression for one object. It yields one number, whatever labels the template leaves.
 
     Raises:
-        InvalidDemand: There is no such template, or the parameters do not fit.
+        InvalidDemand: The template does not exist, or the parameters do not match it.
     """
     template, given = request.external_template, dict(request.external_parameters)
     promql = dict(server.demand_templates).get(template)
@@ -60,7 +60,7 @@ def expression(server: Server, request: SignalRequest) -> str:
 
 
 def row(template: str) -> str:
-    """Row of the results of one template: each fails by itself."""
+    """Return the row name of a template. Each template has its own, so that it fails independently."""
     return f"{SignalName.EXTERNAL_DEMAND.value}:{template}"
 
 
@@ -70,13 +70,13 @@ def queries(
     requests: Sequence[SignalRequest],
     abilities: Abilities = ALL,
 ) -> list[Query]:
-    """One query for each template that some of these objects use; several where the server takes no long ones.
+    """Build one query for each template in use, or several if the server limits the query length.
 
     Args:
-        server: Whose templates they are.
-        templates: Those that are admitted.
-        requests: The objects of a tick.
-        abilities: What the server can do.
+        server: The server that defines the templates.
+        templates: The templates that fit into the query budget.
+        requests: The objects of the pass.
+        abilities: The capabilities of the server.
     """
     found: dict[str, dict[tuple[str, str], str]] = {}
     for request in requests:
@@ -85,7 +85,7 @@ def queries(
         try:
             text = tagged(row(request.external_template), expression(server, request))
         except QueryError:
-            continue  # its own signal says so
+            continue  # The object's own signal reports the error.
         found.setdefault(request.external_template, {})[request.namespace, request.workload] = text
     return [
         Query(0, frozenset({row(template)}), union(part), name=f"{row(template)}{number or ''}")
@@ -108,7 +108,7 @@ def _parts(texts: Iterable[str], abilities: Abilities) -> Iterator[list[str]]:
 
 
 def refusal(server: Server, templates: Sequence[str], request: SignalRequest) -> QueryError | None:
-    """Why the external demand of an object is not asked for; None when it is."""
+    """Return the reason why an object's external demand is not queried, or None if it is."""
     try:
         expression(server, request)
     except QueryError as error:

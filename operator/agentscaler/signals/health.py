@@ -1,4 +1,4 @@
-"""From the rows of one object to its signals: what can be trusted, what cannot, and why."""
+"""Turns the query results of one object into signals, each with a health and an explanation."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from agentscaler.signals.request import FIELDS
 from agentscaler.signals.templates import COPIES, JOBS
 
 ENOUGH: Final = 100
-"""Observations below which a quantile's detail tells their number."""
+"""Below this number of observations, a quantile's detail states the number."""
 TOLERANCE: Final = 1e-9
 WIDE: Final = 2.5
-"""A bucket whose bounds are further apart, upper to lower, is too wide to judge an objective inside it."""
+"""A bucket whose upper bound exceeds its lower bound by more than this factor is too wide to evaluate an objective."""
 SCRAPES_FAIL: Final = "scrapes of some pods have started to fail"
 TERMINATING: Final = "terminating pods can no longer be scraped"
 """Such pods may still have runs, so the signals are Partial and prevent scale-in. It is not reported as a problem."""
@@ -48,7 +48,7 @@ _TOO_SPARSE: Final = "Prometheus has samples of the pods, but returns no value f
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Ages in seconds from which samples are not believed."""
+    """Sample ages, in seconds, beyond which a signal is stale."""
 
     stale_after: float
     memory_stale_after: float
@@ -56,9 +56,9 @@ class Limits:
 
 @dataclass(slots=True)
 class View:
-    """The rows of one object, and how fresh their sources are.
+    """The rows of one object and the freshness of their sources.
 
-    A row's scope is 0 for the preset's metrics and 1 for the object's own overrides.
+    Pairs are indexed by scope: 0 for the preset's metrics and 1 for the object's overrides.
     """
 
     now: float
@@ -66,19 +66,19 @@ class View:
     rows: tuple[Mapping[str, float], Mapping[str, float]]
     slow: tuple[Mapping[str, float], Mapping[str, float]]
     blind: tuple[str, str]
-    """Why the freshness of a scope is not known (its query failed), or the empty string."""
+    """For each scope, why its freshness is unknown (the query failed), or ""."""
     has_freshness: bool
-    """Whether the preset has a metric whose age can be told."""
+    """Whether the preset has a metric whose sample age can be queried."""
     latency_bounds: tuple[float, ...] = ()
-    """Upper bounds of the buckets that the latency is made of, rising; empty when not known."""
+    """Upper bounds of the latency histogram's buckets, in ascending order. Empty if unknown."""
     refused: QueryError | None = None
-    """Why the object's own metrics are not asked for at all."""
+    """Why the object's overrides were not queried at all."""
     missing_pods: str = ""
     """`SCRAPES_FAIL`, `TERMINATING`, or empty if every pod that had been scraped and still exists is scraped."""
     _states: dict[str, tuple[Health | None, str, float | None]] = field(default_factory=dict)
 
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
-        """What is wrong with a source (None: nothing), why, and the time of its newest sample."""
+        """Return a source's health (None if it is in order), the explanation, and the time of its newest sample."""
         if source not in self._states:
             self._states[source] = self._of_memory() if source == "memory" else self._judge(source)
         return self._states[source]
@@ -121,10 +121,10 @@ class View:
 
 
 def read(view: View, readings: tuple[Reading, ...]) -> tuple[dict[SignalName, Signal], list[tuple[str, str]]]:
-    """All signals of one object.
+    """Read all signals of one object.
 
     Returns:
-        The signals, and problems as (reason, message); messages stay the same while the cause does.
+        The signals, and the problems as pairs of reason and message. A message is stable while its cause persists.
     """
     signals: dict[SignalName, Signal] = {}
     problems: list[tuple[str, str]] = []
@@ -132,7 +132,7 @@ def read(view: View, readings: tuple[Reading, ...]) -> tuple[dict[SignalName, Si
     preset, fresh = view.rows[0], Health.FRESH
     for reading in readings:
         value = preset.get(reading.row) if reading.simple and wrong is None else None
-        if value is not None and 0 <= value <= reading.most:  # almost all signals of almost all objects; not NaN
+        if value is not None and 0 <= value <= reading.most:  # Fast path for most signals. NaN fails it.
             signals[reading.signal] = Signal(value, fresh, observed_at, reading.note)
         else:
             signals[reading.signal] = _read(view, reading, problems)
@@ -149,7 +149,7 @@ def observe(
     unavailable: Mapping[str, str],
     interval_advice: str,
 ) -> Observation:
-    """The observation of one object with everything that makes its signals untrusted."""
+    """Build the observation of one object, including every problem that makes a signal untrustworthy."""
     signals, problems = read(view, readings)
     derive(signals, {reading.signal: reading for reading in readings})
     if view.refused is not None:
@@ -210,7 +210,7 @@ def _duplicates(view: View, server: str) -> list[tuple[str, str]]:
 
 
 def _has_no_rows(view: View, reading: Reading) -> bool:
-    """Whether the preset's metric is not even counted: then the preset knows best why its signal lacks."""
+    """Return whether the preset's metric has no series at all, in which case the preset's explanation applies."""
     return reading.scope == 0 and all(row not in view.rows[scope] for scope, row in reading.count_rows[:1])
 
 
@@ -236,7 +236,7 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
     health, detail, observed_at = _source_state(view, reading)
     if value < -TOLERANCE or value > reading.most + TOLERANCE:
         return Signal(None, Health.INVALID, observed_at, f"{value:g} is out of range")
-    value = max(value, 0.0)  # what rounding left below zero: the core takes roots
+    value = max(value, 0.0)  # Rounding can leave a value below zero, and the core takes square roots.
     if reading.partial and health is not Health.STALE:
         health, detail = Health.PARTIAL, reading.partial
     if health is None:
@@ -263,7 +263,7 @@ def _source_state(view: View, reading: Reading) -> tuple[Health | None, str, flo
 
 
 def _without_value(view: View, reading: Reading, value: float | None) -> Signal:
-    """No number: nothing to measure, nothing known, or nonsense."""
+    """Classify a signal without a finite value as idle, unknown or invalid."""
     health, detail, observed_at = _source_state(view, reading)
     idle, why = _is_idle(view, reading)
     if idle:
@@ -284,7 +284,7 @@ def _without_value(view: View, reading: Reading, value: float | None) -> Signal:
 
 
 def _is_idle(view: View, reading: Reading) -> tuple[bool, str]:
-    """Whether the lack of a value means that there was nothing to measure; else why not, where that is known."""
+    """Return whether a missing value means that there was no traffic and, if it does not, the reason if known."""
     if not reading.count_rows:
         return False, ""
     for scope, row in reading.count_rows:
@@ -328,9 +328,9 @@ def _judge_quantile(view: View, reading: Reading, value: float, problems: list[t
 def _judge_bucket(
     view: View, reading: Reading, value: float, problems: list[tuple[str, str]]
 ) -> tuple[Health, str] | None:
-    """What is wrong with a quantile because the objective lies inside a wide bucket; None: nothing.
+    """Check whether the objective falls inside a wide bucket. Return None if the quantile is usable.
 
-    Within a bucket a quantile is a guess along a straight line. Against a bound of a bucket it is exact.
+    Within a bucket, a quantile is a linear interpolation. Comparing it with a bucket's bound is exact.
     """
     target = reading.target
     above = next((bound for bound in view.latency_bounds if target is not None and bound >= target), None)

@@ -1,4 +1,4 @@
-"""The last minutes of every object by range queries: Prometheus is the memory that survives a restart."""
+"""Reads the recent past of every object with range queries, so that the controller's windows survive a restart."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ from agentscaler.signals.templates import Wanted
 from agentscaler.signals.tick import MALFORMED
 
 ROWS_IN_QUERY: Final = 3
-"""Few, since an answer holds a point for each step of each object."""
+"""Kept small, because a response has a point for every step of every object."""
 _PAST: Final = tuple(name for name, source in CATALOGUE.items() if source.past)
 
 
 class Past(Mapping[str, tuple[Observation, ...]]):
-    """Observations by uid, oldest first, made when they are asked for: those of all objects at once are large.
+    """Observations by UID, oldest first. They are built on lookup, because those of all objects together are large.
 
     Args:
-        made: The plan that holds the requests.
+        made: The plan that contains the requests.
         requests: The objects.
         start: First evaluation time, Unix seconds.
-        end: Last one.
-        step_seconds: Between two.
+        end: Last evaluation time.
+        step_seconds: Time between two evaluations.
     """
 
     def __init__(
@@ -51,12 +51,12 @@ class Past(Mapping[str, tuple[Observation, ...]]):
         self.queries = self._queries()
 
     def call(self, query: Query) -> Call:
-        """How the endpoint sends one of `queries`."""
+        """Return the call that sends one of `queries`."""
         text = self._plan.dialect.narrowed(query.promql, {namespace for namespace, _ in self._keys})
         return lambda client, timeout_seconds: client.range(text, self._start, self._end, self._step, timeout_seconds)
 
     def take(self, query: Query, answer: Answer) -> None:
-        """Keep the samples of one answer. What is partial is unknown there, as in any tick."""
+        """Store the samples of one response. A partial response is ignored, so its signals stay unknown."""
         if answer.partial:
             return
         namespace = self._plan.dialect.server.namespace_label
@@ -66,7 +66,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
                 key = (labels.get(namespace, ""), labels.get(OBJECT, ""))
                 if key not in self._keys or containers.container_of(labels) not in {"", self._containers[key]}:
                     continue
-                # Some pods may be known by their containers, and others by their processes.
+                # Some pods may have container metrics and others only process metrics.
                 series = self._samples.setdefault((query.scope, key), {})
                 name, points = SignalName(labels[SIGNAL]), self._points(row["values"])
                 series[name] = _highest(series[name], points) if name in series else points
@@ -93,7 +93,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
         in_flight, begun = series.get(SignalName.IN_FLIGHT), False
         for step in range(self._steps):
             at = self._start + step * self._step
-            # A rate outlives its series by its window: it counts only where the gauge was fresh.
+            # A rate outlives its series by its window, so it counts only while the gauge was fresh.
             fresh = in_flight is None or isfinite(in_flight[step])
             values = {
                 name: Signal(points[step], Health.FRESH, at)
@@ -102,7 +102,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
             }
             if SignalName.IN_FLIGHT not in values and (work := running_work(values)) is not None:
                 values[SignalName.IN_FLIGHT] = work
-            if begun := begun or bool(values):  # a gap is told, too: the rates after it are too low
+            if begun := begun or bool(values):  # Gaps are included: the rates after a gap are too low.
                 yield Observation(at, values)
 
     def _points(self, values: Sequence[tuple[float, str]]) -> array[float]:
@@ -123,7 +123,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
 
 
 def _highest(one: array[float], other: array[float]) -> array[float]:
-    """Of two values for each step the higher one, or the one that there is."""
+    """Return the higher of two values for each step, ignoring missing values."""
     return array("d", (b if isnan(a) or b > a else a for a, b in zip(one, other, strict=True)))
 
 
@@ -138,5 +138,5 @@ def _items(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 @along
 def _single(m: Metrics, d: Dialect) -> list[Item]:
-    """What one metric carries; of gauges only what was fresh at that time, since an instant looks back for minutes."""
+    """Build the rows that come from one metric. Gauges must be fresh, because PromQL looks back for minutes."""
     return templates.single(m, d, _PAST, lambda metric: d.fresh(metric, d.server.stale_after_seconds))

@@ -1,4 +1,4 @@
-"""One row of results for each object, and how rows of metrics with other names stand in for each other."""
+"""Named result rows, and the fallback from one set of metric names to the next."""
 
 from __future__ import annotations
 
@@ -14,48 +14,48 @@ from agentscaler.signals.promql import OBJECT, Dialect, tagged
 P = ParamSpec("P")
 
 BUCKETS: Final = "buckets"
-"""Row of the distribution of run durations."""
+"""Row with the distribution of run durations."""
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One row of results for each object."""
+    """An expression that yields one result row for each object."""
 
     row: str
-    """Value of the label `signal` in the results."""
+    """Value of the `signal` label in the results."""
     fields: frozenset[str]
-    """Fields of `Metrics` that it is made of."""
+    """The fields of `Metrics` that the expression uses."""
     promql: str
     optional: frozenset[str] = frozenset()
-    """Those of them that an agent may not export."""
+    """Those fields that an agent need not export."""
 
     @property
     def needed(self) -> frozenset[str]:
-        """Fields whose samples have to be fresh."""
+        """The fields whose samples must be fresh."""
         return self.fields - self.optional
 
     @property
     def tagged(self) -> str:
-        """The expression with its row's name on it."""
+        """The expression, labeled with its row name."""
         return tagged(self.row, self.promql)
 
 
 def quantile_row(signal: S, quantile: float, window: int) -> str:
-    """Row of a quantile; of the share of late runs, by the objective in seconds."""
+    """Return the row name of a quantile. For the late ratio, `quantile` is the objective in seconds."""
     return f"{signal.value}:{quantile!r}:{window}"
 
 
 def window_row(name: str, window: int) -> str:
-    """Row of a value over a window."""
+    """Return the row name of a value over a window."""
     return f"{name}:{window}"
 
 
 def along(
     make: Callable[Concatenate[Metrics, Dialect, P], list[Item]],
 ) -> Callable[Concatenate[Metrics, Dialect, P], list[Item]]:
-    """The template for metrics with other names: an object without a row of the first ones gets that of the next.
+    """Extend a template to a preset's alternative metric names. An object without a row falls back to the next set.
 
-    Each row is asked once, whatever the number of names. Rows of two fields take both from one set of names.
+    Each row is queried once, whatever the number of sets. A row that uses two fields takes both from the same set.
     """
 
     @wraps(make)
@@ -69,7 +69,7 @@ def along(
                     items[item.row] = item
                 elif first.promql != item.promql:
                     if item.row == BUCKETS and (other.duration is None or other.duration.scale != scale):
-                        continue  # bounds of two units would be mixed
+                        continue  # Bounds in two different units would be mixed.
                     items[item.row] = _first_or(d, first, item)
         return list(items.values())
 
@@ -77,7 +77,7 @@ def along(
 
 
 def _first_or(d: Dialect, first: Item, other: Item) -> Item:
-    if first.row == BUCKETS:  # several rows for each object: all of one histogram
+    if first.row == BUCKETS:  # An object has several bucket rows, which must all come from one histogram.
         names = f"{d.server.namespace_label},{OBJECT}"
         promql = f"({first.promql} or ({other.promql} unless on ({names}) {first.promql}))"
     else:

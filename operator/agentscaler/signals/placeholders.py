@@ -1,4 +1,4 @@
-"""Demand templates: PromQL of the administrator with placeholders `${name}` inside double-quoted strings."""
+"""Parses demand templates: PromQL with `${name}` placeholders inside double-quoted strings."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ _TOKEN: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A piece of a template: PromQL as it stands, or the place of a parameter."""
+    """A piece of a template: literal PromQL or a placeholder."""
 
     text: str = ""
     parameter: str = ""
     regex: bool = False
-    """The parameter stands in a regular expression."""
+    """Whether the placeholder is inside a regular expression."""
 
 
 @lru_cache(maxsize=256)
 def parse(promql: str) -> tuple[Part, ...]:
-    """A template in its pieces.
+    """Split a template into its parts.
 
     Raises:
-        ValueError: It is no template; the text says why.
+        ValueError: The template is invalid.
     """
     if not promql.strip() or len(promql) > MOST_CHARACTERS:
         raise ValueError(f"must be a PromQL expression of at most {MOST_CHARACTERS} characters")
@@ -44,7 +44,7 @@ def parse(promql: str) -> tuple[Part, ...]:
             break
         end = token.end()
         if token["comment"] is not None:
-            parts.append(Part(" "))  # the query goes on behind it, in the same line
+            parts.append(Part(" "))  # Dropped, because the enclosing query continues on the same line.
         elif token["text"] is not None:
             parts += _string(token["text"], regex=promql[: token.start()].rstrip().endswith(("=~", "!~")))
         elif _PLACEHOLDER.search(token[0]):
@@ -68,10 +68,10 @@ def _string(text: str, *, regex: bool) -> Iterable[Part]:
 
 
 def check(name: str, promql: str) -> None:
-    """Refuse what is no template.
+    """Validate the name and the text of a template.
 
     Raises:
-        ValueError: The text says why.
+        ValueError: One of them is invalid.
     """
     if not _NAME.fullmatch(name):
         raise ValueError(f"demand template {name!r}: the name must be a DNS label (lowercase letters, digits and '-')")

@@ -1,4 +1,4 @@
-"""From the requests of many objects to at most twenty queries, whatever their number."""
+"""Combines the requests of any number of objects into at most twenty queries."""
 
 from __future__ import annotations
 
@@ -20,71 +20,71 @@ from agentscaler.signals.servers import Server
 from agentscaler.signals.templates import Wanted
 
 MOST_QUERIES: Final = 20
-"""HTTP queries in a tick for one (server, preset)."""
+"""Limit on the HTTP queries per pass for one server, preset and scrape interval."""
 MOST_QUANTILES: Final = 4
-"""Distinct quantiles of one histogram over one window."""
+"""Limit on the distinct quantiles of one histogram over one window."""
 USUAL_QUANTILES: Final = (0.99, 0.95, 0.9, 0.5)
 _ALLOWED: Final = {FIELDS[name]: kinds for kinds, names in KINDS for name in names}
-"""Field of `Metrics` -> kinds of metrics that an override may name for it."""
+"""The metric kinds that an override may have, by field of `Metrics`."""
 
 PRESET: Final = ""
-"""The source of rows that are made of the preset's metrics."""
+"""The source name of rows that use the preset's metrics."""
 
 Overrides = tuple[Override, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """One HTTP query. `scope` is 0 for the preset's metrics, else that of a set of overrides."""
+    """One HTTP query. `scope` is 0 for the preset's metrics, and otherwise identifies a set of overrides."""
 
     scope: int
     rows: frozenset[str]
     promql: str
-    """To be narrowed to the namespaces of a tick: `Dialect.narrowed`."""
+    """Not yet restricted to the namespaces of a pass. See `Dialect.narrowed`."""
     name: str = ""
-    """What back-off knows it by, where its text changes from tick to tick."""
+    """The key for backoff, if the text changes between passes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Own:
-    """A set of overrides that objects share, with what it replaces."""
+    """A set of overrides that objects share, and the rows that it replaces."""
 
     scope: int
     fields: frozenset[str]
-    """Fields of `Metrics` that are overridden."""
+    """The overridden fields of `Metrics`."""
     metrics: Metrics
     sources: Mapping[str, tuple[str, ...]]
-    """Row -> overridden fields that it is made of, and `PRESET` where it uses others besides.
+    """For each row, the overridden fields that it uses, plus `PRESET` if it also uses others.
 
-    Nothing where the overrides leave the row without a metric.
+    The entry is empty if the overrides leave the row without a metric.
     """
     error: QueryError | None = None
-    """Why it is not asked at all."""
+    """Why the overrides are not queried at all."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All queries of one (server, preset)."""
+    """All queries of one server, preset and scrape interval."""
 
     dialect: Dialect
     preset: Metrics
     quick: tuple[Query, ...]
-    """Sent each tick; the first one is cheap and serves as a probe, then come the expensive ones."""
+    """Sent in every pass. The first is cheap and serves as the probe. The expensive ones come next."""
     slow: tuple[Query, ...]
-    """Sent about once a minute, as many in one tick as fit."""
+    """Sent about once a minute, as many per pass as the budget allows."""
     own: dict[Overrides, Own]
     refused: frozenset[tuple[Overrides, str]] = field(default_factory=frozenset)
-    """(overrides, row) of quantiles beyond the most that are asked."""
+    """Pairs of overrides and row for the quantiles that exceed `MOST_QUANTILES`."""
     demand_templates: tuple[str, ...] = ()
-    """Those that are asked, one query each, made in each tick for the objects that are due."""
+    """The templates that fit into the budget. Their queries are built in each pass for the objects that are due."""
 
     @property
     def slow_slots(self) -> int:
-        """How many slow queries fit into one tick."""
+        """The number of slow queries that fit into one pass."""
         return max(1, MOST_QUERIES - len(self.quick) - len(self.demand_templates))
 
     def namespaces(self, requests: Iterable[SignalRequest]) -> dict[int, set[str]]:
-        """Where queries have to look for some of the plan's objects, by scope."""
+        """Return the namespaces to query for some of the plan's objects, by scope."""
         found: dict[int, set[str]] = {0: set()}
         for request in requests:
             found[0].add(request.namespace)
@@ -100,13 +100,13 @@ def plan(
     abilities: Abilities = ALL,
     kubelet_interval_seconds: int = 0,
 ) -> Plan:
-    """Group requests into queries. The same requests give the same plan, in any order.
+    """Group requests into queries. The result does not depend on the order of the requests.
 
     Args:
-        server: All requests are for this server,
-        metrics: and for this preset's metrics.
+        server: The server of all requests.
+        metrics: The metrics of their preset.
         requests: One for each object.
-        abilities: What the server can do.
+        abilities: The capabilities of the server.
         kubelet_interval_seconds: Scrape interval of the container metrics; 0 if it is that of the agents.
     """
     dialect = Dialect(server, abilities=abilities, kubelet_interval_seconds=kubelet_interval_seconds)
@@ -123,7 +123,7 @@ def plan(
     slow = [_query(0, templates.buckets(metrics, dialect, wanted))]
     slow += [_query(0, templates.saturation(metrics, dialect, wanted, window)) for window in _windows(wanted)]
     quick = [query for query in quick if query.rows]
-    room = MOST_QUERIES - 1 - len(quick)  # one slot is kept for the slow queries
+    room = MOST_QUERIES - 1 - len(quick)  # One slot is reserved for the slow queries.
     templates_asked = admitted(requests, room)
     room -= len(templates_asked)
     rows = [*_quick(metrics, dialect, wanted), *_slow(metrics, dialect, wanted)] if any(by_overrides) else []
@@ -143,7 +143,7 @@ def plan(
 
 
 def admitted(requests: Iterable[SignalRequest], room: int) -> tuple[str, ...]:
-    """Demand templates that are asked: one query each, the most shared ones where there is not room for all."""
+    """Return the demand templates to query, one query each. If not all fit, the most widely used ones win."""
     counts = Counter(request.external_template for request in requests if request.external_template)
     return tuple(sorted(sorted(counts, key=lambda name: (-counts[name], name))[: max(room, 0)]))
 
@@ -159,7 +159,7 @@ def _own(
     room: int,
 ) -> tuple[Own, list[Query], list[Query]]:
     fields = frozenset(override.field for override in overrides)
-    # What the overrides leave without a metric is not known; the preset's rows must not stand in for it.
+    # A row that the overrides leave without a metric is unknown. It must not fall back to the preset's row.
     sources: dict[str, tuple[str, ...]] = {item.row: () for item in rows if item.fields & fields}
     error: QueryError | None = None
     metrics = preset
@@ -212,7 +212,7 @@ def with_overrides(preset: Metrics, overrides: Overrides, dialect: Dialect) -> M
             raise InvalidOverride(f"override of {name}: kind must be {kinds}, not {metric.kind}")
         dialect.select(metric)
         changes[name] = (metric,) if name in OF_CONTAINERS else metric
-    # Missing errors read as none, so both counters must come from one source.
+    # Missing errors count as zero, so both counters must come from the same source.
     if "requests" in changes:
         for name in ("failed_requests", "successful_requests", "success_ratio"):
             changes.setdefault(name, None)
@@ -220,7 +220,7 @@ def with_overrides(preset: Metrics, overrides: Overrides, dialect: Dialect) -> M
 
 
 def _along(metrics: Metrics, changes: Mapping[str, Any]) -> Metrics:
-    """The changes, in the other names as well: what the user names is the only name."""
+    """Apply changes to a preset's alternative metric names too, so that an override has no fallback."""
     otherwise = metrics.otherwise
     return replace(metrics, **changes, otherwise=otherwise and _along(otherwise, changes))
 
@@ -252,7 +252,7 @@ def _wanted(server: Server, requests: Collection[SignalRequest]) -> tuple[Wanted
                 key=lambda pair: (pair[0] not in usual, -counter[pair], pair),
             )
             kept += ranked[:MOST_QUANTILES]
-            if signal is not S.LATE_RATIO:  # without it the share is estimated from the quantile
+            if signal is not S.LATE_RATIO:  # Without this row, the ratio is estimated from the quantile.
                 refused |= {quantile_row(signal, *pair) for pair in ranked[MOST_QUANTILES:]}
         taken[signal] = tuple(sorted(kept))
     names = containers.names_of(server, {request.container for request in requests})

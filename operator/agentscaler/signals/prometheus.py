@@ -1,4 +1,4 @@
-"""prometheus-api-client, with what it lacks: time-outs, bodies, warnings, a byte limit, and errors that say what."""
+"""A client for the Prometheus query API, with timeouts, POST bodies, warnings, a size limit and specific errors."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ CHUNK_BYTES: Final = 256 * 1024
 CONNECT_SECONDS: Final = 3.0
 MESSAGE_CHARACTERS: Final = 300
 LATE: Final = {"nocache": "1", "latency_offset": "1ms"}
-"""Has VictoriaMetrics use the newest samples, and the times that it is asked for: others would ignore it."""
+"""Makes VictoriaMetrics use the newest samples and the requested evaluation time. Other servers ignore it."""
 _ECHO = re.compile(r"error when executing query=.* \((time|start)=[^)]*\): ", re.DOTALL)
-"""VictoriaMetrics repeats the query and the time before it says what is wrong."""
+"""VictoriaMetrics repeats the query and the time before the actual error."""
 _OWN_REMARK = ("PromQL warning", "PromQL info")
-"""Remarks of the evaluation on single series, which it left out: they say nothing about the series of others."""
+"""Annotations about single series that the evaluation dropped. They say nothing about other objects' series."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The whole envelope of an answer."""
+    """A successful response, with its warnings."""
 
     result: list[Any]
     warnings: tuple[str, ...] = ()
@@ -49,7 +49,7 @@ class Answer:
 
     @property
     def partial(self) -> str:
-        """Why data is missing, or the empty string."""
+        """Why data is missing, or "" if the response is complete."""
         remarks = [warning for warning in self.warnings if not warning.startswith(_OWN_REMARK)]
         remarks += [info for info in self.infos if "partial" in info.lower() or "truncated" in info.lower()]
         if remarks:
@@ -58,15 +58,15 @@ class Answer:
 
 
 class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library is untyped in parts
-    """One server. Not for use by two threads at once.
+    """A client for one server. It is not thread-safe.
 
     Args:
-        server: Address, secrets and limits.
+        server: The address, credentials and limits.
     """
 
     def __init__(self, server: Server) -> None:
         session = requests.Session()
-        session.trust_env = False  # a proxy or .netrc of the environment must not see or replace the credentials
+        session.trust_env = False  # A proxy or .netrc from the environment must not see or replace credentials.
         session.verify = server.ca_file or True
         if server.cert_file:
             session.cert = (server.cert_file, server.key_file) if server.key_file else server.cert_file
@@ -80,27 +80,27 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
             method="POST",
         )
         self.punctual = True
-        """Whether the server evaluates at the time that it is asked for; else it is told to, with each query."""
+        """Whether the server evaluates at the requested time. If not, `LATE` is sent with each query."""
         self._server = server
         self._tls_version: Version = ()
 
     def instant(self, promql: str, at: float, timeout_seconds: float | None = None) -> Answer:
-        """Evaluate at one time.
+        """Evaluate a query at one time.
 
         Args:
             promql: The query.
             at: Evaluation time, Unix seconds.
-            timeout_seconds: For the whole call; the server's own by default.
+            timeout_seconds: Limit for the whole call. The default is the server's timeout.
 
         Raises:
-            QueryError: There is no answer; the subclass says why.
+            QueryError: The query failed. The subclass gives the cause.
         """
         return self._ask("query", {"query": promql, "time": f"{at:.3f}"}, timeout_seconds, "vector")
 
     def range(
         self, promql: str, start: float, end: float, step_seconds: int, timeout_seconds: float | None = None
     ) -> Answer:
-        """Evaluate from `start` to `end`, both Unix seconds and included; else as `instant`."""
+        """Evaluate a query from `start` to `end`, both inclusive and in Unix seconds. See `instant`."""
         form = {"query": promql, "start": f"{start:.3f}", "end": f"{end:.3f}", "step": str(step_seconds)}
         return self._ask("query_range", form, timeout_seconds, "matrix")
 
@@ -112,29 +112,29 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
         try:
             with self._session.post(
                 f"{self.url}/api/v1/{path}",
-                params=self._server.parameters,  # proxies that check a tenant read nothing but the URL
+                params=self._server.parameters,  # Proxies that check the tenant read only the URL.
                 data={**own, **form, "timeout": f"{limit_seconds * 1000:.0f}ms"},
                 headers=self.headers,
                 auth=self.auth,
                 timeout=(min(limit_seconds, CONNECT_SECONDS), limit_seconds),
-                allow_redirects=False,  # credentials go to the configured address only
+                allow_redirects=False,  # Credentials are sent only to the configured address.
                 stream=True,
             ) as response:
                 body = _read(response, self._server.max_response_bytes, deadline)
                 _check_status(response, body)
         except (requests.RequestException, HTTPError) as error:
-            # requests calls a time-out in the middle of an answer an error of the connection.
+            # requests reports a timeout in the middle of a response as a connection error.
             if isinstance(error, requests.Timeout) or isinstance(error.__context__, ReadTimeoutError):
                 raise TimedOut(f"no response within {self._server.timeout_seconds:g} s") from error
             raise Unreachable(_cause(error)) from error
         except OSError as error:  # a certificate file
             raise Unreachable(f"cannot send the query: {error.strerror or 'a certificate file is missing'}") from error
-        except ValueError:  # its text may hold the header that cannot be sent
+        except ValueError:  # The message may contain the header, which may be a secret.
             raise Unreachable("cannot send the query: a configured header or parameter is not valid") from None
         return _answer(body, result_type)
 
     def _renew(self) -> None:
-        """Make connections anew when certificates have changed: they are read with each new one only."""
+        """Close the connections if a certificate has changed, since only a new connection reads it."""
         version = tls_version(self._server)
         if version != self._tls_version:
             self._session.close()
@@ -148,7 +148,7 @@ def _read(response: requests.Response, limit_bytes: int, deadline: float) -> byt
         size += len(chunk)
         if size > limit_bytes:
             raise TooLarge(f"the response exceeds {limit_bytes} bytes; raise maxResponseBytes or watch fewer objects")
-        if time.monotonic() > deadline:  # a server that drips bytes never trips the socket's own time-out
+        if time.monotonic() > deadline:  # A slow trickle of bytes never triggers the socket's timeout.
             raise requests.ReadTimeout
         chunks.append(chunk)
     return b"".join(chunks)
@@ -180,7 +180,7 @@ def _error_text(body: bytes) -> str:
 
 
 def _plain_text(response: requests.Response, body: bytes) -> str:
-    """What a proxy says, or a server that has not got as far as the query: one line of text."""
+    """Return the first line of a plain-text error, as proxies and servers send before they parse the query."""
     if not response.headers.get("Content-Type", "").startswith("text/plain"):
         return ""
     return body.decode(errors="replace").strip().partition("\n")[0][:MESSAGE_CHARACTERS]
@@ -213,7 +213,7 @@ def _texts(value: Any) -> tuple[str, ...]:
 
 
 def _cause(error: BaseException) -> str:
-    """The innermost cause in words that stay the same: requests' own texts carry addresses of objects."""
+    """Describe the innermost cause in stable words. The messages of requests contain memory addresses."""
     seen: BaseException | None = error
     while seen is not None:
         if isinstance(seen, ssl.SSLError):

@@ -1,4 +1,4 @@
-"""PromQL by construction: selectors that hold whatever a user writes, and sums that count a pod once."""
+"""Builds PromQL: selectors that are safe for any user input, and aggregations that count each pod once."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from agentscaler.signals.errors import InvalidOverride
 from agentscaler.signals.servers import Server, rate_window
 
 MOST_NAMESPACES: Final = 100
-"""Above this many, queries are no longer narrowed by namespace."""
+"""With more namespaces than this, queries are not restricted by namespace."""
 SIGNAL: Final = "signal"
-"""Label that tells the results of one query apart."""
+"""The label that distinguishes the result rows of one query."""
 OBJECT: Final = "obj"
-"""Label that holds the name of the Deployment."""
+"""The label that holds the name of the Deployment."""
 NEEDS_QUOTES: Final = (
     "this server does not support names with characters other than letters, digits and '_'; "
     "rename it in the scrape configuration, or upgrade to Prometheus 3"
@@ -31,22 +31,22 @@ _LABEL = re.compile(LABEL_NAME)
 _CLASSIC = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _REGEX_SPECIAL = re.compile(r"([\\.+*?()|\[\]{}^$])")
 POD_SUFFIX: Final = "-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"
-"""What Kubernetes adds to a Deployment's name for a pod: its ReplicaSet's hash and five random characters.
+"""What Kubernetes appends to a Deployment's name for a pod: the ReplicaSet's hash and five random characters.
 
-The hash is a 32-bit number whose ten digits are written as `[4-9bcdf]`, and random characters are no vowels, 0, 1 or 3.
-So pods of a Job, DaemonSet or StatefulSet `<name>-something` are not taken for the Deployment's. Of 400,000 hashes one
-has fewer than five digits; short words such as `db` and `cdc` could be one, and are what people call a Job.
+The hash is a 32-bit number whose ten digits are encoded as `[4-9bcdf]`. The random characters exclude vowels, 0, 1 and
+3. Pods of a Job, DaemonSet or StatefulSet named `<name>-something` therefore do not match. One hash in 400,000 has
+fewer than five digits. Those are not matched, because short words such as `db` and `cdc` are common in Job names.
 """
 _OF_ANY_PROCESS = "(container|go|process|python|dotnet|scrape|kube|promhttp|net_conntrack)_.*|up"
 _NARROWED = "\0"
-"""Where the matcher of the namespaces goes. Strings of users are quoted, and so never hold it."""
+"""Marks the position of the namespace matcher. User strings are quoted, so they never contain it."""
 
 
 def quote(text: str) -> str:
-    """A PromQL string that means exactly `text`.
+    """Return a PromQL string literal for exactly `text`.
 
     Raises:
-        InvalidOverride: The text holds half of a surrogate pair, which no UTF-8 can carry.
+        InvalidOverride: The text contains a lone surrogate, which UTF-8 cannot encode.
     """
     try:
         text.encode()
@@ -56,25 +56,25 @@ def quote(text: str) -> str:
 
 
 def one_of(values: tuple[str, ...]) -> str:
-    """A regular expression (RE2, anchored by Prometheus) that matches exactly these values."""
+    """Return a regular expression (RE2, anchored by Prometheus) that matches exactly these values."""
     return "|".join(_REGEX_SPECIAL.sub(r"\\\1", value) for value in values)
 
 
 def is_classic(name: str) -> bool:
-    """Whether every server knows the name without quotes around it."""
+    """Return whether the name is valid without quotes, and so on every server."""
     return _CLASSIC.fullmatch(name) is not None
 
 
 def as_label(name: str) -> str:
-    """The name of a label, or of a metric inside braces, as PromQL has it."""
+    """Return a label name, or a metric name for use inside braces, quoted if necessary."""
     return name if is_classic(name) else quote(name)
 
 
 def matcher(label: str, value: str) -> str:
-    """One matcher: exact, or a regular expression where the value starts with `~`.
+    """Return an exact matcher, or a regular expression matcher if the value starts with `~`.
 
     Raises:
-        InvalidOverride: The label is no label name of a user.
+        InvalidOverride: The label name is invalid or reserved.
     """
     if not _LABEL.fullmatch(label) or label.startswith("__"):
         raise InvalidOverride(
@@ -85,7 +85,10 @@ def matcher(label: str, value: str) -> str:
 
 
 def spellings(bound: float) -> tuple[str, ...]:
-    """How exporters write the bound of a bucket: 1000000.0 in Python, 1e+06 in Go, 1.0E6 in Java, 1000000 elsewhere."""
+    """Return the ways in which exporters format a bucket bound.
+
+    For example, one million is 1000000.0 in Python, 1e+06 in Go, 1.0E6 in Java and 1000000 elsewhere.
+    """
     plain = repr(bound)
     mantissa, _, exponent = f"{Decimal(plain).normalize():e}".partition("e")
     in_go = f"{mantissa}e{int(exponent):+03}"
@@ -95,13 +98,13 @@ def spellings(bound: float) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """How PromQL is written for one server: its labels, its mandatory matchers, its scrape interval."""
+    """Writes PromQL for one server, with its labels, mandatory matchers and scrape interval."""
 
     server: Server
     namespaces: tuple[str, ...] | None = None
-    """Sorted; every selector is narrowed to them. None: `narrowed` does it later."""
+    """The sorted namespaces to which every selector is restricted. None: `narrowed` restricts them later."""
     abilities: Abilities = ALL
-    """What the server can do."""
+    """The capabilities of the server."""
     kubelet_interval_seconds: int = 0
     """Scrape interval of the kubelet's container metrics. It only matters if it is longer than that of the agents."""
 
@@ -115,10 +118,10 @@ class Dialect:
         return rate_window(seconds, max(self.server.interval_seconds, self.kubelet_interval_seconds))
 
     def select(self, metric: Metric, suffix: str = "") -> str:
-        """The selector of a metric, mandatory matchers and namespaces included.
+        """Return the selector of a metric, including mandatory matchers and namespaces.
 
         Raises:
-            InvalidOverride: Name or labels are not valid.
+            InvalidOverride: The name or a label is invalid.
         """
         if not _METRIC.fullmatch(metric.name):
             raise InvalidOverride(
@@ -139,12 +142,12 @@ class Dialect:
         return text if self.namespaces is None else self.narrowed(text, self.namespaces)
 
     def narrowed(self, text: str, namespaces: Collection[str]) -> str:
-        """PromQL of a dialect without namespaces, with every selector narrowed to some.
+        """Restrict every selector of a query to some namespaces.
 
         Args:
-            text: The PromQL.
-            namespaces: In any order; more than `MOST_NAMESPACES`, or none, leave it as wide as it is, and so do those
-                that would make it too long for the server.
+            text: PromQL from a dialect without namespaces.
+            namespaces: In any order. The query stays unrestricted if there are none or more than `MOST_NAMESPACES`, or
+                if they would make it too long for the server.
         """
         wide = text.replace(_NARROWED, "")
         if not 0 < len(namespaces) <= MOST_NAMESPACES:
@@ -154,13 +157,13 @@ class Dialect:
         return narrow if self.abilities.long_queries or len(narrow.encode()) <= LONG_BYTES else wide
 
     def per_pod(self, vector: str, within: str = "sum", across: str = "max", keep: str = "") -> str:
-        """One value per pod, labelled with its object.
+        """Aggregate to one value per pod, labeled with its object.
 
         Args:
             vector: Any expression that keeps the labels of its series.
             within: Aggregation over the series of one scrape target.
-            across: Aggregation over the targets of one pod: a pod that two jobs scrape must not count twice.
-            keep: A further label to keep, `le` for one.
+            across: Aggregation over the scrapes of one pod. Two jobs or two HA replicas must not count it twice.
+            keep: Another label to keep, for example `le`.
         """
         names = self.server
         kept = f",{keep}" if keep else ""
@@ -177,16 +180,16 @@ class Dialect:
         return f"max without ({','.join(map(as_label, replicas))})({vector})"
 
     def per_object(self, aggregation: str, vector: str, keep: str = "") -> str:
-        """One value per object out of one per pod."""
+        """Aggregate values per pod to one value per object."""
         kept = f",{keep}" if keep else ""
         return f"{aggregation} by ({as_label(self.server.namespace_label)},{OBJECT}{kept})({vector})"
 
     def over(self, function: str, metric: Metric, window: int, suffix: str = "") -> str:
-        """A function over a window of each series of a metric, whichever of its spellings there is."""
+        """Apply a range function to each series of a metric, under whichever of its spellings exists."""
         return _spelled(metric, lambda one: f"{function}({self.select(one, suffix)}[{window}s])")
 
     def rate(self, metric: Metric, window: int) -> str:
-        """Events per second of a counter; of a histogram, its observations; of a gauge, its mean over the window."""
+        """Return the rate of a counter, the observation rate of a histogram, or the mean of a gauge over the window."""
         if metric.kind is MetricKind.GAUGE:
             return _scaled(metric, self.over("avg_over_time", metric, window))
         if metric.kind is MetricKind.HISTOGRAM:
@@ -194,35 +197,37 @@ class Dialect:
         return _scaled(metric, self.over("rate", metric, window))
 
     def histogram_part(self, metric: Metric, part: str, window: int) -> str:
-        """Rate of `sum` or `count` of a histogram, classic or native; a series stored both ways counts once."""
+        """Return the rate of a classic or native histogram's `sum` or `count`. One stored both ways counts once."""
         classic = self.over("rate", metric, window, f"_{part}")
         native = f"histogram_{part}({self.over('rate', metric, window)})"
         either = self.either(classic, native)
         return _scaled(metric, either) if part == "sum" else either
 
     def quantile(self, metric: Metric, quantile: float, window: int) -> str:
-        """Quantile of an object's histogram, classic or native."""
+        """Return a quantile of each object's classic or native histogram."""
         classic, native = self.buckets(metric, window)
         either = self.either(*(f"histogram_quantile({quantile!r},{rates})" for rates in (classic, native)))
         return _scaled(metric, either)
 
     def either(self, classic: str, native: str) -> str:
-        """What is read of a classic histogram, else of a native one, where the server knows these."""
+        """Prefer the classic histogram, and fall back to the native one if the server supports those."""
         return f"({classic} or {native})" if self.abilities.native_histograms else classic
 
     def buckets(self, metric: Metric, window: int) -> tuple[str, str]:
-        """Rates of an object's buckets: a classic expression by `le`, and one of native histograms."""
+        """Return each object's bucket rates as two expressions: classic, by `le`, and native."""
         classic = self.per_pod(self.over("rate", metric, window, "_bucket"), keep="le")
-        # max does not know histograms; the targets of one pod see the same counts, so their mean is as good
+        # `max` does not support histograms. All scrapes of a pod see the same counts, so their mean is equivalent.
         native = self.per_pod(self.over("rate", metric, window), across="avg")
         return self.per_object("sum", classic, keep="le"), self.per_object("sum", native)
 
     def share_above(self, metric: Metric, bound: float, window: int) -> str:
-        """Share of an object's observations above a bound; of a classic histogram only where a bucket ends there.
+        """Return the share of each object's observations above a bound.
+
+        A classic histogram yields a result only if a bucket ends at the bound.
 
         Args:
             metric: A histogram.
-            bound: In seconds.
+            bound: Seconds.
             window: Seconds.
         """
         at = round(bound / metric.scale, 9)
@@ -234,7 +239,7 @@ class Dialect:
         return f"clamp_min(1 - {share}, 0)"
 
     def names(self, namespace: str, workload: str) -> str:
-        """Names of all series of an object's pods but those that every process, container and scrape has."""
+        """Return the query for the metric names of an object's pods, without process, container and scrape metrics."""
         pods = f"{one_of((workload,))}{POD_SUFFIX}"
         matchers = [
             f"__name__!~{quote(_OF_ANY_PROCESS)}",
@@ -246,18 +251,18 @@ class Dialect:
         return f"group by (__name__) ({by_pod} or {by_label})"
 
     def value(self, metric: Metric) -> str:
-        """The last value of a gauge."""
+        """Return the last value of a gauge."""
         return _scaled(metric, _spelled(metric, self.select))
 
     def fresh(self, metric: Metric, within_seconds: float) -> str:
-        """The last value of a gauge, where its sample is young enough at the evaluation time."""
+        """Return the last value of a gauge if its sample is recent enough at the evaluation time."""
         young = f"> time() - {within_seconds:g}"
         return _scaled(
             metric, _spelled(metric, lambda one: f"({self.select(one)} and (timestamp({self.select(one)}) {young}))")
         )
 
     def sample_time(self, metric: Metric) -> str:
-        """Unix time of the last sample of each series. Only a bare selector has one."""
+        """Return the Unix time of each series' last sample. `timestamp` gives that only for a bare selector."""
         if metric.kind is MetricKind.HISTOGRAM:
             parts = (
                 lambda one: f"timestamp({self.select(one, '_count')})",
@@ -268,17 +273,17 @@ class Dialect:
 
 
 def tagged(row: str, expression: str) -> str:
-    """The expression with the name of the row that it yields."""
+    """Label an expression with the name of the row that it yields."""
     return f'label_replace({expression},"{SIGNAL}","{row}","","")'
 
 
 def union(expressions: list[str]) -> str:
-    """Tagged expressions as one query."""
+    """Combine tagged expressions into one query."""
     return "\nor ".join(expressions)
 
 
 def _spelled(metric: Metric, make: Callable[[Metric], str]) -> str:
-    """An expression over a metric, or over the first of its spellings that a series has."""
+    """Build an expression over a metric, using for each series the first spelling that exists."""
     names = metric.name.split("|")
     if len(names) == 1:
         return make(metric)

@@ -1,4 +1,4 @@
-"""Which row carries which signal of an object, and what has to be known to judge it."""
+"""Maps each signal of an object to its result row, and to the other rows that are needed to assess it."""
 
 from __future__ import annotations
 
@@ -23,18 +23,21 @@ from agentscaler.signals.templates import REQUEST_RATES
 _HIGHEST: Final = sys.float_info.max
 _NOT_EXPORTED: Final = "neither the framework preset nor an override defines a metric for it"
 _NO_SERIES: Final = "no series"
-"""What the detail of a signal begins with that nobody exports."""
+"""The start of the detail of a signal that no pod exports."""
 
 _OPTIONAL: Final = frozenset({*OF_THE_QUEUE, *carried_by("cache_bytes")})
-"""An agent may have no queue and no cache: where no metric carries them there is none, rather than an unknown one."""
+"""An agent need not have a queue or a cache.
+
+Without a metric, these signals are omitted and not reported as unknown.
+"""
 
 Place = tuple[int, str]
-"""(scope, row)"""
+"""A scope and a row."""
 NOWHERE: Final[Place] = (0, "")
 
 
 class Kind(Enum):
-    """How a signal is judged."""
+    """How a signal is assessed."""
 
     PLAIN = auto()
     QUANTILE = auto()
@@ -43,39 +46,39 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """How one signal of one object is read in this tick."""
+    """How to read one signal of one object in this pass."""
 
     signal: S
     row: str
     scope: int
-    """0: rows of the preset's metrics; 1: rows of the object's own."""
+    """0 for rows of the preset's metrics, 1 for rows of the object's overrides."""
     kind: Kind = Kind.PLAIN
     sources: tuple[str, ...] = (PRESET,)
-    """What must be fresh."""
+    """The sources that must be fresh."""
     most: float = _HIGHEST
-    """The highest value that the signal can have."""
+    """The highest valid value."""
     count_rows: tuple[Place, ...] = ()
-    """If all of these are 0 there was nothing to measure. The first one is the signal's own number of observations."""
+    """If all of these are 0, there was no traffic. The first is the signal's own number of observations."""
     busy_row: Place = NOWHERE
-    """If above 0 a pod was busy for the whole window: that nothing was counted is then no calm."""
+    """If above 0, a pod was busy throughout the window, so a count of 0 does not mean idle."""
     waiting_row: Place = NOWHERE
-    """If given, it has to be above 0 as well."""
+    """If set, it must also be above 0 for `busy_row` to apply."""
     uncounted: str = ""
-    """What it means when only a later count is above 0."""
+    """The explanation if the first count is 0 and a later one is not."""
     note: str = ""
     absent: str = _NO_SERIES
     target: float | None = None
     error: QueryError | None = None
     partial: str = ""
     elsewhere: bool = False
-    """Pods without a series of it leave it to others: that is not unknown."""
+    """Other pods report this signal, so a missing series does not make it unknown."""
     simple: bool = False
-    """A value of the preset's fresh series needs no further judgement."""
+    """If the preset's series are fresh, the value needs no further checks."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """Finds rows of one object: its own where it overrides what they are made of."""
+    """Finds the rows of one object, using its own scope for rows whose metrics it overrides."""
 
     own: Own | None
     asked: frozenset[str]
@@ -89,7 +92,7 @@ class _Place:
         return (PRESET,)
 
     def read(self, signal: S, row: str, **more: Any) -> Reading:
-        """How a signal is read of its row."""
+        """Return the reading of a signal from its row."""
         return Reading(signal, row, self.find(row)[0], **{"sources": self.sources(row), **more})
 
 
@@ -100,14 +103,14 @@ def readings_of(
     error_of: Callable[[int, str], QueryError | None],
     partial_of: Callable[[int, str], str],
 ) -> tuple[Reading, ...]:
-    """All readings of an object; objects of the same window, quantiles and overrides share them.
+    """Return all readings of an object. Objects with the same window, quantiles and overrides can share them.
 
     Args:
-        plan: The plan that holds the request.
+        plan: The plan that contains the request.
         request: The object.
-        asked: Rows of the preset's queries.
-        error_of: (scope of the plan, row) -> why the row's query failed.
-        partial_of: (scope of the plan, row) -> why the row's answer is not whole.
+        asked: The rows of the preset's queries.
+        error_of: Returns the error of a row's query, given the plan's scope and the row.
+        partial_of: Returns why a row's response is incomplete, given the plan's scope and the row.
     """
     own = plan.own.get(request.overrides) if request.overrides else None
     place = _Place(own, asked)
@@ -137,7 +140,7 @@ def readings_of(
         result.append(
             replace(
                 draft,
-                row=str(draft.row),  # plain strings are found faster
+                row=str(draft.row),  # Plain strings are faster dictionary keys than enum members.
                 note=_note(plan.dialect, draft, request.window_seconds),
                 absent=_absent(plan, draft, known=known),
                 error=error,
@@ -150,7 +153,7 @@ def readings_of(
 
 
 def _absent(plan: Plan, draft: Reading, *, known: bool) -> str:
-    """What it means that a signal has no row."""
+    """Return the detail of a signal that has no row."""
     if draft.scope == 0 and (why := plan.preset.unavailable.get(draft.signal)):
         return f"{_NO_SERIES}: {why}"
     return _NO_SERIES if known or not draft.sources else _NOT_EXPORTED
@@ -198,7 +201,7 @@ def _ratios(place: _Place, server: Server, window: int) -> list[Reading]:
 
 
 def _plain(place: _Place, *, gated: bool) -> list[Reading]:
-    """Signals that need no count beside them."""
+    """Return the readings that need no observation count."""
     result: list[Reading] = []
     for name, source in CATALOGUE.items():
         if source.query and (gated or source.metric not in OF_GATES):
@@ -211,19 +214,19 @@ def _plain(place: _Place, *, gated: bool) -> list[Reading]:
 
 
 def _external(plan: Plan, request: SignalRequest) -> Reading:
-    """Its age is not known: only a bare selector has one, and a template is any expression."""
+    """Return the reading of the external demand. Its age is unknown, because a template can be any expression."""
     error = external.refusal(plan.dialect.server, plan.demand_templates, request)
     return Reading(S.EXTERNAL_DEMAND, external.row(request.external_template), 0, sources=(), error=error)
 
 
 def _rate_over(place: _Place, window: int) -> tuple[Place, ...]:
-    """The rate of ended runs over a window, if the framework counts them."""
+    """Return the row of the completion rate over a window, if the framework counts completed runs."""
     name = next(name for name, seconds in REQUEST_RATES if seconds == window)
     return (place.find(name),) if place.find(name)[0] or name in place.asked else ()
 
 
 def _note(dialect: Dialect, draft: Reading, window_seconds: int) -> str:
-    """Tells when the window is not the one that was asked for."""
+    """Return the detail for a signal whose window was widened, or ""."""
     asked = CATALOGUE[draft.signal].window or (window_seconds if draft.count_rows else None)
     if asked is None:
         return ""

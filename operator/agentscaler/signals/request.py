@@ -1,4 +1,4 @@
-"""What one object wants to know in a tick."""
+"""Describes the signals that one object needs in a reconcile pass."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIELDS: Final[Mapping[str, str]] = {
     name: "successful_duration" if name == "latency" else re.sub(r"(?<=[a-z])(?=[A-Z\d])", "_", name).lower()
     for name in OVERRIDABLE
 }
-"""Name of an override in the resource -> field of `Metrics`."""
+"""The field of `Metrics` for each override name in the resource."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,43 +23,43 @@ class Override:
     """A metric that replaces the preset's."""
 
     field: str
-    """Field of `Metrics`; `memory` and `cpu` replace the whole list."""
+    """The field of `Metrics`. For `memory` and `cpu`, the override replaces the whole list."""
     metric: Metric
 
 
 @dataclass(frozen=True, slots=True)
 class SignalRequest:
-    """One object's signals: where they are, and how they are measured."""
+    """Where the signals of one object are, and how they are measured."""
 
     uid: str
     namespace: str
     workload: str
-    """Name of the Deployment; its pods' names, or the label `agent_deployment`, lead to it."""
+    """Name of the Deployment. Series are matched to it by pod name or by the `agent_deployment` label."""
     server: str
     preset: str
     container: str = ""
-    """Of the agent: the others of its pods do not count. Empty: not known yet, and so is what containers use."""
+    """The agent's container. While it is empty (not known yet), container metrics are unknown too."""
     window_seconds: int = 120
-    """Of quantiles and ratios: 60, 120, 300 or 600."""
+    """The window of quantiles and ratios: 60, 120, 300 or 600."""
     queue_wait_quantile: float | None = None
     queue_wait_target_seconds: float | None = None
-    """With it the share of runs that waited longer is asked for as well."""
+    """If set, the share of runs that waited longer is queried too."""
     latency_quantile: float | None = None
-    """None: no objective, so the signal is not asked for."""
+    """None if there is no latency objective, in which case latency is not queried."""
     latency_target_seconds: float | None = None
-    """With it a saturated histogram that ends below the objective is Invalid and not merely a lower bound."""
+    """If set, a saturated histogram that ends below this objective is Invalid instead of a lower bound."""
     overrides: tuple[Override, ...] = ()
     external_template: str = ""
-    """Demand template of the server; empty: there is no external demand."""
+    """The name of a demand template of the server. Empty if there is no external demand."""
     external_parameters: tuple[tuple[str, str], ...] = ()
     gated: bool = False
-    """A gate stands before the agent, and tells more than an agent does."""
+    """Whether the pods have the gate sidecar, which exports additional metrics."""
     required: frozenset[SignalName] = frozenset()
-    """Signals whose lack is a problem of the object."""
+    """The signals whose absence is reported as a problem."""
 
 
 def overrides_of(signals: Signals | None) -> tuple[Override, ...]:
-    """The overrides of a resource in the collector's form; `duration` is as `latency` where only that is given."""
+    """Convert the overrides of a resource. If only `latency` is given, it also serves as `duration`."""
     if signals is None or not signals.overrides:
         return ()
     metrics = {

@@ -1,4 +1,4 @@
-"""The Prometheus servers that the administrator configured. No other server is ever asked."""
+"""The configured Prometheus servers. No other server is ever queried."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from agentscaler.api.values import LABEL_NAME
 from agentscaler.signals import placeholders
 
 WINDOWS_SECONDS: Final = (60, 120, 300, 600)
-"""The only windows that are ever queried, so that objects share queries."""
+"""The only windows that are queried, so that objects can share queries."""
 LEAST_SCRAPES_IN_WINDOW: Final = 4
-"""A rate over fewer scrapes is noise, and one lost scrape makes it empty."""
+"""A rate over fewer scrapes is noisy, and one failed scrape can leave it without a value."""
 
 DEFAULT_INTERVAL_SECONDS: Final = 15
 """The scrape interval that is assumed until one is detected."""
@@ -32,24 +32,24 @@ _LABEL = re.compile(LABEL_NAME)
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """How one Prometheus, Thanos, Mimir or VictoriaMetrics is reached, and how its series are labelled.
+    """How to reach one Prometheus, Thanos, Mimir or VictoriaMetrics server, and how its series are labeled.
 
-    Secrets are files, read again for each call or when they change: tokens and certificates rotate. A missing file or
-    URL is no error here: see `credentials.lacking`. Proxies and `.netrc` of the environment are not used.
+    Secrets are files that are read again for each request or when they change, because tokens and certificates rotate.
+    A missing file or URL is not an error here: see `credentials.lacking`. Proxy variables and `.netrc` are ignored.
 
     Raises:
-        ValueError: A field is wrong; the text names it and the mend.
+        ValueError: A field is invalid. The message names the field and the remedy.
     """
 
     name: str
     url: str = ""
-    """http(s) URL without `/api/v1`. Empty: not known yet."""
+    """The HTTP or HTTPS URL, without `/api/v1`. Empty if it is not configured yet."""
     matchers: tuple[tuple[str, str], ...] = ()
-    """Exact label values that every series must have: `cluster="..."` where a server holds several clusters."""
+    """Exact label values that every series must have, for example `cluster` on a server for several clusters."""
     headers: tuple[tuple[str, str], ...] = ()
-    """Sent with each request, `X-Scope-OrgID` for one."""
+    """Headers for each request, for example `X-Scope-OrgID`."""
     header_files: tuple[tuple[str, str], ...] = ()
-    """The same, with values out of files."""
+    """Headers whose values are read from files."""
     bearer_token_file: str | None = None
     username: str | None = None
     username_file: str | None = None
@@ -58,7 +58,7 @@ class Server:
     cert_file: str | None = None
     key_file: str | None = None
     timeout_seconds: float = 5.0
-    """For all queries of one tick together: a slow server never makes a tick longer than this."""
+    """Limit for all queries of one pass together, so that a slow server cannot prolong a pass further."""
     scrape_interval_seconds: int | None = None
     """Scrape interval of the agents, which sets staleness limits and the shortest rate window. None: detect it."""
     namespace_label: str = "namespace"
@@ -67,11 +67,13 @@ class Server:
     """Labels that distinguish two scrapes of one pod, in addition to `REPLICA_LABELS`."""
     max_response_bytes: int = 64 * 1024 * 1024
     parameters: tuple[tuple[str, str], ...] = ()
-    """Added to the URL of each query, where proxies look for them: `dedup`, `namespace` and the like; no secrets."""
+    """URL parameters for each query, such as `dedup` or `namespace` for a proxy. They must not contain secrets."""
 
     demand_templates: tuple[tuple[str, str], ...] = ()
-    """PromQL of demand outside of agents, by name, with placeholders such as `queue="${queue}"`. `${namespace}` and
-    `${name}` are those of the object; mandatory matchers are not added to it."""
+    """PromQL for external demand, by name, with placeholders such as `queue="${queue}"`.
+
+    `${namespace}` and `${name}` are those of the object. `matchers` are not added to a template.
+    """
 
     def __post_init__(self) -> None:
         if self.url:
@@ -110,7 +112,7 @@ class Server:
         if self.key_file and not self.cert_file:
             raise ValueError(f"server {self.name}: keyFile requires certFile")
         for name, value in self.headers:
-            # The value is not shown: it may be a secret.
+            # The value is omitted because it may be a secret.
             if not _HEADER.fullmatch(name) or not (value.isascii() and value.isprintable()):
                 raise ValueError(
                     f"server {self.name}: header {name!r} or its value is not valid; use one line of ASCII"
@@ -127,7 +129,7 @@ class Server:
 
     @property
     def labels(self) -> tuple[str, ...]:
-        """Every label that stands in the queries of all objects."""
+        """The configured labels that appear in the queries of all objects."""
         return (self.namespace_label, self.pod_label, *self.target_labels, *(label for label, _ in self.matchers))
 
     @property
@@ -142,11 +144,11 @@ class Server:
 
     @property
     def stale_after_seconds(self) -> float:
-        """Age from which a scraped sample is not believed: three lost scrapes, at least 10 s."""
+        """The age beyond which a sample is stale: three scrape intervals, and at least 10 s."""
         return max(3.0 * self.interval_seconds, 10.0)
 
     def window(self, seconds: int) -> int:
-        """The window that is used instead of `seconds`: the next of the fixed set that holds enough scrapes."""
+        """Return the window to use instead of `seconds`: the next fixed window that holds enough scrapes."""
         return rate_window(seconds, self.interval_seconds)
 
 

@@ -1,4 +1,4 @@
-"""What is read about once a minute, distributions and saturation: each namespace at its own time."""
+"""Caches the results that are read about once a minute: distributions and histogram saturation."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from agentscaler.signals import distribution
 from agentscaler.signals.plan import Query
 
 SLOW_SECONDS: Final = 60
-"""Pace of slow queries."""
+"""Time between two runs of a slow query."""
 SOON_SECONDS: Final = 10
-"""The same while no object has a distribution yet."""
+"""The shorter time that applies while no object has a distribution yet."""
 FORGOTTEN_SECONDS: Final = 300
-"""Age from which slow results are no longer used."""
+"""The age at which a slow result expires."""
 
 Key = tuple[str, str]
-"""(namespace, name of the Deployment)"""
+"""The namespace and the name of a Deployment."""
 
 
 @dataclass(slots=True)
 class Slow:
-    """One answer to one slow query."""
+    """The response to one slow query."""
 
     at: float
     """Monotonic seconds."""
@@ -38,10 +38,10 @@ class _Read:
 
 
 class SlowResults:
-    """The last answer to each slow query, by namespace.
+    """The last response to each slow query, by namespace.
 
-    Namespaces have times of their own, so that what is read once a minute does not all fall into one tick. Results of
-    queries that this tick does not ask, for objects that are due at other ticks, stay until they are too old.
+    Each namespace has its own schedule, so that the slow queries do not all fall into one pass. Results for objects
+    that are due in other passes are kept until they expire.
     """
 
     def __init__(self) -> None:
@@ -50,11 +50,11 @@ class SlowResults:
     def due(
         self, queries: Sequence[Query], namespaces: Mapping[int, Collection[str]], clock: float
     ) -> list[tuple[Query, frozenset[str]]]:
-        """What has to be read again, the oldest first.
+        """Return the queries to repeat, each with its namespaces, oldest first.
 
         Args:
             queries: The slow queries of the plan.
-            namespaces: Of the objects of this tick, by scope.
+            namespaces: The namespaces of this pass's objects, by scope.
             clock: Monotonic seconds.
         """
         self._forget(clock)
@@ -71,7 +71,7 @@ class SlowResults:
         return [(query, due) for _, query, due in sorted(found, key=lambda each: each[0])]
 
     def take(self, query: Query, namespaces: Collection[str], result: Slow) -> None:
-        """Keep an answer that covers some namespaces."""
+        """Store a response that covers some namespaces."""
         reads = self._reads.setdefault(query, {})
         known = bool(result.buckets) or any(read.result.buckets for read in reads.values())
         for namespace in namespaces:
@@ -80,14 +80,14 @@ class SlowResults:
             reads[namespace] = _Read(result, again_at)
 
     def rows(self, queries: Sequence[Query], scope: int, key: Key) -> dict[str, float]:
-        """All slow rows of one object."""
+        """Return all slow rows of one object."""
         rows: dict[str, float] = {}
         for result in self._of(queries, scope, key):
             rows |= result.rows.get(key, {})
         return rows
 
     def buckets(self, queries: Sequence[Query], scope: int, key: Key) -> tuple[tuple[float, float], ...]:
-        """The distribution of one object; empty where it is not known."""
+        """Return the distribution of one object, or nothing if it is unknown."""
         return next((found for result in self._of(queries, scope, key) if (found := result.buckets.get(key))), ())
 
     def _of(self, queries: Sequence[Query], scope: int, key: Key) -> list[Slow]:
@@ -103,6 +103,6 @@ class SlowResults:
 
 
 def _next(query: Query, namespace: str, at: float) -> float:
-    """The next time on the grid of this query and namespace, at least half a pace away."""
+    """Return the next scheduled time of this query and namespace that is at least half a period away."""
     phase = crc32("\n".join((namespace, *sorted(query.rows))).encode()) % SLOW_SECONDS
     return at + SLOW_SECONDS / 2 + (phase - at - SLOW_SECONDS / 2) % SLOW_SECONDS

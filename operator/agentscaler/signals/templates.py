@@ -1,4 +1,4 @@
-"""The catalogue as PromQL, and templates for what is made of several metrics: the queries that a tick sends."""
+"""The queries of a reconcile pass: the signal catalogue as PromQL, and templates for signals that combine metrics."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from agentscaler.signals.promql import Dialect
 
 BUCKET_WINDOW_SECONDS: Final = 600
 LOST_AFTER_SECONDS: Final = 300
-"""A pod that answered its scrape within this time and does not now is lost; one that never did is starting."""
+"""A pod whose scrape fails is lost if one succeeded within this time. A pod without any success is starting."""
 ANSWERING: Final = "answering"
-"""Row of the pods that answer their scrape."""
+"""Row for each pod with a scrape target: 1 if the scrape succeeds."""
 LOST: Final = "lost"
 """Row for each pod whose scrape fails now and succeeded recently."""
 JOBS: Final = "scrapes"
@@ -29,28 +29,31 @@ REQUEST_RATES: Final = sorted(
     ((name, CATALOGUE[name].window) for name in carried_by("requests") if CATALOGUE[name].pods == "sum"),
     key=lambda each: each[1],
 )
-"""Those of the whole object, with their windows, the shortest first."""
+"""The completion rates of a whole object, with their windows, shortest first."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What the objects of one query ask for. Windows are in force already (`Server.window`)."""
+    """What the objects of one query need. Windows have already been adjusted by `Server.window`."""
 
     windows: tuple[int, ...] = ()
     queue_wait: tuple[tuple[float, int], ...] = ()
-    """(quantile, window)"""
+    """Pairs of quantile and window."""
     latency: tuple[tuple[float, int], ...] = ()
     late: tuple[tuple[float, int], ...] = ()
-    """(objective of the queue wait in seconds, window)"""
+    """Pairs of the queue-wait objective, in seconds, and window."""
     containers: tuple[str, ...] = ()
-    """Names of the agents' containers; empty: all containers are asked for."""
+    """Names of the agent containers. Empty: query all containers."""
 
 
 Family = Callable[[Metrics, Dialect, Wanted], list[Item]]
 
 
 def single(m: Metrics, d: Dialect, names: Iterable[S], read: Callable[[Metric], str]) -> list[Item]:
-    """Those among some signals that one metric carries, as the catalogue says; `read` writes the value of a gauge."""
+    """Build the rows of those signals that the catalogue maps to a single metric.
+
+    `read` builds the value of a gauge.
+    """
     items: list[Item] = []
     for name in names:
         source = CATALOGUE[name]
@@ -68,7 +71,7 @@ def _of(query: str) -> tuple[S, ...]:
 
 
 def _only(query: str) -> Family:
-    """A query of nothing but such signals."""
+    """Return the template of a query that has only single-metric signals."""
 
     @along
     def items(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
@@ -79,7 +82,7 @@ def _only(query: str) -> Family:
 
 @along
 def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
-    """Work in the pods now, and whether some pod was busy for a whole window."""
+    """Build the rows for the current load, and for whether a pod was busy throughout a window."""
     items = single(m, d, _of("running"), d.value)
     if m.in_flight:
         if m.in_flight.late:
@@ -92,7 +95,7 @@ def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 @along
 def work_by_pod(m: Metrics, d: Dialect) -> list[Item]:
-    """Runs in flight of each pod, by a gauge and by those that have ended; and whether a pod answers its scrape."""
+    """Build the rows for each pod's scrape status and its runs in flight, from a gauge and from completed runs."""
     young = d.server.stale_after_seconds
     items = [Item(ANSWERING, frozenset(), d.per_pod(d.fresh(UP, young), within="max"))]
     if m.in_flight:
@@ -106,7 +109,7 @@ def work_by_pod(m: Metrics, d: Dialect) -> list[Item]:
 
 @along
 def targets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
-    """Pods with scrape targets, those that answer, those lost, and the age of the samples."""
+    """Build the rows for scrape targets (all, up, lost, duplicated) and for the age of the samples."""
     now = d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="max")
     before = d.per_pod(d.over("max_over_time", UP, LOST_AFTER_SECONDS), within="max")
     copies = d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="count")
@@ -131,7 +134,7 @@ def targets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
 
 @along
 def freshness(m: Metrics, d: Dialect, fields: Iterable[str]) -> list[Item]:
-    """Age of the samples of single metrics, for overrides."""
+    """Build the rows for the sample age of overridden metrics."""
     items: list[Item] = []
     for field in sorted(fields):
         metrics = _metrics(m, field)
@@ -145,9 +148,10 @@ def freshness(m: Metrics, d: Dialect, fields: Iterable[str]) -> list[Item]:
 
 @along
 def errors(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
-    """Share of failed runs. A service without errors has no error series, so `or 0 *` stands in; no runs: no row.
+    """Build the rows for the error ratio.
 
-    Where failures are not counted, what did not succeed has failed; where nothing is, the gauge of the share tells.
+    A service without errors has no error series, so `or 0 *` supplies a zero. Without runs there is no row. If failures
+    are not counted, every run that did not succeed has failed. Without any counter, the success-ratio gauge is used.
     """
     items: list[Item] = []
     for window in wanted.windows:
@@ -168,7 +172,7 @@ def errors(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 @along
 def cache(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
-    """How the cache does, over 300 s."""
+    """Build the rows for the cache, over 300 s."""
     items = single(m, d, _of("cache"), d.value)
     if m.cache_hits and m.cache_misses:
         window = _window(d, S.CACHE_HIT_RATIO)
@@ -180,7 +184,7 @@ def cache(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
 
 @along
 def service(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
-    """Mean duration of a run without its wait in the queue, over 600 s."""
+    """Build the rows for the mean duration of a run, excluding its queue wait."""
     window, fields = _window(d, S.SERVICE_TIME), {"duration"}
     if not m.duration:
         if not m.mean_duration:
@@ -198,7 +202,10 @@ def service(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
 
 @along
 def memory(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
-    """Memory of the worst pod and of the mean one, by container; a dead pod's series does not count."""
+    """Build the rows for the highest and the mean memory of the pods, by container.
+
+    Old series of dead pods are ignored.
+    """
     if not m.memory:
         return []
     age, fields = d.memory_stale_after_seconds, frozenset({"memory"})
@@ -217,7 +224,7 @@ def memory(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 @along
 def cpu(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
-    """CPU of all pods, by container."""
+    """Build the row for the CPU usage of all pods, by container."""
     if not m.cpu:
         return []
     window = d.container_window(CATALOGUE[S.CPU_CORES].window)
@@ -228,7 +235,7 @@ def cpu(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 @along
 def quantiles(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item]:
-    """All quantiles over one window, how many observations each has, and how many runs were late."""
+    """Build the rows for all quantiles over one window, their observation counts, and the late ratio."""
     items: list[Item] = []
     for signal, field, metric, pairs in _histograms(m, wanted):
         asked = [quantile for quantile, over in pairs if over == window]
@@ -255,7 +262,7 @@ def quantiles(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item]
 
 @along
 def saturation(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item]:
-    """Quantiles that lie above the last finite bucket: only there the quantile equals that of 1."""
+    """Build the rows for quantiles above the last finite bucket. Only those equal the 1.0 quantile."""
     return [
         Item(
             "saturated:" + quantile_row(signal, quantile, window),
@@ -270,7 +277,7 @@ def saturation(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item
 
 @along
 def buckets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
-    """Distribution of run durations: classic rows by `le`, or one native histogram."""
+    """Build the rows for the distribution of run durations: classic rows by `le`, or one native histogram."""
     if not m.duration:
         return []
     classic, native = d.buckets(m.duration, d.server.window(BUCKET_WINDOW_SECONDS))
@@ -278,7 +285,7 @@ def buckets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
 
 
 FAMILIES: Final[tuple[Family, ...]] = (
-    targets,  # first: it is the probe of a server that failed
+    targets,  # First, because it is the probe after a server failure.
     load,
     _only("knobs"),
     _only("rates"),
@@ -289,7 +296,7 @@ FAMILIES: Final[tuple[Family, ...]] = (
     memory,
     cpu,
 )
-"""The queries of each tick, quantiles aside."""
+"""The queries of every pass, apart from quantiles."""
 
 
 def _histograms(m: Metrics, wanted: Wanted) -> tuple[tuple[S, str, Metric | None, tuple[tuple[float, int], ...]], ...]:
@@ -300,7 +307,7 @@ def _histograms(m: Metrics, wanted: Wanted) -> tuple[tuple[S, str, Metric | None
 
 
 def _answering(d: Dialect) -> str:
-    """Pods with a target that answers its scrape."""
+    """Return the expression for the number of pods with a successful scrape."""
     return d.per_object("sum", d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="max"))
 
 

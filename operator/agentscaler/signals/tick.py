@@ -1,4 +1,4 @@
-"""The answers of one tick, sorted to their objects."""
+"""Assigns the responses of one reconcile pass to their objects."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from agentscaler.signals.slow import Key, Slow, SlowResults
 from agentscaler.signals.templates import LOST
 
 MALFORMED: Final = (KeyError, TypeError, ValueError, IndexError, AttributeError)
-"""What reading a row of an unknown form raises."""
+"""The exceptions that parsing a malformed result row can raise."""
 
 Rows = dict[Key, dict[str, float]]
 
 
 class Tick:
-    """The answers of one tick for one plan."""
+    """The responses of one pass for one plan."""
 
     def __init__(self, made: Plan, requests: Sequence[SignalRequest]) -> None:
         self.plan = made
@@ -44,7 +44,7 @@ class Tick:
         self.partial: dict[tuple[int, str], str] = {}
 
     def take(self, query: Query, answer: Answer | QueryError) -> None:
-        """Sort the rows of one answer to their objects."""
+        """Assign the rows of one response to their objects."""
         if isinstance(answer, QueryError):
             self.failed.update(dict.fromkeys(((query.scope, row) for row in query.rows), answer))
             return
@@ -74,7 +74,7 @@ class Tick:
             self.failed.update(dict.fromkeys(((query.scope, row) for row in query.rows), garbage))
 
     def parse_slow(self, answer: Answer, at: float) -> Slow:
-        """Buckets and saturation; empty when the rows are of an unknown form."""
+        """Parse buckets and saturation. The result is empty if the rows are malformed."""
         try:
             return self._parse_slow(answer, at)
         except MALFORMED:
@@ -178,7 +178,7 @@ class Tick:
 
 
 def _same_buckets(metrics: Metrics) -> bool:
-    """Whether durations and latency are one histogram, so that the bounds of the one are those of the other."""
+    """Return whether duration and latency come from one histogram, and so have the same bucket bounds."""
     duration, latency = metrics.duration, metrics.successful_duration
     return duration is not None and latency is not None and duration.name == latency.name
 
