@@ -137,12 +137,12 @@ class Operator:
         async with asyncio.TaskGroup() as group:
             loop = group.create_task(_essential("control loop", self._act(stop), stop))
             resync = group.create_task(_essential("resync", self._resync.run(), stop))
-            rights = group.create_task(_essential("permission check", self._permissions.run(), stop))
+            permissions = group.create_task(_essential("permission check", self._permissions.run(), stop))
             await asyncio.sleep(0)
             group.create_task(_essential("watch", self._watch.run(stop_watch, partial(_listen, stop)), stop))
             await loop
             resync.cancel()
-            rights.cancel()
+            permissions.cancel()
             # Open connections are tasks that kopf would wait for.
             await server.cleanup()
             stop_watch.set()

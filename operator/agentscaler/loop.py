@@ -163,7 +163,7 @@ class Loop:
         watched.due.phase = phases[record.namespace]
         watched.failed = False
         changed = watched.take(record)
-        watched.due.mend(now, watched.interval_seconds)
+        watched.due.reset_after_clock_jump(now, watched.interval_seconds)
         watched.fresh = changed or watched.due.is_now(now, self._tick_seconds)
         watched.followed = watched.waits and now - watched.waits_since < FOLLOWED_SECONDS
         return watched if watched.fresh or watched.followed else None
@@ -187,7 +187,7 @@ class Loop:
         self._telemetry.collected(
             self._collector.queries - queries, self._collector.failures - failures, self._clock() - started
         )
-        return await self._framework_check.tell(requests, observations, now)
+        return await self._framework_check.annotate(requests, observations, now)
 
     async def _recall(self, chosen: Iterable[WatchedObject], lives: Mapping[str, LiveState], now: float) -> None:
         """Restore the controller state of objects that this process sees for the first time."""

@@ -10,9 +10,9 @@ from typing import Final
 
 SAMPLE_LAG_SECONDS: Final = 0.5
 """The delay between a sample's timestamp and the moment it can be queried."""
-_MOST_ALIGNED: Final = 20
+_MAX_ALIGNED: Final = 20
 """With more objects than this, samples are spread evenly and no phase is better than another."""
-_LEAST_GAIN_SECONDS: Final = 1.0
+_MIN_GAIN_SECONDS: Final = 1.0
 
 
 @dataclass(slots=True)
@@ -33,7 +33,7 @@ class Due:
         """Return whether this tick is the one closest to the due time."""
         return self.at <= now + tick_seconds / 2
 
-    def mend(self, now: float, interval_seconds: float) -> None:
+    def reset_after_clock_jump(self, now: float, interval_seconds: float) -> None:
         """Make the object due now if the wall clock moved backwards."""
         if self.at > now + 2 * interval_seconds:
             self.at = now
@@ -93,7 +93,7 @@ def best_shift(sampled_at: Sequence[float], now: float, tick_seconds: float) -> 
         now: The start of this tick.
         tick_seconds: Time between two ticks.
     """
-    if not 0 < len(sampled_at) <= _MOST_ALIGNED:
+    if not 0 < len(sampled_at) <= _MAX_ALIGNED:
         return 0.0
 
     def waits(shift: float) -> float:
@@ -101,4 +101,4 @@ def best_shift(sampled_at: Sequence[float], now: float, tick_seconds: float) -> 
 
     shifts = [(at + SAMPLE_LAG_SECONDS - now) % tick_seconds for at in sampled_at]
     best = min(shifts, key=waits)
-    return best if waits(0.0) - waits(best) >= _LEAST_GAIN_SECONDS else 0.0
+    return best if waits(0.0) - waits(best) >= _MIN_GAIN_SECONDS else 0.0

@@ -15,9 +15,9 @@ from agentscaler.signals.request import SignalRequest
 
 PATIENCE_SECONDS: Final = 60.0
 """How long scraped pods may export nothing. Some agents export a metric only after its first event."""
-AGAIN_SECONDS: Final = 600.0
+RECHECK_SECONDS: Final = 600.0
 """Time between two queries for one object."""
-MOST_AT_ONCE: Final = 5
+MAX_QUERIES_PER_PASS: Final = 5
 """Limit on the queries per pass. After a change to the scrape configuration, all objects may be affected."""
 
 
@@ -26,7 +26,7 @@ class _Note:
     request: SignalRequest
     since: float
     asked_at: float = float("-inf")
-    told: str = ""
+    message: str = ""
 
 
 class FrameworkCheck:
@@ -40,7 +40,7 @@ class FrameworkCheck:
         self._collector = collector
         self._notes: dict[str, _Note] = {}
 
-    async def tell(
+    async def annotate(
         self, requests: Collection[SignalRequest], observations: Mapping[str, Observation], now: float
     ) -> dict[str, Observation]:
         """Return the observations, with a WrongFramework problem added for objects whose pods export other metrics.
@@ -50,7 +50,7 @@ class FrameworkCheck:
             observations: By UID.
             now: Unix seconds.
         """
-        told = dict(observations)
+        annotated = dict(observations)
         due: list[_Note] = []
         for request in requests:
             seen = observations.get(request.uid)
@@ -60,16 +60,16 @@ class FrameworkCheck:
             note = self._notes.get(request.uid)
             if note is None or note.request != request:
                 note = self._notes[request.uid] = _Note(request, now)
-            if now - note.since >= PATIENCE_SECONDS and now - note.asked_at >= AGAIN_SECONDS:
+            if now - note.since >= PATIENCE_SECONDS and now - note.asked_at >= RECHECK_SECONDS:
                 due.append(note)
-        await asyncio.gather(*(self._ask(note, now) for note in due[:MOST_AT_ONCE]))
+        await asyncio.gather(*(self._ask(note, now) for note in due[:MAX_QUERIES_PER_PASS]))
         for request in requests:
             note = self._notes.get(request.uid)
-            if note is not None and note.told:
-                seen = told[request.uid]
-                problem = (str(Reason.WRONG_FRAMEWORK), note.told)
-                told[request.uid] = replace(seen, problems=(problem, *seen.problems))
-        return told
+            if note is not None and note.message:
+                seen = annotated[request.uid]
+                problem = (str(Reason.WRONG_FRAMEWORK), note.message)
+                annotated[request.uid] = replace(seen, problems=(problem, *seen.problems))
+        return annotated
 
     def forget(self, uid: str) -> None:
         """Remove a deleted object."""
@@ -79,7 +79,7 @@ class FrameworkCheck:
         note.asked_at = now
         names = await self._collector.agent_names(note.request, now)
         if names is not None:
-            note.told = metrics_mismatch(note.request.preset, names)
+            note.message = metrics_mismatch(note.request.preset, names)
 
 
 def _is_silent(seen: Observation) -> bool:

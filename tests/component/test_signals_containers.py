@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 
 from agentscaler.core.observation import Observation, SignalName
-from agentscaler.signals.containers import MOST_NAMES
+from agentscaler.signals.containers import MAX_NAMES
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_pitfalls import pod
 from tests.component.signals_stage import NOW, Stage, collector, request
@@ -73,20 +73,20 @@ def test_a_larger_container_beside_the_agent_does_not_count(seen: dict[str, Obse
     assert seen["beside"].problems == ()
 
 
-def test_a_pod_whose_containers_nobody_measures_counts_by_its_process(seen: dict[str, Observation]) -> None:
+def test_pod_without_container_metrics_uses_process_metrics(seen: dict[str, Observation]) -> None:
     process = 5e8 / GIBIBYTE
     assert usage(seen["mixed"]) == pytest.approx([process, (process + 0.25) / 2, 0.25 + 0.25])
 
 
-def test_while_the_agents_container_has_no_series_its_process_tells_and_no_other_container(
+def test_missing_agent_container_falls_back_to_the_process(
     seen: dict[str, Observation],
 ) -> None:
     assert usage(seen["killed"]) == pytest.approx([5e8 / GIBIBYTE, 5e8 / GIBIBYTE, 0.25])
 
 
-async def test_containers_with_too_many_names_for_a_query_are_told_apart_all_the_same(url: str) -> None:
+async def test_containers_are_distinguished_without_a_name_matcher(url: str) -> None:
     signals = collector(url)
-    others = [request(f"other-{number}", container=f"agent-{number}") for number in range(MOST_NAMES)]
+    others = [request(f"other-{number}", container=f"agent-{number}") for number in range(MAX_NAMES)]
     found = await signals.collect([request("beside"), request("killed"), *others], NOW)
     await signals.close()
     assert usage(found["agents/beside"]) == pytest.approx([0.4, 0.3, 0.6])
@@ -100,13 +100,13 @@ async def test_a_scrape_that_renames_the_labels_is_understood(url: str) -> None:
     assert usage(found) == pytest.approx([0.25, 0.25, 0.25])
 
 
-def test_pods_that_only_begin_with_the_name_are_of_somebody_else(seen: dict[str, Observation]) -> None:
+def test_pods_that_only_share_the_name_prefix_are_ignored(seen: dict[str, Observation]) -> None:
     assert usage(seen["team"]) == pytest.approx([0.25, 0.25, 0.25])
     assert seen["team"].value(SignalName.IN_FLIGHT) == 1
     assert seen["team"].value(SignalName.TARGETS) == 1
 
 
-async def test_the_past_is_that_of_the_same_container(url: str) -> None:
+async def test_history_uses_the_agent_container(url: str) -> None:
     signals = collector(url)
     past = await signals.history([request("beside"), request("mixed")], NOW)
     await signals.close()

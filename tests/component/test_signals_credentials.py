@@ -100,7 +100,7 @@ async def demanding() -> AsyncIterator[Demanding]:
     await runner.cleanup()
 
 
-async def test_headers_and_tokens_are_sent_with_each_query_and_read_anew(demanding: Demanding, tmp_path: Path) -> None:
+async def test_headers_and_tokens_are_reread_for_each_query(demanding: Demanding, tmp_path: Path) -> None:
     key, token = tmp_path / "key", tmp_path / "token"
     key.write_text("one\n")
     token.write_text("first")
@@ -120,7 +120,7 @@ async def test_headers_and_tokens_are_sent_with_each_query_and_read_anew(demandi
     assert set(sent) == {("team", "one", "Bearer first"), ("team", "two", "Bearer second")}
 
 
-async def test_a_client_certificate_that_was_renewed_is_shown_though_the_connection_still_stands(
+async def test_renewed_client_certificate_replaces_open_connections(
     tmp_path: Path,
 ) -> None:
     authority = Authority(tmp_path / "authority")

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.collector import Collector
-from agentscaler.signals.plan import MOST_QUERIES
+from agentscaler.signals.plan import MAX_QUERIES
 from agentscaler.signals.request import SignalRequest
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request
@@ -69,7 +69,7 @@ async def test_each_object_gets_the_number_of_its_own_parameters(prometheus: Pro
     assert seen["agents/reader"].problems == ()
 
 
-async def test_a_template_that_fails_blinds_its_own_users_only(prometheus: Prometheus) -> None:
+async def test_failing_template_affects_only_its_own_objects(prometheus: Prometheus) -> None:
     signals = await broker(prometheus)
     seen = await signals.collect(
         [
@@ -108,6 +108,6 @@ async def test_a_thousand_backlogs_cost_one_query_more(prometheus: Prometheus) -
     seen = await signals.collect(everyone, NOW)
     sent = signals.queries - plain
     await signals.close()
-    assert sent <= min(plain + 1, MOST_QUERIES)
+    assert sent <= min(plain + 1, MAX_QUERIES)
     assert signals.failures == 0
     assert (backlog(seen, "w0").value, backlog(seen, "w999").value) == (7, 120)

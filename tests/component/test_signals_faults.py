@@ -15,19 +15,19 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.collector import Collector
-from agentscaler.signals.plan import MOST_QUERIES
+from agentscaler.signals.plan import MAX_QUERIES
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_fake import UID, Clock, Fake, answering, assert_unknown, once, seen_by
 from tests.component.signals_stage import NOW, Stage, collector, request, server
 
 
-async def test_the_fake_server_is_believed_when_it_answers_well(fake: Fake) -> None:
+async def test_valid_response_of_the_fake_server_is_accepted(fake: Fake) -> None:
     assert (await once(fake, answering())).value(SignalName.IN_FLIGHT) == 5
 
 
 async def test_queries_are_posted_in_the_body_and_parameters_in_the_url(fake: Fake) -> None:
     await once(fake, answering(), headers=(("X-Scope-OrgID", "me"),), parameters=(("dedup", "true"),))
-    assert len(fake.seen) <= MOST_QUERIES
+    assert len(fake.seen) <= MAX_QUERIES
     for asked, form in fake.seen:
         assert (asked.method, asked.query_string) == ("POST", "dedup=true")
         assert asked.headers["X-Scope-OrgID"] == "me"
@@ -53,7 +53,7 @@ async def test_queries_are_posted_in_the_body_and_parameters_in_the_url(fake: Fa
         (302, "", Reason.QUERY_FAILED),
     ],
 )
-async def test_no_proper_answer_is_an_error_and_never_a_number(
+async def test_invalid_response_is_an_error_and_never_a_number(
     fake: Fake, status: int, text: str, reason: Reason
 ) -> None:
     headers = {"Location": "http://127.0.0.1:1/"} if status == 302 else None
@@ -66,7 +66,7 @@ async def test_rows_of_an_unknown_form_do_not_break_the_tick(fake: Fake) -> None
     assert_unknown(observation, Reason.QUERY_FAILED)
 
 
-async def test_an_answer_cut_off_is_an_error(fake: Fake) -> None:
+async def test_truncated_response_is_an_error(fake: Fake) -> None:
     async def cut(asked: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Length": "100000"})
         await response.prepare(asked)
@@ -79,7 +79,7 @@ async def test_an_answer_cut_off_is_an_error(fake: Fake) -> None:
     assert_unknown(observation, Reason.QUERY_FAILED)
 
 
-async def test_an_answer_without_end_is_cut_at_the_limit(fake: Fake) -> None:
+async def test_oversized_response_is_an_error(fake: Fake) -> None:
     observation = await once(fake, answering(padding="x" * 100_000), max_response_bytes=50_000)
     assert_unknown(observation, Reason.QUERY_FAILED)
     assert "exceeds 50000 bytes" in observation.problems[0][1]
@@ -112,7 +112,7 @@ async def test_a_slow_server_ends_the_tick_in_time(fake: Fake, pieces: int) -> N
     [{"warnings": ["store 3 did not answer"]}, {"infos": ["partial response"]}, {"isPartial": True}],
     ids=["warnings", "infos", "isPartial"],
 )
-async def test_a_partial_answer_is_partial(fake: Fake, fields: dict[str, Any]) -> None:
+async def test_partial_response_makes_signals_partial(fake: Fake, fields: dict[str, Any]) -> None:
     observation = await once(fake, answering(**fields))
     signal = observation.signal(SignalName.IN_FLIGHT)
     assert (signal.health, signal.value) == (Health.PARTIAL, 5)
@@ -120,12 +120,12 @@ async def test_a_partial_answer_is_partial(fake: Fake, fields: dict[str, Any]) -
     assert Reason.SIGNALS_PARTIAL in dict(observation.problems)
 
 
-async def test_remarks_of_the_evaluation_on_single_series_are_not_partial(fake: Fake) -> None:
+async def test_promql_annotations_are_not_partial(fake: Fake) -> None:
     handler = answering(warnings=["PromQL warning: bucket label le is missing"], infos=["PromQL info: no counter"])
     assert (await once(fake, handler)).value(SignalName.IN_FLIGHT) == 5
 
 
-async def test_one_query_that_fails_blinds_no_other(fake: Fake) -> None:
+async def test_one_failing_query_does_not_affect_others(fake: Fake) -> None:
     async def handler(asked: web.Request) -> web.StreamResponse:
         query = str((await asked.post())["query"])
         return await answering(500 if "agent_queue_wait_seconds_bucket" in query else 200)(asked)
@@ -169,7 +169,7 @@ async def test_a_failing_server_is_probed_once_a_tick_with_growing_pauses_and_co
     await signals.close()
 
 
-async def test_a_server_that_asks_for_a_pause_gets_it(fake: Fake) -> None:
+async def test_retry_after_is_honored(fake: Fake) -> None:
     clock = Clock()
     signals = Collector({"main": server(fake.url)}, PRESETS, clock=clock)
     fake.handler = answering(429, headers={"Retry-After": "20"})
@@ -184,7 +184,7 @@ async def test_a_server_that_asks_for_a_pause_gets_it(fake: Fake) -> None:
     await signals.close()
 
 
-async def test_a_server_that_nobody_configured_is_a_problem_of_its_object_only(fake: Fake) -> None:
+async def test_unknown_server_affects_only_its_object(fake: Fake) -> None:
     signals = collector(fake.url)
     seen = await signals.collect([request(), request("stray", server="nowhere")], NOW)
     await signals.close()

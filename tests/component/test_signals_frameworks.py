@@ -10,7 +10,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.frameworks.preset import Metric, MetricKind
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.signals.plan import MOST_QUERIES, plan
+from agentscaler.signals.plan import MAX_QUERIES, plan
 from agentscaler.signals.request import Override
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request, server
@@ -94,7 +94,7 @@ async def seen(prometheus: Prometheus, workload: str, preset: str, **fields: obj
     signals = collector(prometheus.url)
     asked = request(workload, preset=preset, **fields)  # type: ignore[arg-type]  # fields of the test's choice
     observation = (await signals.collect([asked], NOW))[asked.uid]
-    assert sum(signals.last_tick_queries.values()) <= MOST_QUERIES
+    assert sum(signals.last_tick_queries.values()) <= MAX_QUERIES
     await signals.close()
     return observation
 
@@ -113,7 +113,7 @@ async def test_aiecs_has_no_error_counter_so_what_did_not_succeed_has_failed(
     assert (bound, round(share, 6)) == (0.5, 0.2)
 
 
-async def test_durations_alone_tell_running_work_late(prometheus_of_frameworks: Prometheus) -> None:
+async def test_durations_alone_give_derived_concurrency(prometheus_of_frameworks: Prometheus) -> None:
     made = await seen(prometheus_of_frameworks, "bare", "aiecs", required=frozenset({SignalName.IN_FLIGHT}))
     work = made.signal(SignalName.IN_FLIGHT)
     assert (work.health, work.derived) == (Health.FRESH, True)
@@ -122,7 +122,7 @@ async def test_durations_alone_tell_running_work_late(prometheus_of_frameworks: 
     assert made.problems == ()
 
 
-async def test_aiecs_as_it_is_does_not_tell_its_demand_and_the_message_says_what_would(
+async def test_uninstrumented_aiecs_gets_a_message_with_the_remedy(
     prometheus_of_frameworks: Prometheus,
 ) -> None:
     made = await seen(prometheus_of_frameworks, "silent", "aiecs", required=frozenset({SignalName.IN_FLIGHT}))
@@ -189,7 +189,7 @@ async def test_runs_of_single_pods_are_known_by_either_name(prometheus_of_framew
     assert bare == {"bare-5d9c7b-bcdfg": pytest.approx(4 * 1.5)}, "out of what has ended"
 
 
-async def test_an_override_goes_before_all_names(prometheus_of_frameworks: Prometheus) -> None:
+async def test_override_takes_precedence_over_all_preset_names(prometheus_of_frameworks: Prometheus) -> None:
     override = Override("requests", Metric("execute_success_total", MetricKind.COUNTER))
     made = await seen(prometheus_of_frameworks, "both", "aiecs", overrides=(override,))
     assert made.value(SignalName.REQUEST_RATE_60) == pytest.approx(3.2)
@@ -199,7 +199,7 @@ async def test_an_override_goes_before_all_names(prometheus_of_frameworks: Prome
 @pytest.mark.parametrize("preset", PRESETS)
 async def test_a_preset_stays_within_the_queries_of_a_tick(preset: str) -> None:
     made = plan(server("http://127.0.0.1"), PRESETS[preset].metrics, [request(preset=preset)])
-    assert len(made.quick) + 1 <= MOST_QUERIES
+    assert len(made.quick) + 1 <= MAX_QUERIES
     assert len(made.quick) <= len(plan(server("http://127.0.0.1"), PRESETS["generic"].metrics, [request()]).quick)
 
 

@@ -102,7 +102,7 @@ def test_samples_of_two_lost_scrapes_are_still_fresh(seen: dict[str, Observation
     assert (signal.health, signal.observed_at) == (Health.FRESH, NOW - 10)
 
 
-def test_a_pod_that_stopped_answering_makes_sums_partial(seen: dict[str, Observation]) -> None:
+def test_pod_whose_scrapes_start_failing_makes_sums_partial(seen: dict[str, Observation]) -> None:
     lost = seen["lost"]
     assert (lost.value(SignalName.TARGETS), lost.value(SignalName.TARGETS_UP)) == (2, 1)
     assert lost.signal(SignalName.IN_FLIGHT).health is Health.PARTIAL
@@ -111,7 +111,7 @@ def test_a_pod_that_stopped_answering_makes_sums_partial(seen: dict[str, Observa
     assert reasons(lost) == {Reason.SIGNALS_PARTIAL}
 
 
-def test_a_pod_that_never_answered_yet_is_starting_and_hides_nothing(seen: dict[str, Observation]) -> None:
+def test_pod_that_was_never_scraped_is_starting(seen: dict[str, Observation]) -> None:
     starting = seen["starting"]
     assert (starting.value(SignalName.TARGETS), starting.value(SignalName.TARGETS_UP)) == (2, 1)
     assert starting.value(SignalName.IN_FLIGHT) == 6
@@ -170,14 +170,14 @@ async def test_errors_of_the_old_version_are_gone_with_the_window(url: str) -> N
     assert ratios[2] == pytest.approx(0.5 * (600 - ROLLED_SECONDS_AGO) / 600, rel=0.02)
 
 
-def test_old_pods_that_left_no_mark_are_not_taken_for_fresh_ones(seen: dict[str, Observation]) -> None:
+def test_old_pods_without_staleness_markers_are_partial(seen: dict[str, Observation]) -> None:
     rolling = seen["rolling"]
     assert rolling.signal(SignalName.REQUEST_RATE_300).value == pytest.approx(2.0, rel=0.02)
     for name in (SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_300, SignalName.ERROR_RATIO):
         assert rolling.signal(name).health is Health.PARTIAL
 
 
-def test_what_rounding_left_below_zero_is_zero(seen: dict[str, Observation]) -> None:
+def test_negative_rounding_error_is_zero(seen: dict[str, Observation]) -> None:
     assert seen["rounded"].value(SignalName.IN_FLIGHT) == 0.0
 
 
@@ -188,7 +188,7 @@ def test_an_impossible_value_is_invalid(seen: dict[str, Observation], workload: 
     assert Reason.SIGNALS_INVALID in reasons(seen[workload])
 
 
-def test_few_observations_are_told(seen: dict[str, Observation]) -> None:
+def test_few_observations_appear_in_the_detail(seen: dict[str, Observation]) -> None:
     assert seen["rare"].signal(SignalName.QUEUE_WAIT).detail == "n = 12"
     assert not seen["healthy"].signal(SignalName.QUEUE_WAIT).detail
 
@@ -214,12 +214,12 @@ def test_the_memory_of_a_dead_pod_does_not_count(seen: dict[str, Observation]) -
     assert (memory.value, memory.health, memory.observed_at) == (3e8, Health.FRESH, NOW - 20)
 
 
-def test_without_container_metrics_the_process_tells_its_memory(seen: dict[str, Observation]) -> None:
+def test_process_metrics_replace_missing_container_metrics(seen: dict[str, Observation]) -> None:
     assert seen["resident"].value(SignalName.MEMORY_MAX_BYTES) == 5e8
     assert seen["resident"].value(SignalName.CPU_CORES) == 0.25
 
 
-async def test_a_window_too_small_for_the_scrape_interval_is_widened_and_said(url: str) -> None:
+async def test_short_window_is_widened_and_noted_in_the_detail(url: str) -> None:
     signals = collector(url, scrape_interval_seconds=30)
     observation = (await signals.collect([request("healthy", window_seconds=60)], NOW))["agents/healthy"]
     await signals.close()

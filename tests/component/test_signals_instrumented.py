@@ -132,9 +132,7 @@ async def test_posts_to_an_http_server_are_runs_under_each_name(instrumented: Pr
 
 
 @pytest.mark.parametrize("workload", ["flow", "single"])
-async def test_agents_without_an_http_server_tell_running_work_by_what_ended(
-    instrumented: Prometheus, workload: str
-) -> None:
+async def test_agents_without_http_metrics_get_derived_concurrency(instrumented: Prometheus, workload: str) -> None:
     made = await seen(instrumented, workload, "opentelemetry")
     assert made.value(SignalName.REQUEST_RATE_60) == pytest.approx(0.5), "nested agents are no runs of their own"
     work = made.signal(SignalName.IN_FLIGHT)
@@ -147,7 +145,7 @@ async def test_agents_without_an_http_server_tell_running_work_by_what_ended(
     assert size(made, "opentelemetry", pods=1) >= 3
 
 
-async def test_the_past_is_derived_as_well(instrumented: Prometheus) -> None:
+async def test_history_has_derived_concurrency(instrumented: Prometheus) -> None:
     signals = collector(instrumented.url)
     asked = request("single", preset="opentelemetry")
     past = (await signals.history([asked], NOW))[asked.uid]
@@ -161,9 +159,7 @@ async def test_errors_of_workflows_are_known(instrumented: Prometheus) -> None:
 
 
 @pytest.mark.parametrize("workload", ["graph", "plain"])
-async def test_langgraphs_server_tells_workers_and_one_queue_for_all_pods(
-    instrumented: Prometheus, workload: str
-) -> None:
+async def test_langgraph_reports_workers_and_one_shared_queue(instrumented: Prometheus, workload: str) -> None:
     made = await seen(instrumented, workload, "langgraph")
     assert made.value(SignalName.IN_FLIGHT) == 18
     assert made.value(SignalName.WORKER_LIMIT) == 10

@@ -9,7 +9,7 @@ import pytest
 from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.frameworks.preset import Metric, MetricKind
-from agentscaler.signals.plan import MOST_QUERIES
+from agentscaler.signals.plan import MAX_QUERIES
 from agentscaler.signals.request import Override
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request
@@ -31,7 +31,7 @@ async def test_a_thousand_objects_cost_no_more_queries_than_one(prometheus: Prom
         sent.append(signals.queries - before)
         assert signals.last_tick_queries == {("main", "generic"): sent[-1]}
     await signals.close()
-    assert sent[0] == sent[1] <= MOST_QUERIES
+    assert sent[0] == sent[1] <= MAX_QUERIES
     assert signals.failures == 0
     for number in SOME:
         assert seen[f"team-{number % 7}/w{number}"].value(SignalName.IN_FLIGHT) == number
@@ -50,10 +50,10 @@ async def test_queries_beyond_the_budget_are_refused_for_those_who_ask_for_them(
     asked += [request(f"fine-{n}", latency_quantile=round(0.9 + n / 100, 2)) for n in range(9)]
     signals = collector(prometheus.url)
     seen = await signals.collect(asked, NOW)
-    assert signals.queries <= MOST_QUERIES
+    assert signals.queries <= MAX_QUERIES
     before = signals.queries
     again = await signals.collect(list(reversed(asked)), NOW)
-    assert signals.queries - before <= MOST_QUERIES
+    assert signals.queries - before <= MAX_QUERIES
     await signals.close()
     assert seen["agents/usual"].problems == ()
     refused = {uid for uid, o in seen.items() if Reason.TOO_MANY_QUERIES in dict(o.problems)}
@@ -96,7 +96,7 @@ async def test_history_is_what_ticks_would_have_seen(prometheus: Prometheus) -> 
         assert observation.value(SignalName.MEMORY_MAX_BYTES) == 5e8
 
 
-async def test_history_tells_a_gap_in_all_series_but_not_the_time_before_the_first(prometheus: Prometheus) -> None:
+async def test_history_includes_gaps_but_not_the_time_before_the_first_sample(prometheus: Prometheus) -> None:
     stage = Stage()
     at = {"namespace": "agents", "pod": "young-5d9c7b-bcdfg", "job": "agents", "instance": "young"}
     stage.series("agent_inflight_requests", at, lambda o: None if o < 750 or 900 < o < 1050 else 3.0)

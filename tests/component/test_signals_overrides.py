@@ -71,7 +71,7 @@ async def test_the_distribution_of_an_override_is_in_seconds_whatever_its_unit(
     assert "from 0.1 to 1 s" in dict(own.problems)[Reason.HISTOGRAM_COARSE]
 
 
-async def test_ended_runs_from_elsewhere_say_nothing_of_errors(prometheus_with_own_metrics: Prometheus) -> None:
+async def test_overriding_requests_disables_the_error_ratio(prometheus_with_own_metrics: Prometheus) -> None:
     signals = collector(prometheus_with_own_metrics.url)
     overrides = (Override("requests", Metric("my_ended_total", MetricKind.COUNTER)),)
     own = (await signals.collect([request("own", overrides=overrides)], NOW))["agents/own"]

@@ -42,7 +42,7 @@ def upstream(began: float) -> Iterator[str]:
         yield prometheus.url
 
 
-async def test_a_victoriametrics_gives_every_signal_without_a_word_of_configuration(upstream: str) -> None:
+async def test_victoriametrics_works_without_configuration(upstream: str) -> None:
     now = time.time()
     async with in_front_of(upstream, VictoriaMetrics()) as victoria:
         signals = collector(victoria.url, scrape_interval_seconds=60)
@@ -59,7 +59,7 @@ async def test_a_victoriametrics_gives_every_signal_without_a_word_of_configurat
     assert all(form["nocache"] == "1" and float(form["time"]) == pytest.approx(now, abs=0.001) for form in asked)
 
 
-async def test_a_prometheus_is_asked_one_short_question_and_nothing_is_added_to_its_queries(upstream: str) -> None:
+async def test_prometheus_needs_one_capability_query_and_no_extra_parameters(upstream: str) -> None:
     async with in_front_of(upstream, lambda _, __: None) as plain:
         signals = collector(plain.url)
         await signals.collect([request()], time.time())
@@ -81,7 +81,7 @@ async def test_fifty_namespaces_do_not_make_a_query_too_long(upstream: str) -> N
     assert max(len(form["query"]) for _, form, status in victoria.seen if status == 200) <= VictoriaMetrics.longest
 
 
-async def test_a_server_that_is_replaced_is_asked_anew_within_a_minute(upstream: str) -> None:
+async def test_capabilities_are_detected_again_within_a_minute(upstream: str) -> None:
     clock = Clock()
     manners = [VictoriaMetrics()]
     async with in_front_of(upstream, lambda url, form: manners[0](url, form) if manners else None) as proxy:
@@ -102,7 +102,7 @@ async def test_a_server_that_is_replaced_is_asked_anew_within_a_minute(upstream:
         await signals.close()
 
 
-async def test_a_server_that_does_not_say_what_it_can_is_taken_as_it_was(upstream: str) -> None:
+async def test_failed_capability_detection_keeps_the_previous_result(upstream: str) -> None:
     clock = Clock()
     victoria = VictoriaMetrics()
     async with in_front_of(upstream, victoria) as proxy:
@@ -131,7 +131,7 @@ async def test_the_port_for_tenants_takes_the_namespace_out_of_the_url(upstream:
     assert "HTTP 400: Bad Request. The request or configuration is malformed." in told
 
 
-async def test_a_name_that_an_old_server_cannot_quote_is_told_to_its_object(upstream: str) -> None:
+async def test_unsupported_override_name_is_reported_on_its_object(upstream: str) -> None:
     dotted = Override("in_flight", Metric("gen_ai.runs.active", MetricKind.GAUGE, (("k8s.pod.name", "x"),)))
     async with in_front_of(upstream, VictoriaMetrics()) as old:
         signals = collector(old.url, scrape_interval_seconds=60)
@@ -147,7 +147,7 @@ async def test_a_name_that_an_old_server_cannot_quote_is_told_to_its_object(upst
     )
 
 
-async def test_a_label_that_the_server_itself_cannot_quote_is_the_administrators_to_mend(upstream: str) -> None:
+async def test_unsupported_server_label_is_a_configuration_error(upstream: str) -> None:
     async with in_front_of(upstream, VictoriaMetrics()) as old:
         signals = collector(old.url, pod_label="k8s.pod.name")
         for _ in range(2):

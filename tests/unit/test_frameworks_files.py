@@ -59,17 +59,17 @@ def test_values_of_an_env_file_are_read_as_dotenv_reads_them() -> None:
     assert values == {"API_KEY": "a # b", "WORKERS": "4", "TEXT": "two\nlines", "EMPTY": "", "NONE": None}
 
 
-def test_a_variable_that_stands_twice_is_changed_at_both_places() -> None:
+def test_duplicate_variable_is_changed_in_both_places() -> None:
     assert changed(Format.ENV, "A=1\nB=x\nA=2\n", "A", 7) == "A=7\nB=x\nA=7\n"
 
 
-def test_names_of_variables_know_no_case() -> None:
+def test_variable_names_are_case_insensitive() -> None:
     """As pydantic-settings and envy read them; envy refuses two spellings of one name."""
     assert changed(Format.ENV, "Workers=1\nworkers=2\n", "WORKERS", 7) == "Workers=7\nworkers=7\n"
     assert read(Format.ENV, "workers=2\n").get(("WORKERS",)) == "2"
 
 
-def test_lines_that_end_as_on_windows_stay() -> None:
+def test_crlf_line_endings_are_preserved() -> None:
     assert changed(Format.ENV, "A=1\r\nB=2\r\n", "A", 7) == "A=7\r\nB=2\r\n"
 
 
@@ -120,7 +120,7 @@ def test_a_json_file_keeps_its_values_and_its_own_spelling() -> None:
     assert "Logging" not in flat
 
 
-def test_sections_of_json_that_are_missing_are_made_in_those_that_are_there() -> None:
+def test_missing_json_sections_are_created_in_existing_ones() -> None:
     text = changed(Format.JSON, JSON, "performance/CacheExpirationMinutes", 3)
     assert json.loads(text)["Performance"]["CacheExpirationMinutes"] == 3
 
@@ -160,12 +160,12 @@ def test_a_json_file_that_is_nested_too_deeply_is_refused(depth: int) -> None:
         (Format.JSON, '{"Performance": {"MaxConcurrentAgents": {}}}', "Performance/MaxConcurrentAgents"),
     ],
 )
-def test_something_else_where_a_value_has_to_stand_is_refused(form: Format, text: str, path: str) -> None:
+def test_non_scalar_value_is_rejected(form: Format, text: str, path: str) -> None:
     with pytest.raises(BrokenFile):
         read(form, text).get(tuple(path.split("/")))
 
 
-def test_a_byte_order_mark_is_no_content() -> None:
+def test_byte_order_mark_is_ignored() -> None:
     assert read(Format.ENV, "\ufeffA=1\n").get(("A",)) == "1"
     assert read(Format.TOML, "\ufeffa = 1\n").get(("a",)) == 1
     assert read(Format.JSON, '\ufeff{"a": 1}').get(("a",)) == 1
@@ -179,7 +179,7 @@ def test_a_byte_order_mark_is_no_content() -> None:
         (Format.JSON, "{}" + "/* " * 20_000),
     ],
 )
-def test_no_file_takes_longer_than_its_length(form: Format, text: str) -> None:
+def test_parsing_takes_linear_time(form: Format, text: str) -> None:
     """Each took minutes, in which the operator did nothing else: a hang here is the fault."""
     try:
         assert read(form, text).text() == text
@@ -193,7 +193,7 @@ def test_a_file_that_is_too_large_is_refused() -> None:
             read(form, "#" * 2**16 + "#")
 
 
-def test_half_a_character_is_written_as_its_escape() -> None:
+def test_lone_surrogate_is_escaped() -> None:
     """The API server keeps no other: the file would differ for ever from what was written, a generation each tick."""
     text = changed(Format.JSON, r'{"x": "\ud800", "y": "ü"}', "z", 1)
     assert json.loads(text) == {"x": "\ud800", "y": "ü", "z": 1}

@@ -59,7 +59,7 @@ def everything(adapter: Adapter) -> str:
 
 @pytest.mark.parametrize("name", ADAPTERS)
 @given(settings=SETTINGS, restart=st.booleans(), whole=st.booleans(), entry_bytes=st.floats(1, 2**30))
-def test_what_is_written_lies_within_the_limits_and_stays_as_it_is(
+def test_rendering_respects_limits_and_is_idempotent(
     name: str, settings: Settings, restart: bool, whole: bool, entry_bytes: float
 ) -> None:
     adapter = adapter_of(name)
@@ -134,14 +134,14 @@ def without_ours(adapter: Adapter, content: Any) -> Any:
 
 
 @given(TABLES, SETTINGS)
-def test_all_else_of_a_toml_file_stays(content: dict[str, Any], settings: Settings) -> None:
+def test_other_toml_content_is_preserved(content: dict[str, Any], settings: Settings) -> None:
     adapter, text = adapter_of("agentflow"), tomlkit.dumps(content)
     made = render(adapter, settings, text, 10_000.0, restart=True).text
     assert without_ours(adapter, tomllib.loads(made)) == tomllib.loads(text)
 
 
 @given(TABLES.filter(lambda content: len({key.lower() for key in content}) == len(content)), SETTINGS)
-def test_all_else_of_a_json_file_stays(content: dict[str, Any], settings: Settings) -> None:
+def test_other_json_content_is_preserved(content: dict[str, Any], settings: Settings) -> None:
     adapter = adapter_of("genericagents")
     try:
         made = render(adapter, settings, json.dumps(content), 1.0, restart=True).text
@@ -230,18 +230,18 @@ timeout_ms = 30000
     assert "azure" not in restarted, "a provider that the user does not have"
 
 
-def test_a_value_that_is_the_same_keeps_the_words_of_the_user() -> None:
+def test_unchanged_value_keeps_its_notation() -> None:
     base = '[memory]\nstate_cache_ttl = "15m"\n'
     made = render(adapter_of("agentflow"), DECIDED, base, 10_000.0, restart=False)
     assert 'state_cache_ttl = "15m"' in made.text
 
 
-def test_what_is_left_to_the_agent_is_left_to_the_file() -> None:
+def test_untuned_settings_keep_their_value() -> None:
     base = "TOOL_EXECUTOR_MAX_WORKERS=7\n"
     assert render(adapter_of("aiecs"), Settings(1), base, 1000.0, restart=True).text == base
 
 
-def test_what_is_not_written_may_be_anything() -> None:
+def test_unwritten_settings_are_not_validated() -> None:
     adapter, base = adapter_of("aiecs"), "TOOL_EXECUTOR_MAX_WORKERS=many\nTOOL_EXECUTOR_TIMEOUT=soon\n"
     left = replace(DECIDED, workers=None)
     assert render(adapter, left, base, 1000.0, restart=True).text.startswith(base)
@@ -266,9 +266,7 @@ def test_what_is_not_written_may_be_anything() -> None:
         ("agentflow", "runner = 1\n", 1, "must be a table"),
     ],
 )
-def test_a_base_with_something_else_where_a_value_has_to_stand_is_refused(
-    name: str, base: str, line: int, what: str
-) -> None:
+def test_base_file_with_a_value_of_the_wrong_type_is_rejected(name: str, base: str, line: int, what: str) -> None:
     adapter = adapter_of(name)
     with pytest.raises(BrokenFile, match=what) as broken:
         render(adapter, DECIDED, base, adapter.entry_bytes, restart=True)
@@ -301,7 +299,7 @@ def test_a_pool_follows_the_workers_up_and_never_falls_below_what_the_user_has()
     assert derive.pool(4, None) == 4
 
 
-def test_a_counting_breaker_needs_as_many_failures_as_the_rate_makes_of_the_fewest_calls() -> None:
+def test_failure_rate_is_converted_to_consecutive_failures() -> None:
     assert derive.failures(50, 10) == 5
     assert derive.failures(33, 10) == 4
     assert derive.failures(1, 5) == 1
@@ -309,7 +307,7 @@ def test_a_counting_breaker_needs_as_many_failures_as_the_rate_makes_of_the_fewe
     assert derive.failures(50, None) is None
 
 
-def test_a_mean_entry_is_learned_and_kept_until_it_is_another_one() -> None:
+def test_mean_entry_size_has_hysteresis() -> None:
     assert derive.mean_entry(None, None, 100) == 100
     assert derive.mean_entry(300, None, 100) == 300
     assert derive.mean_entry(300, 250, 100) == 250, "each change is a new file for every pod"
@@ -382,6 +380,6 @@ def test_native_values_of_another_form_are_refused(unit: Unit, native: int | str
 
 @given(st.sampled_from([Unit.COUNT, Unit.SECONDS, Unit.MILLISECONDS, Unit.GO_DURATION, Unit.TIME_SPAN]),
        st.integers(1, 604_800))  # fmt: skip
-def test_whole_values_survive_the_way_there_and_back(unit: Unit, value: int) -> None:
+def test_integer_values_round_trip(unit: Unit, value: int) -> None:
     setting = sample(unit)
     assert units.ours(setting, units.native(setting, value)) == pytest.approx(value)

@@ -46,13 +46,13 @@ def test_a_framework_brings_the_defaults_of_its_guide() -> None:
         ({"gate": {}, "framework": "aiecs"}, {"cache", "circuitBreaker"}),  # in its own file
     ],
 )
-def test_a_gate_has_no_knob_that_moves_nothing(spec: dict[str, Any], tuned: set[str]) -> None:
+def test_gated_object_omits_settings_without_effect(spec: dict[str, Any], tuned: set[str]) -> None:
     made = resolved(**spec)
     assert made.effective["tuning"].keys() & {"cache", "circuitBreaker"} == tuned
     assert {"cache", "circuitBreaker"} - made.absent == tuned
 
 
-def test_who_tunes_what_a_gate_does_not_have_is_told() -> None:
+def test_tuning_a_setting_that_the_gate_lacks_is_reported() -> None:
     told = resolved(gate={}, tuning={"cache": {"max": "1Gi"}, "workers": {"max": 5}})
     assert told.effective["delivery"]["limits"] == ["tuning.cache has no effect, because the gate has no cache."]
     shown = Console(width=200)
@@ -63,11 +63,11 @@ def test_who_tunes_what_a_gate_does_not_have_is_told() -> None:
 
 
 @pytest.mark.parametrize("name", PRESETS)
-def test_no_framework_promises_a_latency(name: str) -> None:
+def test_no_preset_has_a_latency_objective(name: str) -> None:
     assert resolved(framework=name).policy.objectives.latency is None, "nobody knows how many model calls a run makes"
 
 
-def test_what_the_user_says_goes_before_the_framework() -> None:
+def test_spec_takes_precedence_over_the_preset() -> None:
     policy = resolved(
         framework="agentflow",
         objectives={"latency": {"quantile": "0.9", "targetMilliseconds": 9000}},
@@ -99,13 +99,13 @@ def test_the_effective_values_name_the_file(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", sorted({*FRAMEWORKS} - {"langgraph"}))
-def test_the_effective_values_say_what_is_never_known_unless_a_gate_measures_it(name: str) -> None:
+def test_unavailable_signals_are_listed_unless_gated(name: str) -> None:
     told = resolved(framework=name).effective
     assert "agent_queue_wait_seconds" in told["signals"]["unavailable"]["queueWait"]
     assert "unavailable" not in resolved(framework=name, gate={}).effective["signals"]
 
 
-def test_a_framework_whose_metrics_alone_are_read_moves_replicas_alone() -> None:
+def test_metrics_only_preset_tunes_only_replicas() -> None:
     policy = resolved(framework="opentelemetry", tuning={"workers": {"initial": 20}}).policy
     assert (policy.replicas.mode, policy.workers.mode, policy.cache.mode) == (Mode.AUTO, Mode.OFF, Mode.OFF)
     assert policy.workers.initial == 20
@@ -119,12 +119,12 @@ def test_a_signal_that_the_user_names_a_metric_for_is_not_called_unknown() -> No
 
 
 @pytest.mark.parametrize("name", FRAMEWORKS)
-def test_only_signals_that_there_are_can_be_unknown(name: str) -> None:
+def test_unavailable_names_are_real_signals(name: str) -> None:
     metrics: Metrics = PRESETS[name].metrics
     assert set(metrics.unavailable) <= {str(signal) for signal in SignalName}
 
 
-def test_bounds_that_a_framework_cannot_hold_give_way_and_are_told() -> None:
+def test_bounds_are_narrowed_to_framework_limits_and_reported() -> None:
     tuning = {"cache": {"ttlSeconds": {"min": 20, "max": 900, "initial": 30}}}
     made = resolved(framework="genericagents", delivery={"mode": "Restart"}, tuning=tuning)
     assert made.policy.cache.ttl_seconds == Range(60, 900, 60)
@@ -135,7 +135,7 @@ def test_bounds_that_a_framework_cannot_hold_give_way_and_are_told() -> None:
     assert made.effective["tuning"]["cache"]["ttlSeconds"] == {"min": 60, "max": 900, "initial": 60}
 
 
-def test_limits_of_what_is_not_delivered_narrow_nothing() -> None:
+def test_limits_of_undelivered_settings_do_not_apply() -> None:
     tuning = {"cache": {"ttlSeconds": {"min": 20, "max": 900}}}
     made = resolved(framework="genericagents", tuning=tuning)
     assert made.policy.cache.ttl_seconds is not None
@@ -192,7 +192,7 @@ def test_metrics_of_another_framework_lead_to_it_or_to_the_gate(named: str, seen
 
 
 @pytest.mark.parametrize("seen", ["my_runs_total", "gen_ai_client_operation_duration_seconds_count", "intent_total"])
-def test_metrics_that_tell_no_runs_lead_to_the_gate(seen: str) -> None:
+def test_unrelated_metrics_suggest_the_gate(seen: str) -> None:
     message = metrics_mismatch("aiecs", {seen})
     assert "add spec.gate" in message
     assert "spec.signals.overrides" in message

@@ -63,7 +63,7 @@ def test_it_is_dead_when_resyncs_are_no_longer_tried() -> None:
         ("/other", 404, ""),
     ],
 )
-async def test_each_question_is_answered(path: str, status: int, text: str) -> None:
+async def test_endpoints_respond(path: str, status: int, text: str) -> None:
     telemetry = Telemetry()
     app = application(telemetry, probes(telemetry, unready="not synced"), Kept())
     async with TestClient(TestServer(app)) as client:
@@ -89,7 +89,7 @@ async def test_a_standby_is_ready_and_has_no_records(path: str, status: int, tex
         assert text in await answer.text()
 
 
-def test_a_standby_says_nothing_of_objects_and_is_owed_no_tick() -> None:
+def test_standby_exports_no_object_metrics_and_stays_live() -> None:
     telemetry = Telemetry(object_metrics=True)
     telemetry.leads(is_leader=True)
     telemetry.ticked(0.1)
@@ -137,7 +137,7 @@ def test_failures_that_alerts_ask_for_are_counted_from_zero() -> None:
         assert seen["agentscaler_writes_total", (("kind", "object"), ("outcome", outcome))] == 0
 
 
-def test_what_is_no_longer_so_is_no_longer_shown() -> None:
+def test_outdated_series_are_removed() -> None:
     telemetry = Telemetry()
     telemetry.conflicting({"ForeignWriter": 2})
     telemetry.observed([Observation(0.0, {SignalName.IN_FLIGHT: Signal(1.0, Health.FRESH)})] * 3)
@@ -160,7 +160,7 @@ def test_no_object_is_named_unless_the_administrator_asks_for_it() -> None:
     assert "research" not in talking.text().decode()
 
 
-def test_each_knob_has_a_gauge_in_its_own_unit_beside_the_one_of_all() -> None:
+def test_each_setting_has_its_own_gauge_and_the_combined_one() -> None:
     telemetry = Telemetry(object_metrics=True)
     one = (("name", "one"), ("namespace", "research"))
     telemetry.in_force("research", "one", Settings(3, 8, Cache(1024, 600), Breaker(35, 10)))

@@ -23,7 +23,7 @@ def test_json_has_the_message_and_each_value_by_its_key() -> None:
     }
 
 
-def test_what_is_json_already_is_written_as_it_is() -> None:
+def test_json_text_is_written_unchanged() -> None:
     decision = JsonText('{"replicas": 3, "why": "it is \\"late\\""}')
     line = json.loads(JsonFormatter().format(record(objects=3, record=decision)))
     assert line["record"] == {"replicas": 3, "why": 'it is "late"'}

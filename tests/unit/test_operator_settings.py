@@ -16,7 +16,7 @@ def written(directory: Path, text: str) -> Path:
     return path
 
 
-def test_a_flag_outweighs_the_environment_and_that_the_file(tmp_path: Path) -> None:
+def test_flags_override_environment_and_file(tmp_path: Path) -> None:
     file = written(
         tmp_path, "tickSeconds: 2\nresyncSeconds: 60\nwriteBurst: 7\nprometheus: {default: {url: http://a:1}}"
     )
@@ -80,23 +80,23 @@ def test_with_several_servers_and_no_default_none_is_guessed() -> None:
         ("defaultServer: b\nprometheus: {a: {url: http://a:1}}", ["defaultServer", "'b'", "use one of a"]),
     ],
 )
-def test_a_wrong_setting_is_named_with_its_mend(tmp_path: Path, text: str, words: list[str]) -> None:
+def test_invalid_setting_error_names_field_and_remedy(tmp_path: Path, text: str, words: list[str]) -> None:
     with pytest.raises(SettingsError) as refused:
         load(written(tmp_path, text), {}, {})
     assert [word for word in words if word not in str(refused.value)] == []
 
 
 @pytest.mark.parametrize("text", ["", "prometheus:", "prometheus: {}", "tickSeconds: 5"])
-def test_no_server_at_all_is_no_reason_to_end(tmp_path: Path, text: str) -> None:
+def test_no_server_is_not_fatal(tmp_path: Path, text: str) -> None:
     assert load(written(tmp_path, text), {}, {}).servers == {}
 
 
 @pytest.mark.parametrize("text", ["main: {}", "main:", "main: {url: ''}", "main: {url: null, caFile: /a}"])
-def test_a_server_whose_url_is_missing_is_no_reason_to_end(tmp_path: Path, text: str) -> None:
+def test_missing_url_is_not_fatal(tmp_path: Path, text: str) -> None:
     assert load(written(tmp_path, f"prometheus: {{{text}}}"), {}, {}).servers["default"].url == ""
 
 
-def test_a_secret_in_a_file_that_is_broken_is_not_told(tmp_path: Path) -> None:
+def test_syntax_error_does_not_leak_secrets(tmp_path: Path) -> None:
     broken = "prometheus:\n  main: {url: http://a:1, headers: {X-Key: s3cret}\n  x"
     with pytest.raises(SettingsError, match="line 3") as refused:
         load(written(tmp_path, broken), {}, {})

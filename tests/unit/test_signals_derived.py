@@ -26,7 +26,7 @@ def seen(took: float, **rates: float) -> dict[SignalName, Signal]:
     ("took", "work"),
     [(5.0, 10.0), (60.0, 120.0), (61.0, 61.0), (250.0, 125.0), (500.0, 50.0), (900.0, 90.0)],
 )
-def test_the_shortest_window_that_holds_a_mean_run_tells(took: float, work: float) -> None:
+def test_derivation_uses_the_shortest_window_that_covers_a_mean_run(took: float, work: float) -> None:
     made = running_work(seen(took, r60=2.0, r120=1.0, r300=0.5, r600=0.1))
     assert made is not None
     assert made.value == pytest.approx(work)
@@ -34,20 +34,20 @@ def test_the_shortest_window_that_holds_a_mean_run_tells(took: float, work: floa
     assert made.detail.startswith("derived: ")
 
 
-def test_nothing_ended_is_no_work_and_no_certainty() -> None:
+def test_no_completed_runs_derive_zero_concurrency() -> None:
     made = running_work(seen(1.0) | {SignalName.SERVICE_TIME: Signal(None, Health.IDLE, START)})
     assert made is not None
     assert (made.value, made.derived) == (0.0, True)
 
 
 @pytest.mark.parametrize("health", [Health.EMPTY, Health.STALE, Health.ERROR, Health.INVALID])
-def test_what_is_not_known_derives_nothing(health: Health) -> None:
+def test_unknown_inputs_derive_nothing(health: Health) -> None:
     lost = Signal(1.0 if health is Health.STALE else None, health)
     assert running_work(seen(1.0) | {SignalName.SERVICE_TIME: lost}) is None
     assert running_work(seen(1.0) | {SignalName.REQUEST_RATE_60: lost}) is None
 
 
-def test_a_part_derives_a_part() -> None:
+def test_partial_inputs_derive_a_partial_signal() -> None:
     made = running_work(seen(1.0, r60=2.0) | {SignalName.REQUEST_RATE_60: Signal(2.0, Health.PARTIAL, START)})
     assert made is not None
     assert made.health is Health.PARTIAL
@@ -66,7 +66,7 @@ UP = {"a": 1.0, "b": 1.0, "down": 0.0}
     ],
     ids=["a first run may go on", "no series yet is no run yet", "a gauge that lacks is not known", "nothing is known"],
 )
-def test_what_a_pod_runs_is_known_as_far_as_its_metrics_tell(
+def test_load_by_pod_follows_the_available_metrics(
     gauge: dict[str, float], ended: dict[str, float], late: bool, known: dict[str, float]
 ) -> None:
     rows = {SignalName.IN_FLIGHT: gauge, SignalName.SERVICE_TIME: ended, ANSWERING: UP}
@@ -135,7 +135,7 @@ def test_a_service_shrinks_once_no_run_has_ended_for_longer_than_runs_take() -> 
     assert service.sizes[-1][1] == POLICY.replicas.min
 
 
-def test_a_rise_is_answered_as_soon_as_it_shows() -> None:
+def test_derived_concurrency_scales_out_at_once() -> None:
     service = Waves()
     service.play(600, busy=False)
     assert service.sizes[-1][1] == 1

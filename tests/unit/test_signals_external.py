@@ -14,7 +14,7 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals import external
 from agentscaler.signals.abilities import ALL, LONG_BYTES
 from agentscaler.signals.errors import InvalidDemand, TooManyQueries
-from agentscaler.signals.plan import MOST_QUERIES, plan
+from agentscaler.signals.plan import MAX_QUERIES, plan
 from agentscaler.signals.promql import union
 from agentscaler.signals.request import Override, SignalRequest
 from agentscaler.signals.servers import Server
@@ -56,7 +56,7 @@ STRING = re.compile(r'"(?:\\.|[^"\\\n])*"')
 
 
 @given(st.sampled_from(["queue", "any"]), st.text(st.characters(exclude_categories=["Cs"]), max_size=30))
-def test_no_value_leaves_its_string(template: str, value: str) -> None:
+def test_parameter_values_cannot_escape_their_string(template: str, value: str) -> None:
     shape = STRING.sub('""', external.expression(SERVER, wanting(template, queue="a")))
     assert STRING.sub('""', external.expression(SERVER, wanting(template, queue=value))) == shape
 
@@ -70,14 +70,14 @@ def test_no_value_leaves_its_string(template: str, value: str) -> None:
         (wanting("queue", queue="\ud800"), ""),
     ],
 )
-def test_what_does_not_fit_is_refused_and_not_asked(request_: SignalRequest, message: str) -> None:
+def test_invalid_demand_is_rejected_without_a_query(request_: SignalRequest, message: str) -> None:
     error = external.refusal(SERVER, ("queue", "any", "other"), request_)
     assert error is not None
     assert message in str(error)
     assert external.queries(SERVER, ("queue", "any", "other"), [request_]) == []
 
 
-def test_without_any_template_the_message_says_who_has_to_configure_one() -> None:
+def test_missing_template_names_the_setting() -> None:
     with pytest.raises(InvalidDemand, match=r"define it in prometheus\.main\.demandTemplates"):
         external.expression(Server("main", "http://host"), wanting(queue="a"))
 
@@ -106,7 +106,7 @@ def test_a_template_costs_one_query_whatever_the_number_of_objects() -> None:
     made = plan(SERVER, METRICS, requests)
     queries = external.queries(SERVER, made.demand_templates, requests)
     assert len(queries) == 2
-    assert len(made.quick) + len(queries) + made.slow_slots <= MOST_QUERIES
+    assert len(made.quick) + len(queries) + made.slow_slots <= MAX_QUERIES
     assert sum(query.promql.count('"signal"') for query in queries) == 500
     due = external.queries(SERVER, made.demand_templates, requests[:3])
     assert sum(query.promql.count('"signal"') for query in due) == 3
@@ -127,7 +127,7 @@ def test_templates_beyond_the_budget_are_refused_the_most_shared_ones_first() ->
     requests += [wanting("t29", 100), *(_overriding(n) for n in range(200, 230))]
     made = plan(server, METRICS, requests)
     assert "t29" in made.demand_templates
-    assert len(made.quick) + len(made.demand_templates) + 1 <= MOST_QUERIES
+    assert len(made.quick) + len(made.demand_templates) + 1 <= MAX_QUERIES
     refused = next(request for request in requests if request.external_template not in {"", *made.demand_templates})
     assert isinstance(external.refusal(server, made.demand_templates, refused), TooManyQueries)
     assert plan(server, METRICS, list(reversed(requests))).demand_templates == made.demand_templates

@@ -15,7 +15,7 @@ from agentscaler.frameworks.preset import Metric, MetricKind, Metrics, Preset
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.abilities import ALL, LONG_BYTES
 from agentscaler.signals.errors import InvalidOverride, TooManyQueries
-from agentscaler.signals.plan import MOST_QUERIES, plan
+from agentscaler.signals.plan import MAX_QUERIES, plan
 from agentscaler.signals.promql import Dialect, quote, spellings
 from agentscaler.signals.request import FIELDS, Override, SignalRequest, overrides_of
 from agentscaler.signals.servers import WINDOWS_SECONDS, Server
@@ -58,7 +58,7 @@ requests_ = st.lists(
 @given(requests_)
 def test_no_mixture_of_objects_exceeds_the_budget(requests: list[SignalRequest]) -> None:
     made = plan(SERVER, GENERIC, requests)
-    assert len(made.quick) + min(made.slow_slots, len(made.slow)) <= MOST_QUERIES
+    assert len(made.quick) + min(made.slow_slots, len(made.slow)) <= MAX_QUERIES
 
 
 @settings(max_examples=30)
@@ -73,7 +73,7 @@ def test_the_order_of_objects_changes_nothing(requests: list[SignalRequest], rng
     }
 
 
-def test_a_thousand_equal_objects_are_asked_for_like_one() -> None:
+def test_a_thousand_equal_objects_share_one_plan() -> None:
     one, many = (plan(SERVER, GENERIC, [asked(n) for n in range(count)]) for count in (3, 1000))
     assert one == many
     assert len(one.quick) == 11
@@ -115,7 +115,7 @@ def test_selectors_are_narrowed_to_the_namespaces_that_are_due() -> None:
     assert dialect.narrowed(own, [f"n{number}" for number in range(101)]) == 'm{a="x"}'
 
 
-def test_a_users_own_metric_of_all_containers_is_that_of_whole_pods_only_where_the_agents_is_missing() -> None:
+def test_container_override_falls_back_to_the_whole_pod() -> None:
     own = Override("memory", Metric("container_memory_working_set_bytes", MetricKind.GAUGE))
     made = plan(SERVER, GENERIC, [asked(1, container="agent", overrides=(own,))])
     (text,) = (query.promql for query in made.quick if query.scope == 1)
@@ -132,7 +132,7 @@ def test_a_missing_metric_of_the_preset_leaves_its_rows_out() -> None:
 
 
 @given(st.text(max_size=30))
-def test_a_quoted_text_has_no_way_out(text: str) -> None:
+def test_quoted_text_cannot_escape(text: str) -> None:
     try:
         quoted = quote(text)
     except InvalidOverride:
@@ -142,13 +142,13 @@ def test_a_quoted_text_has_no_way_out(text: str) -> None:
     assert "\n" not in body
 
 
-def test_regular_expressions_need_a_mark() -> None:
+def test_regular_expressions_need_a_tilde() -> None:
     dialect = Dialect(Server("main", "http://host"), ())
     metric = Metric("m", MetricKind.GAUGE, (("a", "x|y"), ("b", "~x|y")))
     assert dialect.select(metric) == 'm{a="x|y",b=~"x|y"}'
 
 
-def test_names_of_opentelemetry_stand_in_quotes() -> None:
+def test_opentelemetry_names_are_quoted() -> None:
     dialect = Dialect(Server("main", "http://host", namespace_label="k8s.namespace.name", pod_label="k8s.pod.name"))
     metric = Metric("http.server.duration", MetricKind.HISTOGRAM, (("service.name", "x"),))
     bare = dialect.select(Metric("http.server.active", MetricKind.GAUGE))
@@ -197,7 +197,7 @@ def test_every_override_of_the_resource_has_its_field() -> None:
     assert set(FIELDS.values()) <= {field.name for field in dataclasses.fields(Metrics)}
 
 
-def test_every_signal_is_asked_for() -> None:
+def test_every_signal_is_queried() -> None:
     everything = asked(0, queue_wait_target_seconds=1.0, gated=True)
     queries = (query for preset in PRESETS.values() for query in plan(SERVER, preset.metrics, [everything]).quick)
     rows = {row.partition(":")[0] for query in queries for row in query.rows}
@@ -225,7 +225,7 @@ def test_every_preset_makes_a_plan(preset: Preset) -> None:
     assert made.quick[0].rows >= {"targets", "targetsUp"}
 
 
-def test_only_of_gates_is_asked_what_only_they_tell() -> None:
+def test_gate_metrics_are_queried_only_for_gated_objects() -> None:
     without, with_one = (
         repr(plan(SERVER, GENERIC, [asked(1), asked(2, gated=gated)]).quick) for gated in (False, True)
     )

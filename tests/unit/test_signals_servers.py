@@ -31,7 +31,7 @@ from agentscaler.signals.servers import Server
         ({"headers": (("Authorization", "secret"),), "bearer_token_file": "f"}, "credentials are mutually exclusive"),
     ],
 )
-def test_a_wrong_server_is_refused_with_field_and_mend(fields: dict[str, Any], words: str) -> None:
+def test_invalid_server_error_names_field_and_remedy(fields: dict[str, Any], words: str) -> None:
     with pytest.raises(ValueError, match=words.replace("(", r"\(")) as refused:
         Server(**{"name": "main", "url": "http://host:9090", **fields})
     assert "secret" not in str(refused.value)

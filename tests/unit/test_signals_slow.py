@@ -33,7 +33,7 @@ def test_each_namespace_is_read_once_a_minute_and_not_all_in_one_tick() -> None:
     assert most <= len(everyone) / 3
 
 
-def test_a_distribution_that_nobody_has_yet_is_looked_for_soon() -> None:
+def test_missing_distribution_is_retried_soon() -> None:
     results = SlowResults()
     results.take(DISTRIBUTION, {"team-0"}, Slow(0.0))
     assert not results.due([DISTRIBUTION], {0: ["team-0"]}, SOON_SECONDS - 1)
@@ -43,7 +43,7 @@ def test_a_distribution_that_nobody_has_yet_is_looked_for_soon() -> None:
     assert not results.due([DISTRIBUTION], {0: ["team-0", "team-1"]}, 10 + SLOW_SECONDS / 2 - 1)
 
 
-def test_only_objects_of_this_tick_are_asked_for_and_the_oldest_come_first() -> None:
+def test_only_due_objects_are_queried_oldest_first() -> None:
     results = SlowResults()
     results.take(SATURATION, {"team-0", "team-1"}, answer(0.0))
     results.take(DISTRIBUTION, {"team-0"}, answer(20.0))

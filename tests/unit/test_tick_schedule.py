@@ -83,7 +83,7 @@ def test_fresh_samples_leave_the_pace_alone() -> None:
     assert with_samples.at == without.at
 
 
-def test_after_a_pause_of_the_process_nothing_is_made_up_for() -> None:
+def test_missed_decisions_are_not_caught_up() -> None:
     due = Due(phase=0.7)
     due.decided(START, 15, None, 5)
     late = START + 3600

@@ -44,7 +44,7 @@ _READERS: Final[Mapping[Format, Callable[[str], Document]]] = {
 }
 
 
-MOST_CHARACTERS: Final = 2**16
+MAX_CHARACTERS: Final = 2**16
 """More than any agent's settings need. A ConfigMap can hold 1 MiB, and parsing that much TOML takes a second."""
 
 
@@ -54,8 +54,8 @@ def read(form: Format, text: str) -> Document:
     Raises:
         BrokenFile: It is not valid in its format, or it is too large.
     """
-    if len(text) > MOST_CHARACTERS:
-        raise BrokenFile(f"the file is larger than {MOST_CHARACTERS // 1024} KiB")
+    if len(text) > MAX_CHARACTERS:
+        raise BrokenFile(f"the file is larger than {MAX_CHARACTERS // 1024} KiB")
     return _READERS[form](text)
 
 

@@ -48,13 +48,13 @@ def resolve(spec: AgentDeploymentSpec) -> Resolved:
     if Knob.CIRCUIT_BREAKER in absent:
         policy = replace(policy, breaker=BreakerPolicy(Mode.OFF))
     written = spec.tuning.model_dump(by_alias=True, exclude_none=True) if spec.tuning is not None else {}
-    narrowed += tuple(_MOVES_NOTHING[knob] for knob in sorted(absent) if knob in written)
-    told = describe(spec, policy, preset.adapter, PRESETS[choices.exporter(spec)].metrics.unavailable, narrowed)
-    told["tuning"] = {name: value for name, value in told["tuning"].items() if name not in absent}
-    return Resolved(preset, policy, narrowed, told, absent)
+    narrowed += tuple(_NO_EFFECT[knob] for knob in sorted(absent) if knob in written)
+    described = describe(spec, policy, preset.adapter, PRESETS[choices.exporter(spec)].metrics.unavailable, narrowed)
+    described["tuning"] = {name: value for name, value in described["tuning"].items() if name not in absent}
+    return Resolved(preset, policy, narrowed, described, absent)
 
 
-_MOVES_NOTHING: Final = {
+_NO_EFFECT: Final = {
     Knob.CACHE: "tuning.cache has no effect, because the gate has no cache.",
     Knob.CIRCUIT_BREAKER: "tuning.circuitBreaker has no effect, because gate.providers is not set.",
 }
@@ -105,7 +105,7 @@ def within_limits(policy: Policy, adapter: Adapter, *, restart: bool) -> tuple[P
             and limits.of(Feed.BREAKER_WAIT, "circuitBreaker.waitDurationInOpenStateSeconds", wait),
         ),
     )
-    return policy, tuple(limits.told)
+    return policy, tuple(limits.notes)
 
 
 class _Limits:
@@ -114,7 +114,7 @@ class _Limits:
     def __init__(self, adapter: Adapter, *, restart: bool) -> None:
         self._adapter = adapter
         self._restart = restart
-        self.told: list[str] = []
+        self.notes: list[str] = []
 
     def of(self, feed: Feed, name: str, asked: Range) -> Range:
         """Return the requested range, narrowed to the limits."""
@@ -127,13 +127,13 @@ class _Limits:
             if narrow != held:
                 held, setting_name = narrow, self._adapter.name(setting)
                 takes = f"{setting_name} accepts only {ceil(low)} to {floor(high)}"
-                self.told.append(f"tuning.{name} is limited to the range {held.min} to {held.max}, because {takes}.")
+                self.notes.append(f"tuning.{name} is limited to the range {held.min} to {held.max}, because {takes}.")
         return held
 
 
-def _within(asked: Range, least: int, most: int) -> Range:
+def _within(asked: Range, low: int, high: int) -> Range:
     def held(value: int) -> int:
-        return min(max(value, least), most)
+        return min(max(value, low), high)
 
     return Range(held(asked.min), held(asked.max), None if asked.initial is None else held(asked.initial))
 

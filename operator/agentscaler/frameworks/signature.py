@@ -12,7 +12,7 @@ from agentscaler.frameworks.registry import PRESETS
 
 _EXPECTED: Final = ("requests", "duration", "in_flight")
 """Without at least one of these, the load is unknown."""
-_MOST_NAMES: Final = 5
+_MAX_NAMES: Final = 5
 GATE: Final = "add spec.gate to measure an HTTP agent with the gate sidecar"
 
 
@@ -32,7 +32,7 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
     Returns:
         The message, or "" if the names point only to this framework, which means that no run has happened yet.
     """
-    others = {name: len((_telling(name) - names(framework)) & set(seen)) for name in PRESETS if name != framework}
+    others = {name: len((_load_series(name) - names(framework)) & set(seen)) for name in PRESETS if name != framework}
     likely = max(others, key=lambda name: others[name])
     if not others[likely] and names(framework) & set(seen):
         return ""
@@ -43,7 +43,7 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
             f"{head} or any other application metric. Check the port and the path that Prometheus scrapes, or {GATE}. "
             "Some agents export metrics only after their first run."
         )
-    shown = ", ".join(sorted(seen)[:_MOST_NAMES])
+    shown = ", ".join(sorted(seen)[:_MAX_NAMES])
     if others[likely]:
         return f"{head}. They export {shown}. Set spec.framework: {likely}, or {GATE}."
     return f"{head}. They export {shown}. Name the agent's metrics in spec.signals.overrides, or {GATE}."
@@ -62,7 +62,7 @@ def metric_names(metrics: Metrics, of: Iterable[str] | None = None) -> tuple[str
 
 
 @lru_cache
-def _telling(framework: str) -> frozenset[str]:
+def _load_series(framework: str) -> frozenset[str]:
     """Return the series names from which a framework's preset reads the load."""
     return frozenset(_series(PRESETS[framework].metrics, _EXPECTED))
 

@@ -17,7 +17,7 @@ MEASURED_PODS: Final = "memoryPods"
 """Row with the number of pods whose memory is known."""
 NEWEST: Final = "memoryNewest"
 """Row with the time of the newest memory sample."""
-MOST_NAMES: Final = 20
+MAX_NAMES: Final = 20
 """If the agent containers have more distinct names than this, all containers are queried."""
 _LABELS: Final = ("exported_container", "container")
 """Prometheus renames a series' own label to `exported_*` if the scrape configuration sets the same label."""
@@ -49,7 +49,7 @@ def names_of(server: Server, containers: Iterable[str]) -> tuple[str, ...]:
         containers: Names of the agent containers. A name that is not known yet is empty.
     """
     names = tuple(sorted(set(containers)))
-    return names if all(names) and len(names) <= MOST_NAMES and not server.pod_label.startswith("exported_") else ()
+    return names if all(names) and len(names) <= MAX_NAMES and not server.pod_label.startswith("exported_") else ()
 
 
 def _containers_first(metrics: Iterable[Metric]) -> Iterator[Metric]:

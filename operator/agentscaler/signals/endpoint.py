@@ -20,10 +20,10 @@ from agentscaler.signals.servers import Server
 THREADS: Final = 4
 """Concurrent queries per server. Prometheus' default limit is 20 for all of its clients together."""
 FIRST_PAUSE_SECONDS: Final = 1.0
-LONGEST_PAUSE_SECONDS: Final = 15.0
-LONGEST_ASKED_PAUSE_SECONDS: Final = 30.0
+MAX_PAUSE_SECONDS: Final = 15.0
+MAX_RETRY_AFTER_SECONDS: Final = 30.0
 """The longest Retry-After that is honored."""
-LEAST_TIMEOUT_SECONDS: Final = 0.05
+MIN_TIMEOUT_SECONDS: Final = 0.05
 LEARN_SECONDS: Final = 60.0
 """Time between two capability detections. The server behind an address may be replaced."""
 
@@ -43,10 +43,10 @@ class Backoff:
 
     def failed_again(self, error: QueryError, now: float) -> None:
         """Double the pause, or use the server's Retry-After."""
-        self.pause_seconds = min(2 * self.pause_seconds, LONGEST_PAUSE_SECONDS)
+        self.pause_seconds = min(2 * self.pause_seconds, MAX_PAUSE_SECONDS)
         self.error = error
         asked = error.retry_after_seconds
-        self.until = now + (self.pause_seconds if asked is None else min(asked, LONGEST_ASKED_PAUSE_SECONDS))
+        self.until = now + (self.pause_seconds if asked is None else min(asked, MAX_RETRY_AFTER_SECONDS))
 
 
 @dataclass(slots=True)
@@ -180,7 +180,7 @@ class Endpoint:
     def _in_thread(self, call: Call, deadline: float) -> Answer:
         began = self._clock()
         left = deadline - began
-        if left < LEAST_TIMEOUT_SECONDS:
+        if left < MIN_TIMEOUT_SECONDS:
             raise TimedOut(f"no response within {self.server.timeout_seconds:g} s")
         client = self._client()
         client.punctual = self.abilities.punctual
@@ -235,7 +235,7 @@ class Endpoint:
 
     def _forget(self, now: float) -> None:
         """Drop the backoff state of queries that have not been sent for several minutes."""
-        long_ago = now - 10 * LONGEST_ASKED_PAUSE_SECONDS
+        long_ago = now - 10 * MAX_RETRY_AFTER_SECONDS
         for text in [text for text, failing in self._failing.items() if failing.until < long_ago]:
             del self._failing[text]
 

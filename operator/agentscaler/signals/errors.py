@@ -55,7 +55,7 @@ class Throttled(QueryError):  # noqa: N818 (see Unreachable)
         self.retry_after_seconds = retry_after_seconds
 
 
-class Garbage(QueryError):  # noqa: N818 (see Unreachable)
+class InvalidResponse(QueryError):  # noqa: N818 (see Unreachable)
     """The response is not a valid Prometheus API response."""
 
     of_server = False

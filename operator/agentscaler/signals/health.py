@@ -80,7 +80,7 @@ class View:
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
         """Return a source's health (None if it is in order), the explanation, and the time of its newest sample."""
         if source not in self._states:
-            self._states[source] = self._of_memory() if source == "memory" else self._judge(source)
+            self._states[source] = self._of_memory() if source == "memory" else self._assess(source)
         return self._states[source]
 
     @property
@@ -88,7 +88,7 @@ class View:
         """Whether terminating pods are the only cause of Partial among the sources that have been assessed."""
         return {detail for health, detail, _ in self._states.values() if health is Health.PARTIAL} == {TERMINATING}
 
-    def _judge(self, source: str) -> tuple[Health | None, str, float | None]:
+    def _assess(self, source: str) -> tuple[Health | None, str, float | None]:
         scope = 1 if source else 0
         if self.blind[scope]:
             return Health.ERROR, self.blind[scope], None
@@ -132,7 +132,7 @@ def read(view: View, readings: tuple[Reading, ...]) -> tuple[dict[SignalName, Si
     preset, fresh = view.rows[0], Health.FRESH
     for reading in readings:
         value = preset.get(reading.row) if reading.simple and wrong is None else None
-        if value is not None and 0 <= value <= reading.most:  # Fast path for most signals. NaN fails it.
+        if value is not None and 0 <= value <= reading.max_value:  # Fast path for most signals. NaN fails it.
             signals[reading.signal] = Signal(value, fresh, observed_at, reading.note)
         else:
             signals[reading.signal] = _read(view, reading, problems)
@@ -234,7 +234,7 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
     if value is None or not isfinite(value):
         return _without_value(view, reading, value)
     health, detail, observed_at = _source_state(view, reading)
-    if value < -TOLERANCE or value > reading.most + TOLERANCE:
+    if value < -TOLERANCE or value > reading.max_value + TOLERANCE:
         return Signal(None, Health.INVALID, observed_at, f"{value:g} is out of range")
     value = max(value, 0.0)  # Rounding can leave a value below zero, and the core takes square roots.
     if reading.partial and health is not Health.STALE:
@@ -242,7 +242,7 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
     if health is None:
         health, detail = Health.FRESH, reading.note
         if reading.kind is Kind.QUANTILE:
-            health, detail = _judge_quantile(view, reading, value, problems)
+            health, detail = _assess_quantile(view, reading, value, problems)
     return Signal(None if health in {Health.INVALID, Health.ERROR} else value, health, observed_at, detail)
 
 
@@ -301,7 +301,7 @@ def _is_idle(view: View, reading: Reading) -> tuple[bool, str]:
     return True, ""
 
 
-def _judge_quantile(view: View, reading: Reading, value: float, problems: list[tuple[str, str]]) -> tuple[Health, str]:
+def _assess_quantile(view: View, reading: Reading, value: float, problems: list[tuple[str, str]]) -> tuple[Health, str]:
     scope, row = reading.count_rows[0]
     count = view.rows[scope].get(row, 0.0)
     detail = reading.note
@@ -310,7 +310,7 @@ def _judge_quantile(view: View, reading: Reading, value: float, problems: list[t
     name = reading.signal.value
     bound = view.slow[reading.scope].get(f"saturated:{reading.row}")
     if bound is None or value < bound:
-        return _judge_bucket(view, reading, value, problems) or (Health.FRESH, detail)
+        return _assess_bucket(view, reading, value, problems) or (Health.FRESH, detail)
     problems.append(
         (
             Reason.HISTOGRAM_SATURATED,
@@ -325,7 +325,7 @@ def _judge_quantile(view: View, reading: Reading, value: float, problems: list[t
     return Health.FRESH, f"at least {bound:g} s, the highest bucket"
 
 
-def _judge_bucket(
+def _assess_bucket(
     view: View, reading: Reading, value: float, problems: list[tuple[str, str]]
 ) -> tuple[Health, str] | None:
     """Check whether the objective falls inside a wide bucket. Return None if the quantile is usable.

@@ -39,7 +39,7 @@ RECHECK_SECONDS: Final = 60.0
 """Time between two measurements while samples exist but look too old or too sparse for the known interval."""
 RETRY_SECONDS: Final = 10.0
 """Time between two attempts while samples exist and the interval is not known yet."""
-MAX_QUERIES: Final = 8
+MAX_MEASUREMENTS: Final = 8
 """Limit on the queries that measure objects, per server and pass. The objects that have waited longest go first."""
 
 _logger = logging.getLogger(__name__)
@@ -147,7 +147,7 @@ class ScrapeIntervals:
         for group in sorted(groups.values(), key=lambda members: min(due_at for due_at, _ in members)):
             namespaces = {request.namespace for due_at, request in group if due_at <= now}
             batches.append([request for _, request in group if request.namespace in namespaces])
-        return [batch for batch in batches if batch][:MAX_QUERIES]
+        return [batch for batch in batches if batch][:MAX_MEASUREMENTS]
 
     async def _measure_objects(self, batch: Sequence[SignalRequest], at: float, timeout_seconds: float) -> None:
         server, dialect = self._endpoint.server, self._dialect()

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
-MOST_CHARACTERS: Final = 2000
+MAX_CHARACTERS: Final = 2000
 _NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _PLACEHOLDER: Final = re.compile(r"\$\{([^}]*)\}")
 _PARAMETER: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]{0,63}")
@@ -35,8 +35,8 @@ def parse(promql: str) -> tuple[Part, ...]:
     Raises:
         ValueError: The template is invalid.
     """
-    if not promql.strip() or len(promql) > MOST_CHARACTERS:
-        raise ValueError(f"must be a PromQL expression of at most {MOST_CHARACTERS} characters")
+    if not promql.strip() or len(promql) > MAX_CHARACTERS:
+        raise ValueError(f"must be a PromQL expression of at most {MAX_CHARACTERS} characters")
     parts: list[Part] = []
     end = 0
     for token in _TOKEN.finditer(promql):

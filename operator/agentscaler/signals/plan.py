@@ -19,9 +19,9 @@ from agentscaler.signals.request import FIELDS, Override, SignalRequest
 from agentscaler.signals.servers import Server
 from agentscaler.signals.templates import Wanted
 
-MOST_QUERIES: Final = 20
+MAX_QUERIES: Final = 20
 """Limit on the HTTP queries per pass for one server, preset and scrape interval."""
-MOST_QUANTILES: Final = 4
+MAX_QUANTILES: Final = 4
 """Limit on the distinct quantiles of one histogram over one window."""
 USUAL_QUANTILES: Final = (0.99, 0.95, 0.9, 0.5)
 _ALLOWED: Final = {FIELDS[name]: kinds for kinds, names in KINDS for name in names}
@@ -74,14 +74,14 @@ class Plan:
     """Sent about once a minute, as many per pass as the budget allows."""
     own: dict[Overrides, Own]
     refused: frozenset[tuple[Overrides, str]] = field(default_factory=frozenset)
-    """Pairs of overrides and row for the quantiles that exceed `MOST_QUANTILES`."""
+    """Pairs of overrides and row for the quantiles that exceed `MAX_QUANTILES`."""
     demand_templates: tuple[str, ...] = ()
     """The templates that fit into the budget. Their queries are built in each pass for the objects that are due."""
 
     @property
     def slow_slots(self) -> int:
         """The number of slow queries that fit into one pass."""
-        return max(1, MOST_QUERIES - len(self.quick) - len(self.demand_templates))
+        return max(1, MAX_QUERIES - len(self.quick) - len(self.demand_templates))
 
     def namespaces(self, requests: Iterable[SignalRequest]) -> dict[int, set[str]]:
         """Return the namespaces to query for some of the plan's objects, by scope."""
@@ -123,7 +123,7 @@ def plan(
     slow = [_query(0, templates.buckets(metrics, dialect, wanted))]
     slow += [_query(0, templates.saturation(metrics, dialect, wanted, window)) for window in _windows(wanted)]
     quick = [query for query in quick if query.rows]
-    room = MOST_QUERIES - 1 - len(quick)  # One slot is reserved for the slow queries.
+    room = MAX_QUERIES - 1 - len(quick)  # One slot is reserved for the slow queries.
     templates_asked = admitted(requests, room)
     room -= len(templates_asked)
     rows = [*_quick(metrics, dialect, wanted), *_slow(metrics, dialect, wanted)] if any(by_overrides) else []
@@ -251,9 +251,9 @@ def _wanted(server: Server, requests: Collection[SignalRequest]) -> tuple[Wanted
                 (pair for pair in counter if pair[1] == window),
                 key=lambda pair: (pair[0] not in usual, -counter[pair], pair),
             )
-            kept += ranked[:MOST_QUANTILES]
+            kept += ranked[:MAX_QUANTILES]
             if signal is not S.LATE_RATIO:  # Without this row, the ratio is estimated from the quantile.
-                refused |= {quantile_row(signal, *pair) for pair in ranked[MOST_QUANTILES:]}
+                refused |= {quantile_row(signal, *pair) for pair in ranked[MAX_QUANTILES:]}
         taken[signal] = tuple(sorted(kept))
     names = containers.names_of(server, {request.container for request in requests})
     return Wanted(tuple(sorted(windows)), taken[S.QUEUE_WAIT], taken[S.LATENCY], taken[S.LATE_RATIO], names), refused

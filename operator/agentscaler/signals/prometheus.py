@@ -17,7 +17,7 @@ from urllib3.util import Retry
 
 from agentscaler.signals.credentials import Credentials, Version, tls_version
 from agentscaler.signals.errors import (
-    Garbage,
+    InvalidResponse,
     Refused,
     ServerError,
     Throttled,
@@ -34,7 +34,7 @@ LATE: Final = {"nocache": "1", "latency_offset": "1ms"}
 """Makes VictoriaMetrics use the newest samples and the requested evaluation time. Other servers ignore it."""
 _ECHO = re.compile(r"error when executing query=.* \((time|start)=[^)]*\): ", re.DOTALL)
 """VictoriaMetrics repeats the query and the time before the actual error."""
-_OWN_REMARK = ("PromQL warning", "PromQL info")
+_SERIES_ANNOTATIONS = ("PromQL warning", "PromQL info")
 """Annotations about single series that the evaluation dropped. They say nothing about other objects' series."""
 
 
@@ -50,7 +50,7 @@ class Answer:
     @property
     def partial(self) -> str:
         """Why data is missing, or "" if the response is complete."""
-        remarks = [warning for warning in self.warnings if not warning.startswith(_OWN_REMARK)]
+        remarks = [warning for warning in self.warnings if not warning.startswith(_SERIES_ANNOTATIONS)]
         remarks += [info for info in self.infos if "partial" in info.lower() or "truncated" in info.lower()]
         if remarks:
             return f"the server returned a warning: {remarks[0][:MESSAGE_CHARACTERS]}"
@@ -168,7 +168,7 @@ def _check_status(response: requests.Response, body: bytes) -> None:
     if status >= 400:
         remedy = "; check the server's credentials in the operator's settings" if status in {401, 403} else ""
         raise Refused(f"HTTP {status}: {said}{remedy}", status)
-    raise Garbage(f"HTTP {status}: redirects are not followed; set the server's url to the redirect target")
+    raise InvalidResponse(f"HTTP {status}: redirects are not followed; set the server's url to the redirect target")
 
 
 def _error_text(body: bytes) -> str:
@@ -194,12 +194,12 @@ def _answer(body: bytes, result_type: str) -> Answer:
     try:
         envelope = json.loads(body)
     except (ValueError, RecursionError) as error:
-        raise Garbage("the response is not JSON") from error
+        raise InvalidResponse("the response is not JSON") from error
     data = envelope.get("data") if isinstance(envelope, dict) else None
     if not isinstance(data, dict) or envelope.get("status") != "success":
-        raise Garbage("the response is not a Prometheus API response; check the server's url")
+        raise InvalidResponse("the response is not a Prometheus API response; check the server's url")
     if data.get("resultType") != result_type or not isinstance(data.get("result"), list):
-        raise Garbage(f"the response does not contain a {result_type}")
+        raise InvalidResponse(f"the response does not contain a {result_type}")
     return Answer(
         data["result"],
         _texts(envelope.get("warnings")),

@@ -15,7 +15,7 @@ from agentscaler.signals.abilities import ALL, LONG_BYTES, Abilities
 from agentscaler.signals.errors import InvalidOverride
 from agentscaler.signals.servers import Server, rate_window
 
-MOST_NAMESPACES: Final = 100
+MAX_NAMESPACES: Final = 100
 """With more namespaces than this, queries are not restricted by namespace."""
 SIGNAL: Final = "signal"
 """The label that distinguishes the result rows of one query."""
@@ -146,11 +146,11 @@ class Dialect:
 
         Args:
             text: PromQL from a dialect without namespaces.
-            namespaces: In any order. The query stays unrestricted if there are none or more than `MOST_NAMESPACES`, or
+            namespaces: In any order. The query stays unrestricted if there are none or more than `MAX_NAMESPACES`, or
                 if they would make it too long for the server.
         """
         wide = text.replace(_NARROWED, "")
-        if not 0 < len(namespaces) <= MOST_NAMESPACES:
+        if not 0 < len(namespaces) <= MAX_NAMESPACES:
             return wide
         only = f"{as_label(self.server.namespace_label)}=~{quote(one_of(tuple(sorted(namespaces))))}"
         narrow = text.replace("{" + _NARROWED, "{" + only).replace(_NARROWED, "," + only)

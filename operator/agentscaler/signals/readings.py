@@ -55,7 +55,7 @@ class Reading:
     kind: Kind = Kind.PLAIN
     sources: tuple[str, ...] = (PRESET,)
     """The sources that must be fresh."""
-    most: float = _HIGHEST
+    max_value: float = _HIGHEST
     """The highest valid value."""
     count_rows: tuple[Place, ...] = ()
     """If all of these are 0, there was no traffic. The first is the signal's own number of observations."""
@@ -170,7 +170,7 @@ def _quantiles(place: _Place, request: SignalRequest, window: int) -> list[Readi
         result.append(place.read(S.QUEUE_WAIT, row, kind=Kind.QUANTILE, **judged))
         if request.queue_wait_target_seconds is not None:
             late = quantile_row(S.LATE_RATIO, request.queue_wait_target_seconds, window)
-            result.append(place.read(S.LATE_RATIO, late, most=1.0, **judged))
+            result.append(place.read(S.LATE_RATIO, late, max_value=1.0, **judged))
     if request.latency_quantile is not None:
         row = quantile_row(S.LATENCY, request.latency_quantile, window)
         result.append(
@@ -194,9 +194,9 @@ def _ratios(place: _Place, server: Server, window: int) -> list[Reading]:
         for over in (window, service)
     }
     return [
-        place.read(S.ERROR_RATIO, window_row(S.ERROR_RATIO, window), most=1.0, **ended[window]),
+        place.read(S.ERROR_RATIO, window_row(S.ERROR_RATIO, window), max_value=1.0, **ended[window]),
         place.read(S.SERVICE_TIME, S.SERVICE_TIME, **ended[service]),
-        place.read(S.CACHE_HIT_RATIO, S.CACHE_HIT_RATIO, most=1.0, count_rows=(place.find(S.CACHE_MISS_RATE),)),
+        place.read(S.CACHE_HIT_RATIO, S.CACHE_HIT_RATIO, max_value=1.0, count_rows=(place.find(S.CACHE_MISS_RATE),)),
     ]
 
 

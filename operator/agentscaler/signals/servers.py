@@ -14,7 +14,7 @@ from agentscaler.signals import placeholders
 
 WINDOWS_SECONDS: Final = (60, 120, 300, 600)
 """The only windows that are queried, so that objects can share queries."""
-LEAST_SCRAPES_IN_WINDOW: Final = 4
+MIN_SCRAPES_IN_WINDOW: Final = 4
 """A rate over fewer scrapes is noisy, and one failed scrape can leave it without a value."""
 
 DEFAULT_INTERVAL_SECONDS: Final = 15
@@ -154,5 +154,5 @@ class Server:
 
 def rate_window(seconds: int, interval_seconds: int) -> int:
     """Return the shortest fixed window that covers `seconds` and holds enough scrapes at this interval."""
-    shortest = max(seconds, LEAST_SCRAPES_IN_WINDOW * interval_seconds)
+    shortest = max(seconds, MIN_SCRAPES_IN_WINDOW * interval_seconds)
     return next((window for window in WINDOWS_SECONDS if window >= shortest), WINDOWS_SECONDS[-1])

@@ -9,7 +9,7 @@ from agentscaler.core.observation import Observation
 from agentscaler.frameworks.preset import Metrics
 from agentscaler.signals import containers, distribution, health
 from agentscaler.signals.departures import NO_DEPARTURES, Departures
-from agentscaler.signals.errors import Garbage, QueryError
+from agentscaler.signals.errors import InvalidResponse, QueryError
 from agentscaler.signals.plan import Plan, Query
 from agentscaler.signals.prometheus import Answer
 from agentscaler.signals.promql import OBJECT, SIGNAL
@@ -70,7 +70,7 @@ class Tick:
             for key, found in agents.items():
                 scope[key] = containers.joined(found, scope[key])
         except MALFORMED:
-            garbage = Garbage("the response contains malformed results")
+            garbage = InvalidResponse("the response contains malformed results")
             self.failed.update(dict.fromkeys(((query.scope, row) for row in query.rows), garbage))
 
     def parse_slow(self, answer: Answer, at: float) -> Slow:
