@@ -210,8 +210,10 @@ async def test_an_interval_above_the_maximum_is_named(url: str) -> None:
         await observe(signals, "every-240")
         observation = await observe(signals, "every-240", NOW + 230)
         assert observation.value(SignalName.IN_FLIGHT) == 6
-        missed = await observe(signals, "every-240", NOW + 400)
-    assert "longer than the supported maximum of 120 s" in missed.problems[0][1]
+        one_sample = await observe(signals, "every-240", NOW - PAST_SECONDS + 10)
+        expired = await observe(signals, "every-240", NOW + 400)
+    assert "longer than the supported maximum of 120 s" in one_sample.problems[0][1]
+    assert "scrapes the pods at least every 2 minutes" in expired.problems[0][1]
 
 
 @pytest.mark.parametrize("status", [422, 500])

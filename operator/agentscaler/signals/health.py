@@ -33,8 +33,8 @@ _REASONS: Final[Mapping[Health, tuple[Reason, str]]] = {
     Health.EMPTY: (
         Reason.SIGNALS_EMPTY,
         (
-            "Prometheus has no series for {}. Check that it scrapes the pods with namespace and pod labels, and that "
-            "the agent exports the expected metric names."
+            "Prometheus has no series for {}. Check that it scrapes the pods at least every 2 minutes, with namespace "
+            "and pod labels, and that the agent exports the expected metric names."
         ),
     ),
     Health.INVALID: (
