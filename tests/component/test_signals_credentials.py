@@ -152,7 +152,7 @@ async def test_renewed_client_certificate_replaces_open_connections(
 @pytest.mark.parametrize(
     ("content", "words"),
     [
-        (None, "cannot be read (No such file or directory): add the Secret or its key"),
+        (None, "cannot be read (No such file or directory); add the Secret or its key"),
         (b"", "is empty; add the value to the Secret"),
         (b"\n", "is empty; add the value to the Secret"),
         (b"s3cret\ns3cret", "is not a valid header value"),
