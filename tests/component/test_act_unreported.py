@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.observation import Health, SignalName
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from tests.component.act_stage import RATES, Stage
 
@@ -36,3 +38,32 @@ async def test_langgraphs_server_gets_its_workers_by_a_restart_and_owes_no_repor
     assert silent.config_map()["data"]["langgraph.env"] == "N_JOBS_PER_WORKER=7\n"
     assert silent.condition("Delivered")["status"] == "True"
     assert silent.condition("NativeSettings")["reason"] == "Rendered"
+
+
+@pytest.mark.parametrize("adopted", [False, True])
+async def test_queue_worker_without_tuned_workers_becomes_ready(silent: Stage, adopted: bool) -> None:
+    silent.agents.values.pop(SignalName.WORKER_LIMIT)
+    spec: dict[str, Any] = {"tuning": {"workers": {"mode": "Off", "initial": 4}}}
+    if adopted:
+        silent.foreign_deployment("theirs")
+        spec["scaleTargetRef"] = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"}
+    silent.apply(**spec)
+    await silent.settle()
+    delivered = silent.condition("Delivered")
+    assert (delivered["status"], delivered["reason"]) == ("True", "NotNeeded")
+    silent.agents.values[SignalName.APPLIED_GENERATION] = Health.ERROR
+    await silent.tick(3)
+    assert silent.condition("Delivered") == delivered, "a failed query changes nothing"
+
+
+@pytest.mark.parametrize("asked_for", [False, True])
+async def test_report_is_expected_where_a_cache_is_tuned(silent: Stage, asked_for: bool) -> None:
+    tuning: dict[str, Any] = {"workers": {"mode": "Off"}}
+    if asked_for:
+        tuning["cache"] = {"max": "512Mi"}
+    else:
+        silent.agents.values[SignalName.CACHE_BYTES] = 1e6
+    silent.apply(tuning=tuning)
+    await silent.until(lambda: silent.status().get("readyReplicas") == 1, "a ready pod")
+    await silent.tick(2)
+    assert silent.condition("Ready")["reason"] == "WaitingForReport"

@@ -11,8 +11,9 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason
-from agentscaler.core.observation import SignalName
+from agentscaler.api.conditions import Condition, ConditionType, Reason, told
+from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.policy import Mode
 from agentscaler.core.settings import Settings
 from agentscaler.frameworks.choices import delivery as delivery_choice
 from agentscaler.frameworks.resolve import reports_settings, takes_settings
@@ -43,6 +44,13 @@ from agentscaler.kube.write.write_progress import NAME_AGAIN_SECONDS, WriteProgr
 SETTLE_SECONDS = 15.0
 """How long the second of two steps waits for the report of the first."""
 OVERDUE_SECONDS = 120.0
+_SIGNS_OF_SETTINGS = (SignalName.APPLIED_GENERATION, SignalName.CACHE_BYTES, SignalName.BREAKER_STATE)
+_NOT_USED = Condition(
+    ConditionType.DELIVERED,
+    True,
+    Reason.NOT_NEEDED,
+    "Workers are not tuned and the pods export no metrics about settings, so no report is expected.",
+)
 
 
 class SettingsDelivery:
@@ -253,11 +261,13 @@ class SettingsDelivery:
             base = replace(base, **self._restart(inputs, generation))
         if deployment is not None and deployment.replicas == 0:
             return replace(base, condition=_delivered(True, Reason.NOT_NEEDED, "there are no pods"))
+        if _has_no_use_for_settings(inputs):
+            return replace(base, condition=_NOT_USED)
         if deployment is not None and not inputs.live.settings_mounted:
             return replace(base, condition=_not_mounted(inputs, deployment))
         if spec is not None and not reports_settings(spec):
-            told = "the settings are written; agents of this framework do not report them"
-            return replace(base, condition=_delivered(True, Reason.NOT_NEEDED, told))
+            message = "The settings are written. Agents of this framework do not report which settings they use."
+            return replace(base, condition=_delivered(True, Reason.NOT_NEEDED, message))
         if self._all_report(inputs, generation):
             progress.waiting_since, progress.delivered = None, generation
             return base
@@ -286,6 +296,27 @@ class SettingsDelivery:
         reporting = inputs.observation.value(SignalName.PODS_REPORTING)
         ready = inputs.live.ready_replicas
         return ready > 0 and applied == generation and (reporting is None or reporting >= ready)
+
+
+def _has_no_use_for_settings(inputs: Inputs) -> bool:
+    """Return whether the agent is a plain service or queue worker, from which no report can be expected.
+
+    Workers are not tuned, the user asks for no cache or breaker, and the pods have shown no sign of reading settings.
+    """
+    spec, policy, status = inputs.record.spec, inputs.policy, inputs.record.status
+    if spec is None or policy is None or policy.workers.mode is not Mode.OFF:
+        return False
+    if spec.gate is not None or file_of(inputs) or status.get("appliedGeneration"):
+        return False
+    tuning = inputs.record.spec_raw.get("tuning") or {}
+    if any(tuning[name].get("mode") != Mode.OFF for name in ("cache", "circuitBreaker") if name in tuning):
+        return False
+    signals = [inputs.observation.signal(name) for name in _SIGNS_OF_SETTINGS]
+    if any(each.value is not None for each in signals):
+        return False
+    # A failed query says nothing about the pods, so the previous answer holds.
+    previous = told(status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
+    return all(each.health is Health.EMPTY for each in signals) or previous == _NOT_USED
 
 
 def _not_mounted(inputs: Inputs, deployment: DeploymentFacts) -> Condition:
