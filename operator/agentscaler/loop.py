@@ -226,10 +226,11 @@ class Loop:
             sampled_at = observation.signal(SignalName.IN_FLIGHT).observed_at
             watched.due.decided(now, watched.interval_seconds, sampled_at, self._tick_seconds)
         outcome = await self._actuator.act(inputs, watched.progress)
+        inputs = outcome.revised or inputs
         if inputs.fresh and inputs.decision is not None and policy is not None:
             self._telemetry.decided(str(inputs.decision.reason))
             if not watched.nothing_done:  # Otherwise this decision repeats that of the previous pass.
-                self._records.add(watched_object.record_of(watched, inputs, live, outcome.held(inputs.decision)))
+                self._records.add(watched_object.record_of(watched, inputs, outcome.held(inputs.decision)))
         watched.acted(inputs, outcome, now)
         if "scale" in outcome.writes and outcome.replicas is not None:
             self._targets.scaled(record.uid, outcome.replicas)

@@ -192,7 +192,8 @@ def inputs(
     if not watched.fresh and watched.decision is not None:
         return replace(made, decision=watched.decision)
     target = _target(watched, live, watched.memory)
-    return replace(made, fresh=True, decision=decide(watched.policy, target, observation, watched.memory, now))
+    decision = decide(watched.policy, target, observation, watched.memory, now)
+    return replace(made, fresh=True, target=target, decision=decision)
 
 
 def _without(memory: Memory | None, absent: frozenset[Knob]) -> Memory | None:
@@ -233,10 +234,11 @@ def failed_inputs(
     )
 
 
-def record_of(watched: WatchedObject, made: Inputs, live: LiveState, held: str = "") -> DecisionRecord:
+def record_of(watched: WatchedObject, made: Inputs, held: str = "") -> DecisionRecord:
     """Build the full record of a decision. `held` is the reason why its replica count was not applied."""
     assert watched.policy is not None
     assert made.decision is not None
+    assert made.target is not None
     record = made.record
     return DecisionRecord(
         namespace=record.namespace,
@@ -247,7 +249,7 @@ def record_of(watched: WatchedObject, made: Inputs, live: LiveState, held: str =
         # The template is omitted: no decision depends on it, and its environment may contain secrets.
         spec={key: value for key, value in record.spec_raw.items() if key != "template"},
         policy=watched.policy,
-        target=_target(watched, live, made.before),
+        target=made.target,
         observation=made.observation,
         memory=made.before,
         decision=made.decision,

@@ -6,9 +6,11 @@ from typing import Any
 
 import pytest
 
+from agentscaler.core.decide import decide
 from agentscaler.core.observation import SignalName
 from agentscaler.kube.client.errors import Unavailable
-from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS, PODS, Access
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, Access
+from agentscaler.kube.stored.decision_records import from_json
 from agentscaler.kube.write import write_progress
 from agentscaler.watched_object import STARTING_SECONDS
 from e2e.harness.process import PATIENCE_SECONDS, wait_until
@@ -75,12 +77,48 @@ async def quiet(stage: Stage, replicas: int) -> None:
     stage.agents.values |= dict.fromkeys(RATES, 0.1)
 
 
+def assert_held_by(stage: Stage, cause: str, size: int) -> None:
+    """The latest decision keeps the replicas, names the cause, and is reproduced from its record."""
+    record = from_json(stage.records.of(stage.namespace, "one")[-1])
+    assert (record.decision.settings.replicas, record.decision.kept[0].limit, record.held) == (size, cause, "")
+    assert decide(*record.inputs()) == record.decision
+
+
+async def test_scale_in_that_waits_for_workers_is_announced_once(stage: Stage) -> None:
+    await quiet(stage, 3)
+    size = stage.deployment()["spec"]["replicas"]
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "a wish to scale in")
+    stage.agents.in_flight = {pod["metadata"]["name"]: 0.0 for pod in stage.pods()}
+    more = {"spec": {"tuning": {"workers": {"min": 100, "max": 100}}}}
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), more)
+    for _ in range(4):
+        await stage.tick()
+        assert_held_by(stage, "waiting-for-report", size)
+        assert stage.condition("AbleToScale")["reason"] == "WaitingForReport"
+    assert stage.tuning()["workers"]["maxConcurrent"] == 100
+    assert stage.deployment()["spec"]["replicas"] == size
+    stage.report()
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
+    summaries = [each["decision"]["summary"] for each in stage.records.of(stage.namespace, "one")]
+    for texts in (summaries, [note for _, note in stage.events()], [r["summary"] for r in stage.status()["records"]]):
+        assert sum(f"replicas {size} -> 1" in text for text in texts) == 1
+
+
+async def test_lower_maximum_is_applied_during_a_hold(stage: Stage) -> None:
+    await quiet(stage, 3)
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"tuning": {"replicas": {"max": 2}}}})
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 2, "the new maximum")
+    await stage.tick(2)
+    assert_held_by(stage, "unknown-pod-runs", 2)
+
+
 async def test_scale_in_is_held_while_it_is_not_known_what_pods_do(stage: Stage) -> None:
     await quiet(stage, 3)
     size = stage.deployment()["spec"]["replicas"]
     await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
     records, told = stage.status().get("records"), stage.events()
-    assert "not known how many runs" in stage.records.of(stage.namespace, "one")[-1]["held"]
+    assert_held_by(stage, "unknown-pod-runs", size)
     watched = stage.loop._watched[stage.object()["metadata"]["uid"]]
     assert watched.memory is not None
     tokens = watched.memory.cut_tokens

@@ -125,7 +125,7 @@ def test_no_value_of_the_template_reaches_a_record() -> None:
     live = LiveState()
     made = inputs(one, live, observe(), START, _nothing)
     assert made.decision is not None
-    assert "hunter2" not in repr(record_of(one, made, live))
+    assert "hunter2" not in repr(record_of(one, made))
 
 
 async def _nothing() -> dict[str, float]:

@@ -28,6 +28,7 @@ from agentscaler.kube.write.events import Events
 from agentscaler.kube.write.gate_conditions import lacks_gate
 from agentscaler.kube.write.reconciliation import Delivered, Event, Inputs, Outcome
 from agentscaler.kube.write.scale import Scaled, Scaler, is_ordered
+from agentscaler.kube.write.scale_in_holds import WORKERS_PENDING, decide_again, waits_for_workers
 from agentscaler.kube.write.settings_delivery import SettingsDelivery
 from agentscaler.kube.write.status_writer import StatusWriter
 from agentscaler.kube.write.volume_refresh import VolumeRefresh
@@ -62,7 +63,7 @@ class Actuator:
             outcome = await self._carry_out(inputs, inputs.decision, progress)
         if lacks_gate(inputs.record, inputs.live):
             outcome = replace(outcome, gate_image=self._gate_image)
-        return await self._tell(inputs, outcome, progress)
+        return await self._tell(outcome.revised or inputs, outcome, progress)
 
     async def _carry_out(self, inputs: Inputs, decision: Decision, progress: WriteProgress) -> Outcome:
         if inputs.fresh:
@@ -87,6 +88,8 @@ class Actuator:
             return replace(outcome, memory=inputs.before)  # the first decision is still to come
         outcome = await self._touched(inputs, outcome, progress)
         outcome = await self._scale(inputs, decision, outcome, progress)
+        if outcome.hold is not None:
+            decision, outcome = await self._revise(inputs, outcome.hold, outcome, progress)
         if inputs.fresh:
             progress.hold = outcome.hold
         outcome = replace(outcome, hold=progress.hold)
@@ -95,6 +98,18 @@ class Actuator:
         if inputs.fresh and outcome.moved(decision) and outcome.problem is None and started:
             outcome = _with(outcome, Event(decision.reason, decision.summary))
         return outcome
+
+    async def _revise(
+        self, inputs: Inputs, hold: Problem, outcome: Outcome, progress: WriteProgress
+    ) -> tuple[Decision, Outcome]:
+        """Replace a held scale-in with a decision that accounts for the hold, and apply its replica count."""
+        revised = decide_again(inputs, hold)
+        decision = revised.decision
+        assert decision is not None
+        progress.wanted = decision.settings
+        still_held = hold if decision.settings.replicas == outcome.replicas else None
+        outcome = replace(outcome, memory=decision.memory, hold=still_held, revised=revised)
+        return decision, await self._scale(revised, decision, outcome, progress)
 
     async def _build(self, inputs: Inputs, wanted: Settings, outcome: Outcome, progress: WriteProgress) -> Outcome:
         built = await self._deployment_writer.ensure(inputs, outcome.delivered, wanted.replicas, progress)
@@ -144,9 +159,8 @@ class Actuator:
         self, inputs: Inputs, facts: DeploymentFacts, wanted: int, outcome: Outcome, progress: WriteProgress
     ) -> Scaled | Outcome:
         """What has to be done before pods leave; why they stay, where they do."""
-        if _more_work_per_pod_is_coming(inputs, outcome.delivered):
-            wait = Problem(Reason.WAITING_FOR_REPORT, "fewer pods wait until those that stay report more workers")
-            return Scaled(facts.replicas, hold=wait)
+        if waits_for_workers(inputs, outcome.delivered):
+            return Scaled(facts.replicas, hold=WORKERS_PENDING)
         stays = await self._scaler.choose(inputs, facts, wanted, progress)
         if stays is not None:
             return stays
@@ -195,16 +209,6 @@ def _as_before(inputs: Inputs, condition: Condition) -> Delivered:
     if not generation:
         return Delivered(condition)
     return Delivered(condition, generation, settings_file.text(settings, generation))
-
-
-def _more_work_per_pod_is_coming(inputs: Inputs, delivered: Delivered) -> bool:
-    """Whether fewer pods are to do the work because each does more, and they do not do it yet."""
-    if not delivered.waiting or delivered.overdue or delivered.applied is None or inputs.decision is None:
-        return False
-    before, after = inputs.decision.current.workers, inputs.decision.settings.workers
-    return (
-        before is not None and after is not None and (after > before or delivered.applied < (delivered.generation or 0))
-    )
 
 
 def _goes_on(inputs: Inputs, facts: DeploymentFacts, wanted: int) -> bool:

@@ -12,6 +12,7 @@ from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Policy
 from agentscaler.core.settings import Settings
+from agentscaler.core.target import Target
 from agentscaler.core.values import replace
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.read.live_state import LiveState
@@ -41,6 +42,8 @@ class Inputs:
     in_flight: InFlight
     failure: Problem | None = None
     """Why nothing could be decided where that is the operator's own fault."""
+    target: Target | None = None
+    """What `decide` was given; None unless `decision` was made in this pass."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +108,8 @@ class Outcome:
     """What the API server does not let us give its owner."""
     gate_image: str = ""
     """Of a gate that an adopted Deployment is still to get."""
+    revised: Inputs | None = None
+    """The inputs with the decision that replaced a held scale-in; None if the first decision was kept."""
 
     def applied(self, decision: Decision) -> Settings:
         """What of a decision holds now: replicas that are held, or could not be written, have not moved."""

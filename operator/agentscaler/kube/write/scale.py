@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from agentscaler.api.conditions import Reason
 from agentscaler.core.policy import Mode
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Problem, problem_of
@@ -15,6 +14,7 @@ from agentscaler.kube.manifests.owned_objects import DELETION_COST, MANAGER, SCA
 from agentscaler.kube.read.live_state import DeploymentFacts, PodFacts
 from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.write.reconciliation import Inputs
+from agentscaler.kube.write.scale_in_holds import POD_RUNS_UNKNOWN
 from agentscaler.kube.write.write_progress import WriteProgress
 
 OUR_COST = -1_000_000
@@ -89,9 +89,7 @@ class Scaler:
         busy = await inputs.in_flight()
         unknown = [pod for pod in ready if pod.name not in busy]
         if unknown and not is_ordered(inputs, facts, wanted):
-            return Problem(
-                Reason.HOLDING_UNKNOWN, "no pod is removed while it is not known how many runs each one has in flight"
-            )
+            return POD_RUNS_UNKNOWN
         # What a user ranks below all of ours leaves before them, and keeps its cost: 32 bits leave no room under it.
         leaving = max(0, leaving - sum(_goes_first(pod) for pod in ready))
         # Unknown pods go last: they may be the busiest.
