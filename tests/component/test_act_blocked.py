@@ -26,7 +26,7 @@ async def test_a_name_that_is_taken_is_never_touched(stage: Stage) -> None:
     stage.apply("two")
     await stage.tick(3)
     assert stage.condition("Stalled")["reason"] == "NameTaken"
-    assert "Deployment one is not ours" in stage.condition("Stalled")["message"]
+    assert "Deployment one already exists and is not owned" in stage.condition("Stalled")["message"]
     assert stage.deployment()["metadata"]["generation"] == before
     assert stage.condition("Stalled", "two")["reason"] == "NameTaken"
     assert stage.config_map("two")["data"] == {"mine": "yes"}
@@ -63,7 +63,7 @@ async def test_settings_that_somebody_made_immutable_are_told_once_with_the_mend
     await stage.until(lambda: stage.condition("Stalled")["reason"] == "WriteFailed", "the refusal")
     told = stage.condition("Stalled")["message"]
     assert "field is immutable" in told
-    assert told.endswith("delete it, which the operator makes anew, and restart the pods that mount it")
+    assert told.endswith("so that the operator recreates it, then restart the pods that mount it.")
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 3, "growth in spite of it")
     await stage.tick(5)
     assert stage.condition("Stalled")["message"] == told

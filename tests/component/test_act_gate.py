@@ -175,7 +175,7 @@ async def test_a_gate_that_does_not_start_is_named(stage: Stage) -> None:
     stage.merge(PODS.path(stage.namespace, pod["metadata"]["name"], "status"), {"status": status})
     await stage.until(lambda: "agentscaler-gate" in stage.condition("Ready").get("message", ""), "its name")
     assert (
-        "CrashLoopBackOff of container agentscaler-gate, for which the agent waits"
+        "CrashLoopBackOff of container agentscaler-gate). The agent starts only after the gate"
         in stage.condition("Ready")["message"]
     )
 

@@ -104,7 +104,7 @@ async def test_a_broken_base_leaves_the_last_good_file_and_disturbs_nothing_else
     told = stage.condition("NativeSettings")
     assert told["status"] == "False"
     assert (
-        "ConfigMap mine, key aiecs.env, line 5: the line is not of the form KEY=value: correct it there"
+        "ConfigMap mine, key aiecs.env, line 5: the line is not of the form KEY=value. Correct the file"
         in told["message"]
     )
     assert native(stage) == good
@@ -134,7 +134,7 @@ async def test_a_base_that_is_missing_or_without_its_key_is_told_with_the_mend(s
     stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
     await stage.settle()
     assert stage.condition("NativeSettings")["reason"] == "BaseNotFound"
-    assert "ConfigMap mine does not exist: create it" in stage.condition("NativeSettings")["message"]
+    assert "ConfigMap mine does not exist. Create it" in stage.condition("NativeSettings")["message"]
     put_base(stage, BASE, key="another.env")
     later(stage)
     await stage.until(lambda: "has no key aiecs.env" in stage.condition("NativeSettings")["message"], "the key told")
@@ -156,7 +156,7 @@ async def test_a_hand_edited_native_file_is_put_back(stage: Stage) -> None:
     stage.merge(CONFIG_MAPS.path(stage.namespace, "one-settings"), edited)
     await stage.until(lambda: native(stage) == text, "the file back")
     assert stage.tuning() == was, "running pods have not read it: only a start does"
-    assert ("Restored", "aiecs.env was changed by somebody else and was put back") in stage.events()
+    assert ("Restored", "Restored aiecs.env after a change outside the operator.") in stage.events()
 
 
 async def test_a_restart_setting_is_reported_and_not_written_to_running_pods(stage: Stage) -> None:
@@ -179,7 +179,7 @@ async def test_a_variable_of_the_template_that_goes_before_the_file_is_told(stag
     await stage.settle()
     told = stage.condition("NativeSettings")
     assert (told["status"], told["reason"]) == ("Unknown", "Shadowed"), "the agent's loader decides"
-    assert told["message"].startswith("the pod template sets TOOL_EXECUTOR_MAX_WORKERS, which many agents take before")
+    assert told["message"].startswith("The pod template sets TOOL_EXECUTOR_MAX_WORKERS, which may override the")
     stage.apply(framework="aiecs", tuning=KNOBS, template=template)  # Hot: it is theirs to set, as they were told
     await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "RestartNeeded", "no other advice")
 

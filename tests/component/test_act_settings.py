@@ -18,7 +18,7 @@ async def test_a_hand_edited_tuning_file_is_put_back(stage: Stage) -> None:
     stage.merge(CONFIG_MAPS.path(stage.namespace, "one-settings"), {"data": {"tuning.json": edited}})
     await stage.until(lambda: stage.tuning().get("workers") == was["workers"], "the workers back")
     assert stage.tuning()["generation"] == was["generation"] + 1, "pods may have read the other content by then"
-    assert ("Restored", "tuning.json was changed by somebody else and was put back") in stage.events()
+    assert ("Restored", "Restored tuning.json after a change outside the operator.") in stage.events()
     await stage.settle()
 
 
@@ -74,6 +74,7 @@ async def test_touches_end_when_no_agent_ever_reports(stage: Stage) -> None:
     assert stage.writes() == before
     assert stage.conditions()["Ready"] == "False"
     assert stage.condition("Ready")["reason"] == "WaitingForReport"
+    assert "tuning.workers.mode to Off" in stage.condition("Ready")["message"]
 
 
 async def test_a_restart_delivers_settings_at_most_once_in_its_interval(stage: Stage) -> None:

@@ -124,7 +124,7 @@ def test_it_waits_for_an_api_server_that_is_away_and_survives_its_loss(
     cluster.apiserver.kill()
     try:
         with running(tmp_path, cluster.kubeconfig, "-n", namespace) as operator:
-            operator.said("the API server does not answer; trying again")
+            operator.said("the API server is unavailable; retrying")
             assert operator.get("/livez").ok
             assert operator.get("/readyz").status_code == 503
             # kopf looks for kinds only once: before discovery is whole again the operator would have to be restarted.

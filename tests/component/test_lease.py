@@ -127,7 +127,7 @@ def test_a_leader_that_is_told_to_go_hands_over_at_once(pair: Pair) -> None:
     wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
     first.process.send_signal(signal.SIGTERM)
     assert first.exit_code() == 0
-    assert first.said("the Lease is released")
+    assert first.said("released the leader Lease")
     wait_until(lambda: leads(second) and has_ticked(second), SLOW_SECONDS, "the standby's first tick")
     second.process.send_signal(signal.SIGTERM)
     assert second.exit_code() == 0

@@ -62,7 +62,7 @@ INPUTS = (
         "sidecar",
         {"scaleTargetRef": reference("sidecar"), "container": "other"},
         ("Stalled", "True", "ContainerNotFound"),
-        ("other", "agent", "correct spec.container"),
+        ("other", "agent", "Correct spec.container"),
         lambda service: service.edit(container="agent"),
     ),
     Bad(
@@ -76,14 +76,14 @@ INPUTS = (
         "taken",
         {"template": UNTOLD},
         ("Stalled", "True", "NameTaken"),
-        ("taken-settings", "delete or rename"),
+        ("taken-settings", "Delete or rename"),
         lambda service: remove(service, TAKEN),
     ),
     Bad(
         "missing",
         {"scaleTargetRef": reference("missing")},
         ("Stalled", "True", "TargetNotFound"),
-        ("missing", "create it"),
+        ("missing", "Create it"),
         lambda service: service.stage.cluster.apply(foreign("missing", UNTOLD)),
     ),
     Bad(

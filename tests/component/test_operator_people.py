@@ -74,7 +74,7 @@ def test_an_hpa_on_the_target_is_named_and_not_fought(stage: Stage) -> None:
     service = contested(stage)
     message = service.until_condition("Conflict", "True", "ForeignAutoscaler")["message"]
     assert f"HorizontalPodAutoscaler {NAMESPACE}/rival" in message
-    assert "delete it" in message
+    assert "Delete that autoscaler" in message
     service.until_edited(tuning={"replicas": {"min": 4}})
     service.until_decided()
     assert max(each.replicas for each in service.seen()) <= 2
@@ -154,8 +154,8 @@ def test_of_two_on_one_target_the_newer_yields_and_follows_when_the_older_goes(
         "newer", target="shared", scaleTargetRef=reference("shared"), tuning={"replicas": {"min": 6, "max": 9}}
     )
     message = newer.until_condition("Conflict", "True", "TargetShared")["message"]
-    assert f"AgentDeployment {NAMESPACE}/older came first" in message
-    assert "delete one of the two" in message
+    assert f"AgentDeployment {NAMESPACE}/older is older" in message
+    assert "Delete one of the two" in message
     older.until_edited(tuning={"replicas": {"min": 3}})
     older.until_size(3)
     assert max(each.replicas for each in older.seen()) <= 3

@@ -83,7 +83,7 @@ async def test_a_failed_look_keeps_what_was_known_and_one_that_never_came_says_w
     assert seen is not None
     assert unseen is not None
     assert (seen.text, unseen.text, unseen.unread) == ("known", None, True)
-    assert unseen.missing == "ConfigMap new cannot be read: try later"
+    assert unseen.missing == "ConfigMap new cannot be read: try later."
 
 
 async def test_a_file_in_another_encoding_is_told_as_such() -> None:
@@ -95,5 +95,5 @@ async def test_a_file_in_another_encoding_is_told_as_such() -> None:
     assert found is not None
     assert found.text is None
     assert found.missing == (
-        "key aiecs.env of ConfigMap utf-16 is not text in UTF-8: save the file as UTF-8 and put it in anew"
+        "Key aiecs.env of ConfigMap utf-16 is not UTF-8 text. Save the file as UTF-8 and add it again."
     )

@@ -56,5 +56,5 @@ def test_more_pods_than_calls_are_told() -> None:
     assert too_many_pods(inputs, 40) is None
     told = too_many_pods(inputs, 41)
     assert told is not None
-    assert "set tuning.replicas.max to 40" in told.message
+    assert "Set tuning.replicas.max to 40" in told.message
     assert calls_of_a_pod(case_of(record(owned()), LiveState()), 4) is None

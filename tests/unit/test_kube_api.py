@@ -134,7 +134,7 @@ async def test_reads_share_their_time_and_do_not_outlast_it() -> None:
                 *(api.list(PODS.path(each)) for each in ("a", "b", "c")), return_exceptions=True
             )
         assert [str(error) for error in late] == [
-            f"cannot list pods in namespace {each}: no answer in time" for each in ("a", "b", "c")
+            f"cannot list pods in namespace {each}: the request timed out" for each in ("a", "b", "c")
         ]
         assert 0.4 < time.monotonic() - began < 1.5
         server.delay_seconds = 0
@@ -162,11 +162,11 @@ async def test_what_time_does_not_mend_waits_for_a_person_and_says_what_to_do() 
             503: False,
         }
         assert told[422].message == (
-            'cannot patch configmaps in namespace a: ConfigMap "one-settings" is invalid: data: Forbidden: field is '
-            "immutable when `immutable` is set: delete it, which the operator makes anew, and restart the pods that "
-            "mount it"
+            'Cannot patch configmaps in namespace a: ConfigMap "one-settings" is invalid: data: Forbidden: field is '
+            "immutable when `immutable` is set. Delete the ConfigMap so that the operator recreates it, then restart "
+            "the pods that mount it."
         )
-        assert [code for code, problem in told.items() if "tried again" in problem.message] == [503]
+        assert [code for code, problem in told.items() if "will retry" in problem.message] == [503]
 
 
 async def test_forbidden_names_the_missing_rule() -> None:
@@ -177,7 +177,7 @@ async def test_forbidden_names_the_missing_rule() -> None:
         error = raised.value
         assert (error.verb, error.resource, error.namespace) == ("patch", "deployments/scale.apps", "agents")
         assert 'apiGroups ["apps"], resources ["deployments/scale"], verbs ["patch"]' in str(error)
-        with pytest.raises(Forbidden, match="list pods in the whole cluster; add to a ClusterRole"):
+        with pytest.raises(Forbidden, match="list pods in the whole cluster; add this rule to a ClusterRole"):
             await api.list(PODS.path())
 
 
@@ -195,10 +195,10 @@ async def test_a_quota_and_a_namespace_that_ends_are_no_missing_permission(messa
         with pytest.raises(KubeError) as raised:
             await api.create(DEPLOYMENTS.path("agents"), {}, field_manager="m")
         assert type(raised.value) is kind
-        assert ("add to a Role" in str(raised.value)) == (kind is Forbidden)
+        assert ("add this rule to a Role" in str(raised.value)) == (kind is Forbidden)
         assert (message in str(raised.value)) == (kind is Refused)
         assert bool(api.denied) == (kind is Forbidden)
-        assert problem_of(raised.value).message == str(raised.value)
+        assert problem_of(raised.value).message.lower() == f"{raised.value}.".lower()
 
 
 async def test_invalid_names_the_fields() -> None:
@@ -257,7 +257,7 @@ async def test_no_connection_is_unavailable_and_says_so_in_constant_words() -> N
 async def test_garbage_is_unavailable(text: str) -> None:
     async with serving() as (server, api):
         server.answer = lambda _: web.Response(text=text)
-        with pytest.raises(Unavailable, match="the answer is not"):
+        with pytest.raises(Unavailable, match="the response is not"):
             await api.get("/version")
 
 

@@ -82,7 +82,7 @@ async def test_an_object_is_as_it_was_last_seen_while_a_read_fails(kind: Resourc
     world.api.refuse(kind)
     then = await world.look()
     assert (then.deployment, then.configmap, then.problems) == (seen.deployment, seen.configmap, ())
-    assert (then.unread, then.target(restart_delivery=False).remembered) == ("try later", True)
+    assert (then.unread, then.target(restart_delivery=False).remembered) == ("Try later.", True)
     world.api.refuse(kind, Forbidden)
     assert not (await world.look()).known, "a missing right is told at once"
 

@@ -237,7 +237,7 @@ class KubeApi:
                 return await asyncio.wait_for(self._send(request), until - time.monotonic())
             except TimeoutError as error:
                 self.failures[Unavailable.__name__] += 1
-                late = f"cannot {request.access}: no answer in time"
+                late = f"cannot {request.access}: the request timed out"
                 raise Unavailable(late, access=request.access) from error
             except (Throttled, Unavailable) as error:
                 asked = error.retry_after_seconds

@@ -89,8 +89,8 @@ def _settle_proxy(configuration: client.Configuration) -> None:
         return
     if is_socks_proxy_url(configuration.proxy) and find_spec("socks") is None:  # type: ignore[no-untyped-call]  # theirs
         raise config.ConfigException(
-            f"the way to the API server is {_without_user(configuration.proxy)}, and a SOCKS proxy needs PySocks: "
-            "run `pip install PySocks`, or name an HTTP proxy"
+            f"The SOCKS proxy {_without_user(configuration.proxy)} for the API server requires PySocks. "
+            "Run `pip install PySocks`, or use an HTTP proxy."
         )
     parts = urlsplit(configuration.proxy)
     if parts.username is not None:  # urllib3 takes them from headers only
@@ -142,9 +142,9 @@ class Connection:
         try:
             answer = json.loads(data)
         except ValueError as error:
-            raise Unavailable(f"cannot {request.access}: the answer is not JSON", access=request.access) from error
+            raise Unavailable(f"cannot {request.access}: the response is not JSON", access=request.access) from error
         if not isinstance(answer, dict):
-            raise Unavailable(f"cannot {request.access}: the answer is not an object", access=request.access)
+            raise Unavailable(f"cannot {request.access}: the response is not an object", access=request.access)
         if request.keep is not None:
             kept = map(request.keep, answer.get("items") or ())
             answer["items"] = [item for item in kept if item is not None]

@@ -35,8 +35,8 @@ async def require(api: KubeApi) -> str:
             return ""
         await asyncio.sleep(1)
     return (
-        f"the CRD {crd.NAME} is of an older version: it lacks {', '.join(lacking)}. Upgrade it with "
-        "`helm upgrade` (crds.install: true), or with `agentscaler crds | kubectl apply --server-side -f -`"
+        f"The CRD {crd.NAME} is outdated: it lacks {', '.join(lacking)}. Upgrade it with "
+        "`helm upgrade` (crds.install: true), or with `agentscaler crds | kubectl apply --server-side -f -`."
     )
 
 

@@ -140,21 +140,31 @@ _IMMUTABLE = "field is immutable when `immutable` is set"
 def problem_of(error: KubeError) -> Problem:
     """What a failed request means to the user of the object."""
     if isinstance(error, Forbidden):
-        return Problem(Reason.FORBIDDEN, str(error), stalled=True)
+        return Problem(Reason.FORBIDDEN, sentence(str(error)), stalled=True)
     if isinstance(error, _PASSING):
         kind = type(error).__name__
-        return Problem(Reason.WRITE_FAILED, f"cannot {error.access} now ({kind}): tried again at the next tick")
-    told = str(error)
-    if _IMMUTABLE in told:
-        told += ": delete it, which the operator makes anew, and restart the pods that mount it"
-    return Problem(Reason.WRITE_FAILED, told, stalled=True)
+        return Problem(Reason.WRITE_FAILED, f"Failed to {error.access} ({kind}). The operator will retry.")
+    message = sentence(str(error))
+    if _IMMUTABLE in message:
+        message += " Delete the ConfigMap so that the operator recreates it, then restart the pods that mount it."
+    return Problem(Reason.WRITE_FAILED, message, stalled=True)
+
+
+def sentence(text: str) -> str:
+    """Turn the text of an error into a sentence for a condition."""
+    return f"{text[:1].upper()}{text[1:].rstrip('.')}."
+
+
+def permission_denied(access: Access) -> str:
+    """Describe a request that RBAC denies, with the rule that would allow it."""
+    return f"the operator may not {access}; {missing_rule(access)}"
 
 
 def missing_rule(access: Access) -> str:
     """The RBAC rule that a request lacks, as a person would write it into a Role."""
     role = f"a Role in namespace {access.namespace}" if access.namespace else "a ClusterRole"
     return (
-        f"add to {role} of the operator's ServiceAccount: "
+        f"add this rule to {role} bound to the operator's ServiceAccount: "
         f'apiGroups ["{access.group}"], resources ["{access.resource}"], verbs ["{access.verb}"]'
     )
 
@@ -177,7 +187,7 @@ def from_response(access: Access, status: int, body: bytes, headers: Mapping[str
     if status == 403 and reason == "Forbidden" and not _of_rbac(text):
         return Refused(message, **context)
     if status == 403:
-        return Forbidden(f"may not {access}; {missing_rule(access)}", **context)
+        return Forbidden(permission_denied(access), **context)
     # A server-side apply of an object that does not fit its schema is answered so; it is no outage.
     malformed = status == 500 and "failed to create typed patch object" in text
     if status in {400, 422} or malformed:

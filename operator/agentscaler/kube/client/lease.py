@@ -106,7 +106,7 @@ class Election:
         self._told = ""
 
     async def run(self, stop: asyncio.Event, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Stand by, lead, stand by, until `stop` is set; then the Lease is released.
+        """Stand by, lead, stand by, until `stop` is set; then released the leader Lease.
 
         Args:
             stop: Ends it; `lead` has to heed it too, and has the Lease until it has ended.
@@ -137,7 +137,7 @@ class Election:
             if not lost:
                 await leading
                 return
-            logger.warning("the Lease is lost; standing by", extra={"lease": self._path, "why": lost})
+            logger.warning("lost the leader Lease; standing by", extra={"lease": self._path, "why": lost})
         finally:
             self._leadership.end()
             leading.cancel()
@@ -160,7 +160,7 @@ class Election:
             except TimeoutError:
                 return f"no renewal within {RENEW_DEADLINE_SECONDS:g} s"
             if result is _Result.TAKEN:
-                return "somebody else holds it"
+                return "another replica holds it"
             if result is _Result.HELD:
                 self._leadership.extend(self._renewed_at + LEASE_SECONDS)
 
@@ -230,7 +230,7 @@ class Election:
         except KubeError as error:
             logger.warning("the Lease could not be released", extra={"lease": self._path, "error": str(error)})
         else:
-            logger.info("the Lease is released", extra={"lease": self._path})
+            logger.info("released the leader Lease", extra={"lease": self._path})
         self._own = None
 
     async def _send(self, request: Request) -> Body:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from agentscaler.kube.client.api import KubeApi
-from agentscaler.kube.client.errors import KubeError, missing_rule
+from agentscaler.kube.client.errors import KubeError, missing_rule, permission_denied
 from agentscaler.kube.client.paths import Access
 
 logger = logging.getLogger(__name__)
@@ -38,9 +38,11 @@ RULES: Final = (
     Rule("apps", "replicasets", ("list",)),
     Rule("", "configmaps", ("get", "list", "create", "patch")),
     Rule("", "pods", ("list", "patch")),
-    Rule("events.k8s.io", "events", ("create",), required=False, why="nothing is told by events"),
-    Rule("autoscaling", "horizontalpodautoscalers", ("list",), required=False, why="HPAs on a target are not seen"),
-    Rule("keda.sh", "scaledobjects", ("list",), required=False, why="ScaledObjects on a target are not seen"),
+    Rule("events.k8s.io", "events", ("create",), required=False, why="no events are emitted"),
+    Rule(
+        "autoscaling", "horizontalpodautoscalers", ("list",), required=False, why="conflicts with HPAs are not detected"
+    ),
+    Rule("keda.sh", "scaledobjects", ("list",), required=False, why="conflicts with ScaledObjects are not detected"),
 )
 
 LEASE_RULE: Final = Rule("coordination.k8s.io", "leases", ("get", "create", "update"))
@@ -118,7 +120,7 @@ class Permissions:
             if self.lacking and self.lacking != before:
                 logger.error("permissions are missing", extra={"mend": self.lacking})
             elif before and not self.lacking:
-                logger.info("the permissions are complete again")
+                logger.info("all required permissions are granted again")
 
 
 def _wanted(namespaces: Collection[str], lease: tuple[str, str] | None) -> list[tuple[Rule, Access]]:
@@ -134,7 +136,7 @@ def _wanted(namespaces: Collection[str], lease: tuple[str, str] | None) -> list[
 
 
 def _sentences(denied: Sequence[tuple[Rule, Access]]) -> list[str]:
-    return [f"may not {access}; {missing_rule(access)}" for rule, access in denied if rule.required]
+    return [permission_denied(access) for rule, access in denied if rule.required]
 
 
 async def _denied(api: KubeApi, wanted: Sequence[tuple[Rule, Access]]) -> list[tuple[Rule, Access]]:

@@ -149,9 +149,9 @@ def config_map(record: AgentDeploymentRecord, owner: Body, data: Mapping[str, st
 def mount_advice(record: AgentDeploymentRecord, container: str) -> str:
     """What the owner of an adopted Deployment has to add to its template, as YAML in one line."""
     return (
-        f"add to the pod template's spec: volumes: [{{name: {SETTINGS_VOLUME}, "
+        f"Add to the pod template's spec: volumes: [{{name: {SETTINGS_VOLUME}, "
         f"configMap: {{name: {settings_name(record)}, optional: true}}}}] and to container {container}: "
-        f"volumeMounts: [{{name: {SETTINGS_VOLUME}, mountPath: {SETTINGS_PATH}}}], as a directory, without subPath"
+        f"volumeMounts: [{{name: {SETTINGS_VOLUME}, mountPath: {SETTINGS_PATH}}}]. Do not use subPath."
     )
 
 
@@ -159,8 +159,8 @@ def gate_advice(record: AgentDeploymentRecord) -> str:
     """What the owner of an adopted Deployment has to do for its gate."""
     which = f"deployment/{record.target_name} --namespace {record.namespace}"
     return (
-        f"Deployment {record.target_name} has no gate yet, and its template is never touched: add it by "
-        f"`agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin`"
+        f"Deployment {record.target_name} has no gate, and the operator never edits adopted templates. Run "
+        f"`agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin`."
     )
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from agentscaler.frameworks import choices
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.kube.client.api import KubeApi, named
-from agentscaler.kube.client.errors import Forbidden, KubeError
+from agentscaler.kube.client.errors import Forbidden, KubeError, sentence
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from agentscaler.kube.manifests.owned_objects import settings_name
 from agentscaler.kube.read.live_state import BaseFacts
@@ -89,7 +89,7 @@ class BaseFiles:
         name, file = base[0], base[1] or adapter.file
         if key not in self._known:
             error = self._failures.get(key)
-            why = f"ConfigMap {name} cannot be read: {error or 'it was not read yet'}"
+            why = sentence(f"ConfigMap {name} cannot be read: {error or 'no request has completed yet'}")
             return BaseFacts(name, file, None, why, unread=not isinstance(error, Forbidden))
         return base_facts(name, file, self._known[key], settings_name(record))
 

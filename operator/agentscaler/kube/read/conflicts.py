@@ -9,7 +9,7 @@ from typing import Any
 
 from agentscaler.api.conditions import ConditionType, Reason, told
 from agentscaler.kube.client.api import KubeApi
-from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound
+from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, sentence
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, HORIZONTAL_POD_AUTOSCALERS, SCALED_OBJECTS, Resource
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
 from agentscaler.kube.read.live_state import ConflictFacts, DeploymentFacts
@@ -47,7 +47,7 @@ class Autoscalers:
         self._due_at = dict.fromkeys(self._kinds, 0.0)
         self._found: dict[str, dict[ScaleTarget, str]] = {kind: {} for kind in self._kinds}
         self._blind: dict[str, str] = {}
-        self._unread = dict.fromkeys(self._kinds, "other autoscalers were not read yet")
+        self._unread = dict.fromkeys(self._kinds, "other autoscalers have not been listed yet")
 
     @property
     def unread(self) -> str:
@@ -60,7 +60,7 @@ class Autoscalers:
     @property
     def blind(self) -> str:
         """Why some of them cannot be seen (RBAC); empty when all can."""
-        return "; ".join(self._blind.values())
+        return " ".join(map(sentence, self._blind.values()))
 
     async def refresh(self, now: float) -> None:
         """Read the kind that is due, if one is, and all until each was read once; on failure what was known stays.
@@ -164,9 +164,9 @@ class ForeignWriters:
         return ConflictFacts(
             Reason.FOREIGN_WRITER,
             f"{' and '.join(sorted(set(known.writers)))} keeps writing spec.replicas of Deployment "
-            f"{facts.namespace}/{facts.name}; until it has stopped for 10 minutes no pod is taken away, and pods that "
-            "demand needs are ordered again only after a while: take replicas out of what it applies, or set "
-            "tuning.replicas.mode to Off",
+            f"{facts.namespace}/{facts.name}. Until it has stopped for 10 minutes, the operator does not scale in, and "
+            "scales out only after a backoff. Remove replicas from the manifest that it applies, or set "
+            "tuning.replicas.mode to Off.",
             may_grow=now - known.written_at >= truce,
         )
 
@@ -188,8 +188,8 @@ def shared(records: Iterable[AgentDeploymentRecord]) -> dict[str, ConflictFacts]
         for record in others:
             yielding[record.uid] = ConflictFacts(
                 Reason.TARGET_SHARED,
-                f"AgentDeployment {namespace}/{first.name} came first and scales the same Deployment {target}: "
-                "delete one of the two",
+                f"AgentDeployment {namespace}/{first.name} is older and already scales Deployment {target}. "
+                "Delete one of the two AgentDeployments.",
             )
     return yielding
 
@@ -200,15 +200,16 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Autoscalers)
     if named := autoscalers.of(deployment):
         return ConflictFacts(
             Reason.FOREIGN_AUTOSCALER,
-            f"{named} scales Deployment {record.namespace}/{record.target_name} as well; replicas are left alone: "
-            "delete it, or point it at this AgentDeployment and set tuning.replicas.mode to Off",
+            f"{named} also scales Deployment {record.namespace}/{record.target_name}, so the operator does not change "
+            "replicas. Delete that autoscaler, or point it at this AgentDeployment and set tuning.replicas.mode "
+            "to Off.",
         )
     itself = ScaleTarget(record.namespace, AGENT_DEPLOYMENTS.group, "AgentDeployment", record.name)
     if replicas_are_auto(record) and (named := autoscalers.of(itself)):
         return ConflictFacts(
             Reason.FOREIGN_AUTOSCALER,
-            f"{named} scales this AgentDeployment while tuning.replicas.mode is Auto; replicas are left alone: "
-            "delete it, or set tuning.replicas.mode to Off",
+            f"{named} scales this AgentDeployment while tuning.replicas.mode is Auto, so the operator does not change "
+            "replicas. Delete that autoscaler, or set tuning.replicas.mode to Off.",
         )
     return None
 

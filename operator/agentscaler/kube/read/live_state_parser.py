@@ -122,14 +122,15 @@ def base_facts(name: str, key: str, data: Mapping[str, Any] | None, own: str) ->
     """
     text = (data or {}).get(key)
     if name == own:
-        return BaseFacts(name, key, None, f"ConfigMap {name} is the operator's own: name another in baseConfigMap")
+        why = f"ConfigMap {name} is written by the operator. Name a different one in baseConfigMap."
+        return BaseFacts(name, key, None, why)
     if data is None:
-        return BaseFacts(name, key, None, f"ConfigMap {name} does not exist: create it, or correct baseConfigMap.name")
+        return BaseFacts(name, key, None, f"ConfigMap {name} does not exist. Create it, or correct baseConfigMap.name.")
     if isinstance(text, bytes):
-        why = f"key {key} of ConfigMap {name} is not text in UTF-8: save the file as UTF-8 and put it in anew"
+        why = f"Key {key} of ConfigMap {name} is not UTF-8 text. Save the file as UTF-8 and add it again."
         return BaseFacts(name, key, None, why)
     if not isinstance(text, str):
-        return BaseFacts(name, key, None, f"ConfigMap {name} has no key {key}: add it, or correct baseConfigMap.key")
+        return BaseFacts(name, key, None, f"ConfigMap {name} has no key {key}. Add it, or correct baseConfigMap.key.")
     return BaseFacts(name, key, text)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
-from agentscaler.kube.client.errors import Forbidden, KubeError
+from agentscaler.kube.client.errors import Forbidden, KubeError, sentence
 from agentscaler.kube.manifests.owned_objects import settings_name
 from agentscaler.kube.read.live_state import ConfigMapFacts, DeploymentFacts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -15,12 +15,12 @@ def unreadable(errors: Sequence[KubeError]) -> Condition:
     """The target cannot be read: nothing is known of it."""
     forbidden = any(isinstance(error, Forbidden) for error in errors)
     reason = Reason.FORBIDDEN if forbidden else Reason.TARGET_UNAVAILABLE
-    return Condition(ConditionType.ABLE_TO_SCALE, None, reason, "; ".join(sorted(set(map(str, errors)))))
+    return Condition(ConditionType.ABLE_TO_SCALE, None, reason, " ".join(sorted({sentence(str(e)) for e in errors})))
 
 
 def unreadable_pods(deployment: DeploymentFacts) -> Condition:
     """The pods cannot be read, and nobody has yet: their limits are not known, and settings could break them."""
-    message = f"the pods of Deployment {deployment.name} cannot be read now: tried again at the next tick"
+    message = f"The pods of Deployment {deployment.name} cannot be read. The operator will retry."
     return Condition(ConditionType.ABLE_TO_SCALE, None, Reason.TARGET_UNAVAILABLE, message)
 
 
@@ -41,34 +41,39 @@ def problems(
         container: The container that counts.
     """
     if config_map is not None and not config_map.ours:
-        yield Condition(
-            ConditionType.DELIVERED,
-            False,
-            Reason.NAME_TAKEN,
-            f"ConfigMap {settings_name(record)} is not ours: delete or rename it",
-        )
+        yield Condition(ConditionType.DELIVERED, False, Reason.NAME_TAKEN, config_map_taken(record))
     if deployment is None:
         if record.adopts:
             yield _not_able(
                 Reason.TARGET_NOT_FOUND,
-                f"Deployment {record.target_name} does not exist: create it, or correct scaleTargetRef.name",
+                f"Deployment {record.target_name} does not exist. Create it, or correct scaleTargetRef.name.",
             )
         return
     # A Deployment with our selector that nobody controls is taken (back) by the next write.
     orphan = not deployment.controller and deployment.instance == record.name
     if not record.adopts and not deployment.owned and not orphan:
-        yield _not_able(
-            Reason.NAME_TAKEN,
-            f"Deployment {deployment.name} is not ours: rename one of the two, or adopt it by scaleTargetRef",
-        )
+        yield _not_able(Reason.NAME_TAKEN, deployment_taken(deployment.name))
     if container not in deployment.containers:
         yield _not_able(
             Reason.CONTAINER_NOT_FOUND,
-            f"Deployment {deployment.name} has no container {container}, only {', '.join(deployment.containers)}: "
-            "correct spec.container",
+            f"Deployment {deployment.name} has no container {container}, only {', '.join(deployment.containers)}. "
+            "Correct spec.container.",
         )
     if deployment.failure:
         yield Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, deployment.failure)
+
+
+def config_map_taken(record: AgentDeploymentRecord) -> str:
+    """Return the message for a foreign ConfigMap that has the name of the settings ConfigMap."""
+    return f"ConfigMap {settings_name(record)} already exists and is not managed by the operator. Delete or rename it."
+
+
+def deployment_taken(name: str) -> str:
+    """Return the message for a foreign Deployment that has the name of the AgentDeployment."""
+    return (
+        f"Deployment {name} already exists and is not owned by this AgentDeployment. Rename one of them, or adopt the "
+        "Deployment with scaleTargetRef."
+    )
 
 
 def _not_able(reason: Reason, message: str) -> Condition:

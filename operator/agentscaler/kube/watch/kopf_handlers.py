@@ -117,7 +117,7 @@ def registry(store: Store, configuration: client.Configuration) -> kopf.Operator
     """
     if is_socks_proxy_url(configuration.proxy):  # type: ignore[no-untyped-call]  # theirs
         raise ConfigException(
-            "the watch cannot go through a SOCKS proxy: name an HTTP proxy in proxy-url or HTTPS_PROXY"
+            "Watches do not work through a SOCKS proxy. Set an HTTP proxy in proxy-url or HTTPS_PROXY."
         )
     handlers = kopf.OperatorRegistry()
 

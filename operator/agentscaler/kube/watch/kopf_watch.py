@@ -37,7 +37,7 @@ class Watch:
         self._store = store
         self._configuration = configuration
         self._namespaces = tuple(namespaces)
-        self.missing = "the watch has not begun yet"
+        self.missing = "the watch has not started yet"
 
     async def run(self, stop: asyncio.Event, spawned: Callable[[], None]) -> None:
         """Watch until `stop` is set.

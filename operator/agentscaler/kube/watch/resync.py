@@ -25,8 +25,8 @@ logger = logging.getLogger(__name__)
 
 
 MISSING_CRD: Final = (
-    "the API server does not know AgentDeployments: install the CRD with "
-    "`agentscaler crds | kubectl apply --server-side -f -` or `kubectl apply --server-side -f crds/`"
+    "The AgentDeployment CRD is not installed. Install it with "
+    "`agentscaler crds | kubectl apply --server-side -f -` or `kubectl apply --server-side -f crds/`."
 )
 
 
@@ -65,7 +65,7 @@ class Resync:
         self._every_seconds = every_seconds
         self._done = done
         self.tried_at = time.monotonic()
-        self.failure = "the first LIST has not come yet"
+        self.failure = "AgentDeployments have not been listed yet"
         self._failing_since = -math.inf
 
     @property
@@ -102,7 +102,7 @@ class Resync:
         self.failure = ""
         self._done(ghosts)
         if ghosts:
-            logger.info("resync dropped ghosts", extra={"ghosts": ghosts})
+            logger.info("resync removed stale cache entries", extra={"ghosts": ghosts})
 
     async def first(self) -> None:
         """Read until it works; wait where only time can mend it.
@@ -120,7 +120,7 @@ class Resync:
                 raise CannotStart(str(error)) from error
             except KubeError as error:
                 logger.warning(
-                    "the API server does not answer; trying again",
+                    "the API server is unavailable; retrying",
                     extra={"error": str(error), "pause_seconds": pause_seconds},
                 )
                 await asyncio.sleep(pause_seconds)
@@ -147,7 +147,9 @@ class Resync:
             try:
                 await self.once()
             except KubeError as error:
-                logger.warning("resync failed; the store may hold ghosts until it works", extra={"error": str(error)})
+                logger.warning(
+                    "resync failed; deleted objects may stay cached until it succeeds", extra={"error": str(error)}
+                )
 
 
 def _slim(body: dict[str, Any]) -> dict[str, Any]:

@@ -124,7 +124,7 @@ class Actuator:
             outcome, problem=built.problem, missed=missed, replicas=replicas, writes=writes, unowned=unowned
         )
         if built.restored:
-            note = "the Deployment's template was changed by somebody else and was put back"
+            note = "The Deployment's pod template was changed outside the operator and has been restored."
             outcome = _with(outcome, Event(Reason.RESTORED, note, warning=True, action="Restore"))
         return outcome
 
@@ -200,7 +200,7 @@ def _live_replicas(inputs: Inputs) -> int | None:
 def _untold(inputs: Inputs) -> Delivered:
     """Delivery as status tells it, where nothing was looked at: unknown is not undelivered."""
     kept = told(inputs.record.status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
-    unknown = Condition(ConditionType.DELIVERED, None, Reason.WAITING_FOR_REPORT, "no settings are written yet")
+    unknown = Condition(ConditionType.DELIVERED, None, Reason.WAITING_FOR_REPORT, "No settings have been written yet.")
     return _as_before(inputs, kept or unknown)
 
 

@@ -35,8 +35,8 @@ def too_many_pods(inputs: Inputs, replicas: int | None) -> Condition | None:
         ConditionType.SCALING_LIMITED,
         True,
         Reason.MORE_PODS_THAN_CALLS,
-        f"there are more pods than the {total} calls of gate.maxConcurrentCalls, and each makes one at a time: "
-        f"set tuning.replicas.max to {total}, or allow more calls",
+        f"The limit of {total} in gate.maxConcurrentCalls can be exceeded, because there are more pods than that and "
+        f"each pod may make one call. Set tuning.replicas.max to {total}, or raise the limit.",
     )
 
 

@@ -26,6 +26,7 @@ from agentscaler.kube.manifests.owned_objects import (
     template_hash,
 )
 from agentscaler.kube.read.live_state import DeploymentFacts
+from agentscaler.kube.read.target_problems import deployment_taken
 from agentscaler.kube.write.reconciliation import Delivered, Inputs
 from agentscaler.kube.write.write_progress import NAME_AGAIN_SECONDS, WriteProgress
 
@@ -102,8 +103,8 @@ class DeploymentWriter:
             return Built(missed=True)
         except (Invalid, GateError) as error:
             progress.refused_hash, progress.retry_at = wanted, now + RETRY_SECONDS
-            mend = _mend(error) if isinstance(error, Invalid) else str(error)
-            progress.refused = Problem(Reason.INVALID_TEMPLATE, mend, stalled=True)
+            message = _rejection(error) if isinstance(error, Invalid) else str(error)
+            progress.refused = Problem(Reason.INVALID_TEMPLATE, message, stalled=True)
             return Built(progress.refused)
         except KubeError as error:
             return Built(problem_of(error))
@@ -147,7 +148,7 @@ class DeploymentWriter:
             found = await self._api.get(DEPLOYMENTS.path(record.namespace, record.name))
             if not _may_take(found, inputs):
                 progress.refused_hash, progress.retry_at = wanted, inputs.now + NAME_AGAIN_SECONDS
-                progress.refused = Problem(Reason.NAME_TAKEN, _taken(record.name), stalled=True)
+                progress.refused = Problem(Reason.NAME_TAKEN, deployment_taken(record.name), stalled=True)
                 return Built(progress.refused)
             # Ours after all, without the label that would have shown it to us, or an orphan of this name.
             differs = (found["metadata"].get("annotations") or {}).get(TEMPLATE_HASH) != wanted
@@ -246,17 +247,13 @@ def _may_take(found: Body, inputs: Inputs) -> bool:
     return controllers == [inputs.record.uid] or (not controllers and selector == inputs.record.name)
 
 
-def _taken(name: str) -> str:
-    return f"Deployment {name} is not ours: rename one of the two, or adopt it by scaleTargetRef"
-
-
-def _mend(error: Invalid) -> str:
+def _rejection(error: Invalid) -> str:
     # Of a patch that makes no Deployment the API server quotes the whole object before it says why.
-    told = (
+    details = (
         f"{field}: {message}" if field != "patch" else message.rpartition('}": ')[2] for field, message in error.causes
     )
-    causes = "; ".join(told)
-    return f"the API server refuses spec.template, correct it: {causes or error}"[:1000]
+    causes = "; ".join(details)
+    return f"The API server rejected spec.template. Correct these errors: {causes or error}"[:1000]
 
 
 def _whole(seconds: float | None) -> int | None:

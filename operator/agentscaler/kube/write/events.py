@@ -53,7 +53,9 @@ class Events:
             path = _EVENTS.path(record.namespace)
             await self._api.create(path, self._body(record, event, now), field_manager=MANAGER)
         except KubeError as error:
-            log.warning("event not written: %s", error, extra={"namespace": record.namespace, "object": record.name})
+            log.warning(
+                "failed to create an event: %s", error, extra={"namespace": record.namespace, "object": record.name}
+            )
             return False
         return True
 

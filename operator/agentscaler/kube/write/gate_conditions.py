@@ -16,7 +16,10 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 NOT_SCRAPED: Final = (
     str(Reason.NOT_SCRAPED),
-    "Prometheus does not ask the gates: set agents.podMonitor.enabled in the chart, or add the job of docs/start.md",
+    (
+        "Prometheus is not scraping the gate sidecars. Set agents.podMonitor.enabled=true in the Helm chart, "
+        "or add a scrape job."
+    ),
 )
 LOOKS: Final = 20
 """So many of the latest looks count: a caller that is not always connected is seen in some of them only."""
@@ -41,29 +44,31 @@ _SO: Final = (
         _BYPASSED,
         True,
         Reason.DIRECT_CONNECTIONS,
-        "callers reach the agent's port without the gate, which can neither limit nor count their runs: write the "
-        "port's name as targetPort of their Service, or set gate.portVariable; a Prometheus that scrapes the agent "
-        "itself is such a caller, too",
+        "Clients connect directly to the agent's port, so the gate cannot limit or count their runs. Use the port's "
+        "name as the targetPort of the Service, or set gate.portVariable. A Prometheus that scrapes the agent's "
+        "port also counts as such a client.",
     ),
     Condition(
         _UNUSED,
         True,
         Reason.NO_CALLS,
-        "runs end, and no call to a provider passes the gate: the agent's client does not read the address from its "
-        "environment. docs/line.md says which clients want it in code; or take gate.providers out",
+        "Runs complete, but no model provider call passes through the gate's egress proxy. The agent's client library "
+        "probably ignores the base URL in its environment. Pass that URL to the client in code, or remove "
+        "gate.providers.",
     ),
     Condition(
         _BACKGROUND,
         True,
         Reason.CALLS_OUTSIDE_RUNS,
-        "most calls to providers begin while no run is open: the agent answers at once and works on, so that no limit "
-        "of workers holds; have it answer when the work is done, or scale it by tuning.replicas.externalDemand",
+        "Most model provider calls start while no run is in flight. The agent responds early and continues in the "
+        "background, where the worker limit does not apply. Make it respond when the work is done, or scale it with "
+        "tuning.replicas.externalDemand.",
     ),
 )
 _NOT_SO: Final = (
-    Condition(_BYPASSED, False, Reason.THROUGH_GATE, "callers come through the gate"),
-    Condition(_UNUSED, False, Reason.THROUGH_GATE, "calls to providers pass the gate"),
-    Condition(_BACKGROUND, False, Reason.CALLS_WITHIN_RUNS, "the agent works while its callers wait"),
+    Condition(_BYPASSED, False, Reason.THROUGH_GATE, "Clients connect through the gate."),
+    Condition(_UNUSED, False, Reason.THROUGH_GATE, "Model provider calls pass through the gate."),
+    Condition(_BACKGROUND, False, Reason.CALLS_WITHIN_RUNS, "The agent does its work before it responds."),
 )
 
 

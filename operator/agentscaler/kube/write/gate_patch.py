@@ -28,14 +28,14 @@ def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> B
     before = deployment["spec"]["template"]["spec"]
     if image_of(before):
         raise GateError(
-            f"Deployment {record.target_name} has a gate; to change it, take it out first: apply your own manifest "
-            "anew, or `kubectl rollout undo`"
+            f"Deployment {record.target_name} already has a gate. To change the gate, first remove it by applying your "
+            "own manifest again or by running `kubectl rollout undo`."
         )
     after = deepcopy(before)
     wanted = record.spec_raw.get("container") or deployment_facts(deployment).agent(settings_name(record))
     agent = next((each for each in after["containers"] if each["name"] == wanted), None)
     if agent is None:
-        raise GateError(f"Deployment {record.target_name} has no container {wanted}: correct spec.container")
+        raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
     equip(after, agent, record, image)
     return {"spec": {"template": {"spec": _changes(before, after)}}}
 

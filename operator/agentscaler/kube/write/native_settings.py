@@ -24,7 +24,7 @@ def _told(status: bool | None, reason: Reason, message: str) -> Condition:
     return Condition(ConditionType.NATIVE_SETTINGS, status, reason, message)
 
 
-NO_FILE: Final = _told(True, Reason.NOT_NEEDED, "the framework has no settings file of its own")
+NO_FILE: Final = _told(True, Reason.NOT_NEEDED, "The framework has no settings file of its own.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ def native(inputs: Inputs, settings: Settings, last_good: str | None, last_tunin
     settings = replace(settings, replicas=0)  # they are in no file
     wrong: Condition | None = None
     if base is not None and base.text is None:
-        wrong = _told(False, Reason.BASE_NOT_FOUND, f"{base.missing}; the last good file stays in force")
+        wrong = _told(False, Reason.BASE_NOT_FOUND, f"{base.missing} The last valid file stays in use.")
         if base.unread:
             wrong = _as_told(inputs) or wrong
     else:
@@ -124,16 +124,16 @@ def _shadowed(inputs: Inputs, adapter: Adapter, *, restart: bool) -> list[str]:
 
 def _rendered(inputs: Inputs, adapter: Adapter, made: Rendered, *, restart: bool) -> Condition:
     if shadowed := _shadowed(inputs, adapter, restart=restart):
-        mend = f"remove them from the env of container {inputs.live.container}"
-        message = f"the pod template sets {', '.join(shadowed)}, which many agents take before the file: {mend}"
+        remedy = f"Remove these variables from the env of container {inputs.live.container}."
+        message = f"The pod template sets {', '.join(shadowed)}, which may override the settings file. {remedy}"
         return _told(None, Reason.SHADOWED, message)
     if made.withheld:
         names = ", ".join(adapter.name(each) for each in made.withheld)
-        mend = "set delivery.mode: Restart, or set them yourself"
-        return _told(False, Reason.RESTART_NEEDED, f"only a start of the agent reads {names}: {mend}")
+        remedy = "Set delivery.mode: Restart, or set the values yourself."
+        return _told(False, Reason.RESTART_NEEDED, f"The agent reads {names} only at startup. {remedy}")
     if narrowed := (inputs.effective.get("delivery") or {}).get("limits"):
         return _told(True, Reason.FRAMEWORK_LIMITS, "; ".join(narrowed))
-    return _told(True, Reason.RENDERED, f"{adapter.file} holds what was decided")
+    return _told(True, Reason.RENDERED, f"{adapter.file} contains the current settings.")
 
 
 def _adapter(inputs: Inputs) -> Adapter | None:
@@ -145,7 +145,8 @@ def _adapter(inputs: Inputs) -> Adapter | None:
 def _broken(base: BaseFacts, error: BrokenFile) -> Condition:
     line = f", line {error.line}" if error.line is not None else ""
     place = f"ConfigMap {base.name}, key {base.key}{line}"
-    return _told(False, Reason.BASE_BROKEN, f"{place}: {error}: correct it there; the last good file stays in force")
+    message = f"{place}: {str(error).rstrip('.')}. Correct the file. Until then the last valid file stays in use."
+    return _told(False, Reason.BASE_BROKEN, message)
 
 
 def _entry_bytes(

@@ -122,7 +122,7 @@ class Outcome:
         if self.applied(decision) == decision.settings:
             return ""
         why = self.hold or self.problem
-        return why.message if why is not None else "the target has changed meanwhile"
+        return why.message if why is not None else "The Deployment changed after it was read."
 
     def moved(self, decision: Decision) -> bool:
         """Whether any knob of a decision moved."""

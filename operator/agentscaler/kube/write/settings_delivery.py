@@ -33,6 +33,7 @@ from agentscaler.kube.manifests.owned_objects import (
 )
 from agentscaler.kube.read.live_state import ConfigMapFacts, DeploymentFacts
 from agentscaler.kube.read.live_state_parser import is_ours, tuning_generation
+from agentscaler.kube.read.target_problems import config_map_taken
 from agentscaler.kube.stored import settings_file
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.write.gate_conditions import lacks_gate
@@ -45,6 +46,10 @@ SETTLE_SECONDS = 15.0
 """How long the second of two steps waits for the report of the first."""
 OVERDUE_SECONDS = 120.0
 _SIGNS_OF_SETTINGS = (SignalName.APPLIED_GENERATION, SignalName.CACHE_BYTES, SignalName.BREAKER_STATE)
+_NONE_REPORTS = (
+    "No pod reports which settings it uses. If the agent does not read the operator's settings, add spec.gate, or set "
+    "tuning.workers.mode to Off and remove tuning.cache and tuning.circuitBreaker."
+)
 _NOT_USED = Condition(
     ConditionType.DELIVERED,
     True,
@@ -63,7 +68,7 @@ class SettingsDelivery:
         """Bring the ConfigMap to `wanted`, as far as that is allowed now; never raises a `KubeError`."""
         facts, spec = inputs.live.configmap, inputs.record.spec
         if spec is not None and not takes_settings(spec):
-            return Delivered(_delivered(True, Reason.NOT_NEEDED, "nothing in agents of this framework takes settings"))
+            return Delivered(_delivered(True, Reason.NOT_NEEDED, "Agents of this framework accept no settings."))
         if facts is not None and not progress.tuning:
             progress.tuning, progress.tuning_written_at = remembered(inputs.record, facts), inputs.now
             progress.native, progress.native_file = facts.data.get(file_of(inputs)), file_of(inputs)
@@ -77,7 +82,7 @@ class SettingsDelivery:
         self, inputs: Inputs, facts: ConfigMapFacts | None, target: Settings, made: NativeFile, progress: WriteProgress
     ) -> Delivered:
         if facts is None and not settings_file.has_any(target) and not made.based:
-            return Delivered(_delivered(True, Reason.NOT_NEEDED, "every setting is left to the agent"))
+            return Delivered(_delivered(True, Reason.NOT_NEEDED, "The operator tunes none of the agent's settings."))
         if facts is None and inputs.now - progress.name_taken_at < NAME_AGAIN_SECONDS:
             return self._without_a_name(inputs, progress)
         if (
@@ -92,7 +97,9 @@ class SettingsDelivery:
             return replace(
                 self._judge(inputs, progress),
                 condition=_delivered(
-                    False, Reason.WAITING_FOR_REPORT, "changed settings wait until the next restart is allowed"
+                    False,
+                    Reason.WAITING_FOR_REPORT,
+                    "New settings are pending until the next restart, which delivery.minRestartIntervalSeconds delays.",
                 ),
             )
         text = self._file(inputs, facts, target, progress, same=same)
@@ -195,7 +202,7 @@ class SettingsDelivery:
         return self._without_a_name(inputs, progress)
 
     def _without_a_name(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
-        message = f"ConfigMap {settings_name(inputs.record)} is not ours: delete or rename it"
+        message = config_map_taken(inputs.record)
         return replace(self._judge(inputs, progress), problem=Problem(Reason.NAME_TAKEN, message, stalled=True))
 
     @staticmethod
@@ -247,12 +254,12 @@ class SettingsDelivery:
         """What pods say of the settings as they stand."""
         generation = _generation(progress.tuning) or None
         if generation is None:
-            return Delivered(_delivered(None, Reason.WAITING_FOR_REPORT, "no settings are written yet"))
+            return Delivered(_delivered(None, Reason.WAITING_FOR_REPORT, "No settings have been written yet."))
         deployment, spec = inputs.live.deployment, inputs.record.spec
         choice = delivery_choice(spec) if spec is not None else None
         applied = inputs.observation.value(SignalName.APPLIED_GENERATION)
         base = Delivered(
-            _delivered(True, Reason.REPORTED, "every ready pod reports the current settings"),
+            _delivered(True, Reason.REPORTED, "All ready pods report the current settings."),
             generation,
             progress.tuning,
             None if applied is None else int(applied),
@@ -260,7 +267,7 @@ class SettingsDelivery:
         if choice is not None and choice.restart:
             base = replace(base, **self._restart(inputs, generation))
         if deployment is not None and deployment.replicas == 0:
-            return replace(base, condition=_delivered(True, Reason.NOT_NEEDED, "there are no pods"))
+            return replace(base, condition=_delivered(True, Reason.NOT_NEEDED, "The Deployment is scaled to zero."))
         if _has_no_use_for_settings(inputs):
             return replace(base, condition=_NOT_USED)
         if deployment is not None and not inputs.live.settings_mounted:
@@ -276,13 +283,8 @@ class SettingsDelivery:
             return base
         if progress.waiting_since is None:
             progress.waiting_since = inputs.now
-        missing = "there are no pods yet" if deployment is None else "not every ready pod reports the current settings"
-        return replace(
-            base,
-            condition=_delivered(False, Reason.WAITING_FOR_REPORT, missing),
-            waiting=True,
-            overdue=inputs.now - progress.waiting_since > OVERDUE_SECONDS,
-        )
+        overdue = inputs.now - progress.waiting_since > OVERDUE_SECONDS
+        return replace(base, condition=_waiting(inputs, overdue=overdue), waiting=True, overdue=overdue)
 
     def _restart(self, inputs: Inputs, generation: int) -> Body:
         deployment = inputs.live.deployment
@@ -319,13 +321,27 @@ def _has_no_use_for_settings(inputs: Inputs) -> bool:
     return all(each.health is Health.EMPTY for each in signals) or previous == _NOT_USED
 
 
+def _waiting(inputs: Inputs, *, overdue: bool) -> Condition:
+    """Return the condition for settings that are written but not confirmed, with a remedy if no pod ever reports."""
+    record, message = inputs.record, "Waiting for all ready pods to report the current settings."
+    silent = inputs.observation.value(SignalName.APPLIED_GENERATION) is None
+    gated = record.spec is not None and record.spec.gate is not None
+    if inputs.live.deployment is None:
+        message = "There are no pods yet."
+    elif overdue and silent and inputs.live.ready_replicas and not (gated or record.status.get("appliedGeneration")):
+        message = _NONE_REPORTS
+    return _delivered(False, Reason.WAITING_FOR_REPORT, message)
+
+
 def _not_mounted(inputs: Inputs, deployment: DeploymentFacts) -> Condition:
     """That no file reaches the agent, and what its owner has to add."""
     if lacks_gate(inputs.record, inputs.live):
         return _delivered(False, Reason.NO_GATE, gate_advice(inputs.record))
-    message = f"the target does not mount the settings: {mount_advice(inputs.record, inputs.live.container)}"
+    message = (
+        f"The Deployment does not mount the settings ConfigMap. {mount_advice(inputs.record, inputs.live.container)}"
+    )
     if len(deployment.containers) > 1 and inputs.record.spec_raw.get("container") is None:
-        message += f"; if {inputs.live.container} is not the agent, name its container in spec.container"
+        message += f" If {inputs.live.container} is not the agent, name its container in spec.container."
     return _delivered(False, Reason.NOT_MOUNTED, message)
 
 
@@ -370,10 +386,9 @@ def _restored(facts: ConfigMapFacts | None, progress: WriteProgress, file: str) 
     if progress.tuning is None:
         return ""
     if facts is None:
-        return "the ConfigMap with the settings was gone and was written anew"
+        return "The settings ConfigMap was deleted and has been recreated."
     changed = [SETTINGS_FILE] if facts.tuning != progress.tuning else []
     last = progress.last_native(file)
     if last is not None and facts.data.get(file) != last:
         changed.append(file)
-    verb = "was" if len(changed) == 1 else "were"
-    return f"{' and '.join(changed)} {verb} changed by somebody else and {verb} put back" if changed else ""
+    return f"Restored {' and '.join(changed)} after a change outside the operator." if changed else ""

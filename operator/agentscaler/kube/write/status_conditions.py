@@ -7,7 +7,7 @@ from typing import Any
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, told
 from agentscaler.core.pods import patience_seconds
-from agentscaler.kube.client.errors import Problem
+from agentscaler.kube.client.errors import Problem, sentence
 from agentscaler.kube.manifests.gate_sidecar import CONTAINER
 from agentscaler.kube.read.live_state import DeploymentFacts
 from agentscaler.kube.write import native_settings
@@ -53,8 +53,8 @@ _KEPT_WHEN_ABSENT = frozenset(
 )
 
 _UNOWNED = (
-    "the target takes writes, but who may not delete an object may not give it an owner here: {} will stay when this "
-    "object is deleted; set rbac.takeOver=true in the operator's chart"
+    "Cannot set an ownerReference on {} without the delete permission. Scaling continues, but garbage collection "
+    "will not clean up after this AgentDeployment. Set rbac.takeOver=true in the Helm chart."
 )
 
 
@@ -71,7 +71,7 @@ def blocked(inputs: Inputs) -> Problem | None:
         if condition.reason in _BLOCKING and condition.type is not ConditionType.CONFLICT:
             return Problem(condition.reason, condition.message, stalled=condition.reason in _HOPELESS)
     if not live.known:
-        return Problem(Reason.TARGET_UNAVAILABLE, "the target cannot be read now: everything is held")
+        return Problem(Reason.TARGET_UNAVAILABLE, "The Deployment cannot be read, so nothing is changed.")
     return None
 
 
@@ -79,7 +79,7 @@ def unread(inputs: Inputs) -> Problem | None:
     """That the target is known from before only; None when it could be read."""
     if not inputs.live.unread:
         return None
-    why = f"{inputs.live.unread}: what was seen last stands, and nothing is taken away"
+    why = f"{sentence(inputs.live.unread)} The operator uses the last known state and does not reduce capacity."
     return Problem(Reason.TARGET_UNAVAILABLE, why)
 
 
@@ -176,13 +176,15 @@ def _stalled(problem: Problem | None, noted: Condition | None) -> Condition:
     kind = ConditionType.STALLED
     if problem is not None and problem.stalled:
         return Condition(kind, True, problem.reason, problem.message)
-    return noted or Condition(kind, False, Reason.PROGRESSING, "nothing waits for a person")
+    return noted or Condition(kind, False, Reason.PROGRESSING, "No user action is required.")
 
 
 def _conflict(inputs: Inputs) -> Condition:
     conflict = inputs.live.conflict
     if conflict is None:
-        return Condition(ConditionType.CONFLICT, False, Reason.NO_CONFLICT, "nobody else drives the target")
+        return Condition(
+            ConditionType.CONFLICT, False, Reason.NO_CONFLICT, "No other controller scales the Deployment."
+        )
     return Condition(ConditionType.CONFLICT, True, conflict.reason, conflict.message)
 
 
@@ -192,10 +194,10 @@ def _able(inputs: Inputs, outcome: Outcome) -> Condition:
         if problem is not None:
             return _held_up(kind, problem)
     if inputs.live.conflict is not None:
-        return Condition(kind, False, Reason.HOLDING_CONFLICT, "replicas move only as far as Conflict says")
+        return Condition(kind, False, Reason.HOLDING_CONFLICT, "Scaling is restricted. See the Conflict condition.")
     if outcome.unowned:
         return Condition(kind, True, Reason.NOT_OWNED, _UNOWNED.format(" and ".join(outcome.unowned)))
-    return Condition(kind, True, Reason.READY_TO_SCALE, "the target takes writes")
+    return Condition(kind, True, Reason.READY_TO_SCALE, "The Deployment can be scaled.")
 
 
 def _held_up(kind: ConditionType, problem: Problem) -> Condition:
@@ -207,21 +209,21 @@ def _held_up(kind: ConditionType, problem: Problem) -> Condition:
 def _reconciling(inputs: Inputs, outcome: Outcome, stalled: Condition) -> Condition:
     kind, deployment = ConditionType.RECONCILING, inputs.live.deployment
     if stalled.status:
-        return Condition(kind, False, stalled.reason, "nothing moves until what Stalled names is mended")
+        return Condition(kind, False, stalled.reason, "Waiting for user action. See the Stalled condition.")
     if deployment is None:
-        return Condition(kind, True, Reason.PROGRESSING, "the Deployment is being made")
+        return Condition(kind, True, Reason.PROGRESSING, "The Deployment is being created.")
     if overdue := _overdue_pods(inputs):
         return Condition(kind, True, Reason.PODS_NOT_COMING, overdue)
     if deployment.rolling_out:
-        return Condition(kind, True, Reason.ROLLING_OUT, "pods of the current template replace older ones")
+        return Condition(kind, True, Reason.ROLLING_OUT, "A rollout is in progress.")
     if deployment.changing or outcome.replicas != deployment.replicas:
-        return Condition(kind, True, Reason.PODS_STARTING, "pods are on their way in or out")
+        return Condition(kind, True, Reason.PODS_STARTING, "Pods are starting or terminating.")
     if deployment.paused:
-        why = "the Deployment is paused: changes of its template wait for `kubectl rollout resume`"
+        why = "The Deployment is paused. Run `kubectl rollout resume` to apply changes to its pod template."
         return Condition(kind, False, Reason.PAUSED, why)
     if outcome.delivered.waiting:
         return Condition(kind, True, Reason.WAITING_FOR_REPORT, outcome.delivered.condition.message)
-    return Condition(kind, False, Reason.STABLE, "what is asked for is there")
+    return Condition(kind, False, Reason.STABLE, "The Deployment is in the desired state.")
 
 
 def _overdue_pods(inputs: Inputs) -> str:
@@ -239,31 +241,33 @@ def _ready(inputs: Inputs, outcome: Outcome, found: Mapping[ConditionType, Condi
     if outcome.problem is not None:
         return _held_up(kind, outcome.problem)
     if deployment is None:
-        return Condition(kind, False, Reason.TARGET_UNAVAILABLE, "there is no Deployment yet")
+        return Condition(kind, False, Reason.TARGET_UNAVAILABLE, "The Deployment does not exist yet.")
     if deployment.replicas == 0:
-        return Condition(kind, True, Reason.SCALED_TO_ZERO, "no pods are asked for")
+        return Condition(kind, True, Reason.SCALED_TO_ZERO, "The Deployment is scaled to zero.")
     if inputs.live.ready_replicas == 0 and deployment.available == 0:
-        return Condition(kind, False, Reason.TARGET_UNAVAILABLE, f"no pod is ready{_why(inputs, deployment)}")
+        return Condition(kind, False, Reason.TARGET_UNAVAILABLE, _no_pod_ready(inputs, deployment))
     metrics = found.get(ConditionType.METRICS_AVAILABLE) or metrics_as_told(inputs)
     if metrics is None or not metrics.status:
         reason = metrics.reason if metrics is not None else Reason.SIGNALS_EMPTY
-        return Condition(kind, False, reason, metrics.message if metrics is not None else "nothing is known yet")
+        return Condition(
+            kind, False, reason, metrics.message if metrics is not None else "No metrics have been read yet."
+        )
     # A change of settings on a service that runs well is Reconciling, and no reason to call it not Ready.
     changing = delivered.waiting and not delivered.overdue and _has_reported(inputs)
     if delivered.condition.status is not True and not changing:
         return Condition(kind, False, delivered.condition.reason, delivered.condition.message)
-    return Condition(kind, True, Reason.AVAILABLE, "pods are ready, settings delivered, signals known")
+    return Condition(kind, True, Reason.AVAILABLE, "The service is available and its metrics and settings are current.")
 
 
-def _why(inputs: Inputs, deployment: DeploymentFacts) -> str:
+def _no_pod_ready(inputs: Inputs, deployment: DeploymentFacts) -> str:
     """What keeps the pods, without the parts that change from look to look."""
     stuck = next((pod.stuck for pod in inputs.live.pods if pod.stuck and pod.current), None)
     if stuck is None:
-        return ""
+        return "No pod is ready."
     if stuck.container == CONTAINER:
         logs = f"kubectl logs --namespace {deployment.namespace} deployment/{deployment.name} --container {CONTAINER}"
-        return f": {stuck.kind}, for which the agent waits; `{logs}` tells more"
-    return f": {stuck.kind}"
+        return f"No pod is ready ({stuck.kind}). The agent starts only after the gate. Run `{logs}` for details."
+    return f"No pod is ready ({stuck.kind})."
 
 
 def _has_reported(inputs: Inputs) -> bool:
