@@ -1,1 +1,1 @@
-"""The Kubernetes side: what is read from the API server and what is written to it."""
+"""The Kubernetes layer: reads from and writes to the API server."""

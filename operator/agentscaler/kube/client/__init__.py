@@ -1,1 +1,1 @@
-"""Requests to the API server: how they are sent, what they may do, and who of several operators may send them."""
+"""The API server client: requests, errors, RBAC checks and leader election."""

@@ -1,1 +1,1 @@
-"""What the operator makes: the Deployment of a template with its gate, and the ConfigMap with the settings."""
+"""Manifests that the operator creates: the Deployment with its gate sidecar, and the settings ConfigMap."""

@@ -1,1 +1,1 @@
-"""What is live in the cluster for each object: read in bulk, and never changed here."""
+"""Reads the live cluster state of each AgentDeployment in bulk. Nothing here writes."""

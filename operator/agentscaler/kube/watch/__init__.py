@@ -1,1 +1,1 @@
-"""Every AgentDeployment as its user wants it: watched, listed and kept."""
+"""Watches, lists and caches AgentDeployments."""

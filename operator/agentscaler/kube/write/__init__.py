@@ -1,1 +1,1 @@
-"""Carries decisions out, and says in status what came of them."""
+"""Applies decisions and reports the result in status and events."""

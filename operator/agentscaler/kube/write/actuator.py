@@ -1,10 +1,10 @@
-"""Carries out a decision: settings, Deployment, replicas, status, events, in an order of which every prefix is safe.
+"""Applies a decision, in an order that is safe if the operator stops after any step.
 
-1. The ConfigMap, so that pods that start find their settings.
-2. The Deployment of a template: made, mended, restarted.
-3. The touch, by which running pods see the settings within a second.
-4. More replicas; or, after status has been written, fewer: a removal that happened and is not remembered could let
-   a rate policy remove too many after a restart, one that is remembered and did not happen only waits.
+1. The ConfigMap, so that starting pods find their settings.
+2. The Deployment, if it comes from `spec.template`: create, update or restart it.
+3. The pod annotation that makes running pods see the settings within a second.
+4. The replica count. A scale-in is recorded in status first: an unrecorded one could let a rate policy remove too many
+   pods after a restart, while one that is recorded but not applied only causes a delay.
 5. Status, then events.
 """
 
@@ -36,7 +36,7 @@ from agentscaler.kube.write.write_progress import WriteProgress
 
 
 class Actuator:
-    """The act side of one tick, for one object at a time."""
+    """The write phase of a reconcile pass, for one object at a time."""
 
     def __init__(self, api: KubeApi, store: Store, gate_image: str = "") -> None:
         self._delivery = SettingsDelivery(api)
@@ -48,11 +48,11 @@ class Actuator:
         self._gate_image = gate_image
 
     async def act(self, inputs: Inputs, progress: WriteProgress) -> Outcome:
-        """Carry out what was decided, as far as it is allowed and not done yet; never raises a `KubeError`.
+        """Apply the decision as far as it is allowed and still needed. Never raises a `KubeError`.
 
         Args:
-            inputs: The object in this tick.
-            progress: Notes on it from the ticks before; changed in place.
+            inputs: The object in this reconcile pass.
+            progress: Write state from earlier passes; updated in place.
         """
         problem = status_conditions.blocked(inputs)
         if problem is not None:
@@ -73,7 +73,7 @@ class Actuator:
         delivered = await self._delivery.write(inputs, wanted, progress)
         outcome = Outcome(
             delivered,
-            decision.memory if inputs.fresh else inputs.before,  # that of a decision of before may have been corrected
+            decision.memory if inputs.fresh else inputs.before,  # an earlier decision's may have been corrected
             problem=delivered.problem,
             missed=delivered.missed,
             replicas=_live_replicas(inputs),
@@ -93,7 +93,7 @@ class Actuator:
         if inputs.fresh:
             progress.hold = outcome.hold
         outcome = replace(outcome, hold=progress.hold)
-        # Start values are no move.
+        # Initial values are not a change.
         started = inputs.before.settings is not None and decision.reason is not Reason.INITIAL
         if inputs.fresh and outcome.moved(decision) and outcome.problem is None and started:
             outcome = _with(outcome, Event(decision.reason, decision.summary))
@@ -158,13 +158,13 @@ class Actuator:
     async def _before_fewer(
         self, inputs: Inputs, facts: DeploymentFacts, wanted: int, outcome: Outcome, progress: WriteProgress
     ) -> Scaled | Outcome:
-        """What has to be done before pods leave; why they stay, where they do."""
+        """Prepare a scale-in. Return `Scaled` with the cause if the pods must stay."""
         if waits_for_workers(inputs, outcome.delivered):
             return Scaled(facts.replicas, hold=WORKERS_PENDING)
         stays = await self._scaler.choose(inputs, facts, wanted, progress)
         if stays is not None:
             return stays
-        # What was wrong up to now has not ended before this order is carried out.
+        # An ongoing problem stays in status until this scale-in has succeeded.
         announced = _announced(inputs, replace(outcome, problem=outcome.problem or progress.trouble), wanted)
         written, problem, told = await self._status.write(inputs, announced, progress, must=True)
         if problem is not None:
@@ -173,7 +173,7 @@ class Actuator:
         return replace(outcome, events=(*outcome.events, *told), writes=writes)
 
     async def _settled(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
-        """Clear deletion costs once nobody is leaving."""
+        """Clear deletion costs once the scale-in has finished."""
         facts = inputs.live.deployment
         if facts is None or facts.replicas != facts.status_replicas:
             return outcome
@@ -198,7 +198,7 @@ def _live_replicas(inputs: Inputs) -> int | None:
 
 
 def _untold(inputs: Inputs) -> Delivered:
-    """Delivery as status tells it, where nothing was looked at: unknown is not undelivered."""
+    """Return the delivery state from status, for a pass that did not check it. Unknown does not mean undelivered."""
     kept = told(inputs.record.status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
     unknown = Condition(ConditionType.DELIVERED, None, Reason.WAITING_FOR_REPORT, "No settings have been written yet.")
     return _as_before(inputs, kept or unknown)
@@ -212,17 +212,17 @@ def _as_before(inputs: Inputs, condition: Condition) -> Delivered:
 
 
 def _goes_on(inputs: Inputs, facts: DeploymentFacts, wanted: int) -> bool:
-    """Whether replicas move although something else could not be written.
+    """Return whether to scale although another write failed.
 
-    What a person orders does, and growth, which load asks for whatever is wrong; nothing is saved meanwhile.
+    A count that the user requests is applied, and so is scale-out. Automatic scale-in waits.
     """
     return is_ordered(inputs, facts, wanted) or wanted == 0 or wanted > facts.replicas
 
 
 def _announced(inputs: Inputs, outcome: Outcome, wanted: int) -> Outcome:
-    """What status says before pods leave: that they do, and that a person's order is still to be carried out.
+    """Return the outcome to record before a scale-in, with the user's request still marked as open.
 
-    Who is killed between the two finds it there, and carries it out.
+    If the operator is killed before it scales, its successor finds the request and applies it.
     """
     before = inputs.before
     memory = replace(outcome.memory, manual_replicas=before.manual_replicas, open_order=before.open_order)
@@ -230,7 +230,7 @@ def _announced(inputs: Inputs, outcome: Outcome, wanted: int) -> Outcome:
 
 
 def _not_scaled(inputs: Inputs, decision: Decision, outcome: Outcome, scaled: Scaled) -> Outcome:
-    """The decision's memory without the move that did not happen, so that the next tick decides on it anew."""
+    """Remove the unapplied replica change from the controller state, so that the next pass decides on it again."""
     before = inputs.before
     memory = replace(
         decision.memory,

@@ -1,7 +1,7 @@
-"""How many calls to a provider one pod may make at a time: its share of what the service may. Pure.
+"""Divides the service's limit on concurrent model provider calls among its pods. Pure.
 
-A provider limits an account, whatever the number of pods. So all pods count that may be calling when the settings are
-read: those that exist, those that go and finish their runs, and those that are on their way.
+A provider limits an account regardless of the number of pods. So every pod counts that may be making calls when the
+settings are read: running, terminating and starting pods.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from agentscaler.kube.write.reconciliation import Inputs
 
 
 def calls_of_a_pod(inputs: Inputs, replicas: int) -> int | None:
-    """What one pod gets; at least one call, or it could not work at all. None: nothing is to be divided.
+    """Return one pod's share, at least 1 so that it can work at all; None if there is no limit.
 
     Args:
-        inputs: The object in this tick.
-        replicas: Pods that are wanted.
+        inputs: The object in this reconcile pass.
+        replicas: The desired replica count.
     """
     total = _total(inputs)
     return None if total is None else max(1, total // max(1, _pods(inputs, replicas)))
 
 
 def too_many_pods(inputs: Inputs, replicas: int | None) -> Condition | None:
-    """That even one call for each pod is more than there may be; None where it is not."""
+    """Return a condition if one call per pod already exceeds the limit, else None."""
     total = _total(inputs)
     if total is None or (replicas or 0) <= total:
         return None
@@ -52,18 +52,18 @@ def _pods(inputs: Inputs, replicas: int) -> int:
     most = max(replicas, deployment.replicas)
     if deployment.rolling_out or _will_roll(inputs, deployment):
         most += _surge(deployment.max_surge, most)
-    # Pods that go are in no count of the Deployment; their gates are still asked by Prometheus.
+    # The Deployment does not count terminating pods, but Prometheus still scrapes their gates.
     reporting = int(inputs.observation.value(SignalName.PODS_REPORTING) or 0)
     return max(most, deployment.status_replicas, len(inputs.live.pods), reporting)
 
 
 def _will_roll(inputs: Inputs, deployment: DeploymentFacts) -> bool:
-    """Whether a changed template is about to be written: settings go first."""
+    """Return whether a changed pod template is about to be written. Settings are written before it."""
     if inputs.record.adopts:
         return False
     return deployment.applied_hash != template_hash(inputs.record, deployment.restarted_for)
 
 
 def _surge(most: str, replicas: int) -> int:
-    """Pods that a rollout may have beyond those that are wanted."""
+    """Return how many extra pods a rollout may create (`maxSurge`)."""
     return ceil(replicas * int(most[:-1]) / 100) if most.endswith("%") else int(most)

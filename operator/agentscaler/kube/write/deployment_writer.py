@@ -1,8 +1,8 @@
-"""Makes and mends the Deployment of a template. Its size is nobody's business here, but for the very first one.
+"""Creates and updates the Deployment for `spec.template`. It sets only the initial replica count.
 
-A template is written whole, as `kubectl replace` would: what the user takes out goes together with all that the API
-server had filled in for it, and what a Deployment may say, a template may say. Fields that others have added stay.
-A refused write stores nothing, so that it is its own check of the template.
+The pod template is replaced as a whole, as `kubectl replace` does. A field that the user removes disappears together
+with the defaults that the API server filled in for it, and any template that is valid in a Deployment is accepted.
+Fields that others added are kept. A rejected write stores nothing, so no separate validation is needed.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from agentscaler.kube.write.reconciliation import Delivered, Inputs
 from agentscaler.kube.write.write_progress import NAME_AGAIN_SECONDS, WriteProgress
 
 RETRY_SECONDS = 60.0
-"""After the refusal of a template; a changed one is tried at once."""
+"""Retry delay for a rejected template. An edited template is tried immediately."""
 RESTORE_EVERY_SECONDS = 60.0
-"""A template that others keep changing is put back at this pace, not in a loop of rollouts."""
+"""Minimum time between restores of a template that others keep changing, to avoid a rollout loop."""
 _ATTEMPTS = 3
 
 
@@ -45,15 +45,15 @@ class Built:
     created: bool = False
     applied: bool = False
     missed: bool = False
-    """It has changed since it was read: look again at once."""
+    """The Deployment changed after it was read: reconcile again immediately."""
     restored: bool = False
-    """The template was put back after somebody else's hand."""
+    """The pod template was restored after an outside change."""
     unowned: bool = False
-    """It may not be given its owner."""
+    """The API server refuses to set the Deployment's ownerReference."""
 
 
 class DeploymentWriter:
-    """Keeps owned Deployments as their templates say."""
+    """Keeps owned Deployments in sync with `spec.template`."""
 
     def __init__(self, api: KubeApi, gate_image: str = "") -> None:
         self._api = api
@@ -61,13 +61,13 @@ class DeploymentWriter:
         self._version: Body | None = None
 
     async def ensure(self, inputs: Inputs, delivered: Delivered, replicas: int, progress: WriteProgress) -> Built:
-        """Create the Deployment, or apply its template where that differs; never raises a `KubeError`.
+        """Create the Deployment, or update its pod template if that differs. Never raises a `KubeError`.
 
         Args:
             inputs: An object with a template.
-            delivered: Says for which settings generation pods are to be restarted.
-            replicas: Its first size.
-            progress: What was refused or seen before.
+            delivered: Names the settings generation for which pods must be restarted.
+            replicas: The initial replica count.
+            progress: Write state from earlier passes.
         """
         facts, now = inputs.live.deployment, inputs.now
         restarted_for = facts.restarted_for if facts is not None else None
@@ -110,7 +110,7 @@ class DeploymentWriter:
             return Built(problem_of(error))
 
     async def _check_version(self) -> None:
-        """Ask once for Kubernetes' version; one that is not told counts as new enough."""
+        """Check the Kubernetes version, which is read once. If it cannot be read, it is assumed to be new enough."""
         if self._version is None:
             try:
                 self._version = await self._api.get("/version")
@@ -119,15 +119,15 @@ class DeploymentWriter:
         check_version(self._version)
 
     def _image(self, inputs: Inputs, facts: DeploymentFacts) -> str:
-        """Of the gate: that of the live pods until the user changes something, so that no upgrade restarts them."""
+        """Return the gate image: the live one until the user edits the spec, so that an upgrade restarts no pods."""
         unchanged = facts.applied_hash == template_hash(inputs.record, facts.restarted_for)
         return facts.gate_image if unchanged and facts.gate_image else self._gate_image
 
     def _drifted(self, facts: DeploymentFacts, progress: WriteProgress, now: float) -> bool:
-        """Whether somebody else has changed the template since our last apply.
+        """Return whether the pod template was changed outside the operator since its last write.
 
-        Told by a fingerprint of what the API server made of it: that never equals what was written, since fields are
-        filled in, and the generation moves with each size.
+        The check uses a fingerprint of the API server's response. The stored template never equals the written one
+        because of defaulting, and the generation also changes with every scaling.
         """
         if not progress.fingerprint:
             progress.fingerprint = facts.template_fingerprint
@@ -137,7 +137,7 @@ class DeploymentWriter:
     async def _create(
         self, inputs: Inputs, generation: int | None, replicas: int, progress: WriteProgress, wanted: str
     ) -> Built:
-        """Create it; one of its name that no LIST shows is taken if it is ours, and else named."""
+        """Create the Deployment. If one exists that the LIST did not show, take it over or report the name conflict."""
         record = inputs.record
         body = deployment(record, replicas=replicas, restart_generation=generation, gate_image=self._gate_image)
         try:
@@ -150,7 +150,7 @@ class DeploymentWriter:
                 progress.refused_hash, progress.retry_at = wanted, inputs.now + NAME_AGAIN_SECONDS
                 progress.refused = Problem(Reason.NAME_TAKEN, deployment_taken(record.name), stalled=True)
                 return Built(progress.refused)
-            # Ours after all, without the label that would have shown it to us, or an orphan of this name.
+            # It is ours but has lost the label that the LIST selects, or it is an orphan of this name.
             differs = (found["metadata"].get("annotations") or {}).get(TEMPLATE_HASH) != wanted
             body["metadata"]["uid"] = found["metadata"]["uid"]
             await self._write(body, progress, inputs.now, template=differs)
@@ -160,13 +160,13 @@ class DeploymentWriter:
         return Built(created=True)
 
     async def _write(self, body: Body, progress: WriteProgress, now: float, *, template: bool) -> None:
-        """Bring the Deployment to `body`, but for its size.
+        """Update the Deployment to `body`, except for its replica count.
 
         Args:
-            body: As it is to be, with the uid of the one that is meant.
-            progress: Notes on the object.
+            body: The desired Deployment, with the uid of the live one.
+            progress: Write state from earlier passes.
             now: Unix seconds.
-            template: Whether the template is to be written, too; pods are replaced where that changes it.
+            template: Whether to write the pod template too. A changed template starts a rollout.
         """
         metadata = body["metadata"]
         for attempt in range(1, _ATTEMPTS + 1):
@@ -174,7 +174,7 @@ class DeploymentWriter:
             try:
                 answer = await self._change(live, body, progress, now, template=template)
             except Conflict:
-                # As a rule only the Deployment's own status has moved on.
+                # Usually only the Deployment's status has changed.
                 if attempt == _ATTEMPTS or live["metadata"]["uid"] != metadata["uid"]:
                     raise
             else:
@@ -184,7 +184,7 @@ class DeploymentWriter:
                 return
 
     async def _change(self, live: Body, body: Body, progress: WriteProgress, now: float, *, template: bool) -> Body:
-        """Write over the version that was read, without what turns out to be all that the API server refuses."""
+        """Patch the version that was read. Retry without the ownerReference or foreign fields if those are rejected."""
         path = DEPLOYMENTS.path(body["metadata"]["namespace"], body["metadata"]["name"])
         own, others = not progress.may_not_own(now) and not _is_owned(live, body), template
         refused = False
@@ -199,21 +199,21 @@ class DeploymentWriter:
             except Invalid:
                 if not others:
                     raise
-                others = False  # what others have added may not go with the template of now
+                others = False  # fields that others added may be incompatible with the new template
             else:
                 progress.owner_refused_at = now if refused else progress.owner_refused_at
                 return answer
 
 
 def _changes(live: Body, body: Body, *, template: bool, others: bool, own: bool) -> list[Body]:
-    """The JSON patch from `live` to `body`, for that very version of it.
+    """Return the JSON patch from `live` to `body`, conditional on the resourceVersion of `live`.
 
     Args:
-        live: As it was read.
-        body: As it is to be.
+        live: The Deployment as it was read.
+        body: The desired Deployment.
         template: Whether to write the template.
-        others: Whether to keep what others have added to it.
-        own: Whether to give it its owner.
+        others: Whether to keep the fields that others added to the template.
+        own: Whether to set the ownerReference.
     """
     metadata, wanted = live["metadata"], body["metadata"]
     values: Body = {
@@ -229,7 +229,7 @@ def _changes(live: Body, body: Body, *, template: bool, others: bool, own: bool)
     if template:
         made = body["spec"]["template"]
         values["/spec/template"] = with_others(made, live, OUR_MANAGERS) if others else made
-    # This `add` puts a new value in the place of an old one; of uid and resourceVersion it makes preconditions.
+    # `add` replaces an existing value. For uid and resourceVersion it acts as a precondition.
     return [{"op": "add", "path": path, "value": value} for path, value in values.items()]
 
 
@@ -240,7 +240,7 @@ def _is_owned(live: Body, body: Body) -> bool:
 
 
 def _may_take(found: Body, inputs: Inputs) -> bool:
-    """Whether a Deployment of our name is controlled by this object, or is our orphan."""
+    """Return whether the Deployment is controlled by this object, or is an orphan with its selector."""
     metadata = found["metadata"]
     controllers = [owner["uid"] for owner in metadata.get("ownerReferences") or () if owner.get("controller")]
     selector = ((found["spec"].get("selector") or {}).get("matchLabels") or {}).get(NAME_LABEL)
@@ -248,7 +248,7 @@ def _may_take(found: Body, inputs: Inputs) -> bool:
 
 
 def _rejection(error: Invalid) -> str:
-    # Of a patch that makes no Deployment the API server quotes the whole object before it says why.
+    # For an undecodable patch, the API server quotes the whole object before it gives the reason.
     details = (
         f"{field}: {message}" if field != "patch" else message.rpartition('}": ')[2] for field, message in error.causes
     )

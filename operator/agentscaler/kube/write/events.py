@@ -1,4 +1,4 @@
-"""Kubernetes events on AgentDeployments: moves and transitions, each told once."""
+"""Emits Kubernetes events on AgentDeployments for changes and condition transitions, without duplicates."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.write.reconciliation import Event
 
 QUIET_SECONDS: Final = 600.0
-"""The same reason and note on the same object is told at most this often."""
+"""Minimum time between two events with the same object, reason and note."""
 _EVENTS: Final = Resource("events.k8s.io", "v1", "events")
 _MOST_REMEMBERED: Final = 10_000
 _LONGEST_NOTE: Final = 1000  # the API server's limit is 1024 bytes
@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 
 
 class Events:
-    """Writes events, at best effort: one that is refused disturbs nothing."""
+    """Emits events on a best-effort basis: a rejected event affects nothing else."""
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
@@ -35,11 +35,11 @@ class Events:
         self._instance = f"{socket.gethostname()}-{os.getpid()}"[:128]
 
     async def tell(self, record: AgentDeploymentRecord, event: Event, now: float) -> bool:
-        """Write the event unless it was told lately; whether it was written.
+        """Emit the event unless it is a recent duplicate, and return whether it was written.
 
         Args:
             record: The object that it is about.
-            event: What there is to tell.
+            event: The event to emit.
             now: Unix seconds.
         """
         key = (record.uid, str(event.reason), event.note)

@@ -1,4 +1,4 @@
-"""What gates tell of the agents behind them, as conditions in words. Pure but for its own notes."""
+"""Conditions derived from what the gates report about their agents. No I/O."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ NOT_SCRAPED: Final = (
     ),
 )
 LOOKS: Final = 20
-"""So many of the latest looks count: a caller that is not always connected is seen in some of them only."""
+"""The number of recent observations that count. A client that connects only at times appears in some of them."""
 ENOUGH: Final = 3
-"""So many of them say that something is so, or it is not told."""
+"""The number of observations that must agree before a condition is set."""
 LEAST: Final = 10.0
-"""Runs or calls in ten minutes, or since the line is there, below which they tell nothing."""
+"""The fewest runs or calls, in ten minutes or since the egress proxy was enabled, that allow a conclusion."""
 _WINDOW_SECONDS: Final = 600.0
 _MOST: Final = 0.5
 _RATES: Final = (
@@ -73,15 +73,15 @@ _NOT_SO: Final = (
 
 
 class GateHistory:
-    """What the gates of one object have shown lately."""
+    """Recent observations of one object's gates."""
 
     def __init__(self) -> None:
-        """Know nothing yet."""
+        """Start with an empty history."""
         self._looks: defaultdict[ConditionType, deque[bool]] = defaultdict(lambda: deque(maxlen=LOOKS))
         self._line_since: float | None = None
 
     def look(self, gate: Gate, observation: Observation) -> None:
-        """Take in one observation."""
+        """Record one observation."""
         if gate.providers is None:
             self._line_since = None
         elif self._line_since is None and observation.value(SignalName.PROVIDER_CALL_RATE) is not None:
@@ -90,21 +90,21 @@ class GateHistory:
             self._looks[kind].append(seen)
 
     def tell(self, live: LiveState) -> LiveState:
-        """What is live, with a condition for each thing that is clear by now; others stay as status has them."""
+        """Add the conditions that have enough evidence to the live state. The others keep their stored values."""
         found = [each for each in _SO if sum(self._looks[each.type]) >= ENOUGH]
         found += [each for each in _NOT_SO if len(self._looks[each.type]) >= ENOUGH and not any(self._looks[each.type])]
         return replace(live, problems=(*live.problems, *found))
 
 
 def _seen(gate: Gate, observation: Observation, line_since: float | None) -> Iterator[tuple[ConditionType, bool]]:
-    """What this moment speaks for or against; nothing where it is silent."""
+    """Yield the evidence of one observation for or against each condition, if there is any."""
     bypassing = observation.value(SignalName.BYPASSING)
     if bypassing is not None:
         yield _BYPASSED, bypassing > 0
     calls = observation.value(SignalName.PROVIDER_CALL_RATE)
     if gate.providers is None or calls is None or line_since is None:
         return
-    # Calls that a provider refuses for their key or content are not counted, and runs fail with them.
+    # Calls rejected for their key or content are not counted, and their runs fail.
     well = (observation.value(SignalName.ERROR_RATIO) or 0.0) < _MOST
     if calls > 0 or (well and _runs_since(observation, line_since) >= LEAST):
         yield _UNUSED, calls == 0
@@ -114,28 +114,28 @@ def _seen(gate: Gate, observation: Observation, line_since: float | None) -> Ite
 
 
 def _runs_since(observation: Observation, since: float) -> float:
-    """Runs in the longest window that begins after a moment: those from before a line was there tell nothing of it."""
+    """Return the runs in the longest rate window that starts after `since`. Earlier ones are no evidence."""
     age = observation.evaluated_at - since
     return max(((observation.value(name) or 0.0) * window for name, window in _RATES if window <= age), default=0.0)
 
 
 def still_meant(conditions: Iterable[Mapping[str, Any]], gate: Gate | None) -> list[Mapping[str, Any]]:
-    """Conditions of status without those of a gate, or of its line, that is there no more."""
+    """Drop the stored conditions of a gate or an egress proxy that has been removed."""
     gone = {_BYPASSED} if gate is None else set()
     gone |= {_UNUSED, _BACKGROUND} if gate is None or gate.providers is None else set()
     return [each for each in conditions if each.get("type") not in gone]
 
 
 def lacks_gate(record: AgentDeploymentRecord, live: LiveState) -> bool:
-    """Whether an adopted Deployment still has to get the gate that its AgentDeployment speaks of."""
+    """Return whether an adopted Deployment lacks the gate that its AgentDeployment specifies."""
     wanted = record.adopts and record.spec is not None and record.spec.gate is not None
     return wanted and live.deployment is not None and not live.deployment.gate_image
 
 
 def named(observation: Observation, record: AgentDeploymentRecord, live: LiveState) -> Observation:
-    """The observation, with what is wrong named by what the gate lacks.
+    """Replace generic metrics problems in the observation with gate-specific ones.
 
-    Gates export all that is needed: where nothing is known of any, there is none, or it is the scrape that is missing.
+    Gates export every required metric. If there are none, either the gate or the scrape is missing.
     """
     if lacks_gate(record, live):
         return replace(observation, problems=((str(Reason.NO_GATE), gate_advice(record)), *observation.problems))

@@ -1,4 +1,4 @@
-"""The patch that gives an adopted Deployment its gate, for its owner to apply. Pure."""
+"""Builds the patch with which the user adds the gate to an adopted Deployment. Pure."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from agentscaler.kube.read.live_state_parser import deployment_facts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 _BY_NAME: Final = frozenset({"containers", "initContainers", "volumes"})
-"""Lists whose entries a strategic merge patch tells apart by name, and whose order does not matter here."""
+"""Lists that a strategic merge patch merges by name, and whose order does not matter here."""
 
 
 def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> Body:
-    """A strategic merge patch, as `kubectl patch` takes it.
+    """Return a strategic merge patch for `kubectl patch`.
 
     Args:
-        record: The AgentDeployment that adopts it and wants a gate.
-        deployment: As the API server has it.
-        image: Of the gate, where the user names none.
+        record: The AgentDeployment that adopts the Deployment and specifies a gate.
+        deployment: The live Deployment.
+        image: The gate image to use unless the spec names one.
 
     Raises:
-        GateError: It cannot have a gate, or has one.
+        GateError: The Deployment cannot have a gate, or already has one.
     """
     before = deployment["spec"]["template"]["spec"]
     if image_of(before):

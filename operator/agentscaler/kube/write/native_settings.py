@@ -1,4 +1,4 @@
-"""The framework's own settings file of one object: what it is to hold, and what a person should know of it. Pure."""
+"""The content and the condition of a framework's own settings file. Pure."""
 
 from __future__ import annotations
 
@@ -29,42 +29,42 @@ NO_FILE: Final = _told(True, Reason.NOT_NEEDED, "The framework has no settings f
 
 @dataclass(frozen=True, slots=True)
 class NativeFile:
-    """The file of one object. Both are empty where the framework has none."""
+    """The file of one object. Name and text are empty if the framework has none."""
 
     file: str = ""
     text: str | None = None
-    """What it is to hold; None: there must be none, since nothing is known to start from."""
+    """The desired content; None if the file must not exist because there is no valid base."""
     based: bool = False
-    """It is made from a file of the user's."""
+    """The file is based on one that the user provides."""
     condition: Condition = NO_FILE
-    """What a person should know of it."""
+    """The NativeSettings condition."""
 
     def data(self) -> dict[str, str]:
-        """As the ConfigMap holds it."""
+        """Return the file as ConfigMap data."""
         return {} if self.text is None else {self.file: self.text}
 
     def stale(self, facts: ConfigMapFacts) -> dict[str, None]:
-        """Files of other frameworks that are left over."""
+        """Return a merge patch that removes leftover files of other frameworks."""
         return {name: None for name in facts.data if name in _FILES - {self.file if self.text is not None else ""}}
 
     def stands(self, facts: ConfigMapFacts) -> bool:
-        """Whether the ConfigMap has it already."""
+        """Return whether the ConfigMap is already up to date."""
         return not self.stale(facts) and facts.data.get(self.file) == self.text
 
 
 def file_of(inputs: Inputs) -> str:
-    """Name of the file; empty where the framework has none."""
+    """Return the name of the file; empty if the framework has none."""
     adapter = _adapter(inputs)
     return adapter.file if adapter is not None else ""
 
 
 def native(inputs: Inputs, settings: Settings, last_good: str | None, last_tuning: str | None) -> NativeFile:
-    """The file for some settings.
+    """Render the file for the given settings.
 
     Args:
-        inputs: The object in this tick.
-        settings: What is to be delivered.
-        last_good: The file that was written last, to go on from while the user's own one is broken or away.
+        inputs: The object in this reconcile pass.
+        settings: The settings to deliver.
+        last_good: The last written file, used as the base while the user's file is invalid or missing.
         last_tuning: The `tuning.json` that was written with it.
     """
     adapter, spec = _adapter(inputs), inputs.record.spec
@@ -72,7 +72,7 @@ def native(inputs: Inputs, settings: Settings, last_good: str | None, last_tunin
         return NativeFile()
     restart, base = choices.delivery(spec).restart, inputs.live.base
     entry_bytes = _entry_bytes(adapter, inputs.observation, last_good, last_tuning, restart=restart)
-    settings = replace(settings, replicas=0)  # they are in no file
+    settings = replace(settings, replicas=0)  # no file contains the replica count
     wrong: Condition | None = None
     if base is not None and base.text is None:
         wrong = _told(False, Reason.BASE_NOT_FOUND, f"{base.missing} The last valid file stays in use.")
@@ -100,7 +100,7 @@ def native(inputs: Inputs, settings: Settings, last_good: str | None, last_tunin
 
 
 def condition(inputs: Inputs) -> Condition:
-    """What is told of the file where nothing was looked at: as before, or that it is not known."""
+    """Return the stored condition, or the default, for a pass that did not check the file."""
     return _as_told(inputs) or NO_FILE
 
 
@@ -109,9 +109,9 @@ def _as_told(inputs: Inputs) -> Condition | None:
 
 
 def _shadowed(inputs: Inputs, adapter: Adapter, *, restart: bool) -> list[str]:
-    """Variables of the agent's container that may go before what is written; those of an adopted target are not known.
+    """Return the container's env variables that may override the file. Adopted Deployments are not checked.
 
-    What is not written since only a start reads it is the user's to set, there as well as in the file.
+    A setting that is not written, because the agent reads it only at startup, is the user's to set in either place.
     """
     pod = (inputs.record.spec_raw.get("template") or {}).get("spec") or {}
     mine = [each for each in pod.get("containers") or () if each.get("name") == inputs.live.container]
@@ -152,7 +152,7 @@ def _broken(base: BaseFacts, error: BrokenFile) -> Condition:
 def _entry_bytes(
     adapter: Adapter, observation: Observation, last_good: str | None, last_tuning: str | None, *, restart: bool
 ) -> float:
-    """Mean bytes of a cache entry; the one of the last file outlives a moment without metrics."""
+    """Return the mean size of a cache entry. The value in the last file is used while metrics are missing."""
     size, entries = observation.value(SignalName.CACHE_BYTES), observation.value(SignalName.CACHE_ENTRIES)
     learned = size / entries if size and entries else None
     last = settings_file.settings_of(last_tuning) if last_tuning else None

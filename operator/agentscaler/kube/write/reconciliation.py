@@ -1,4 +1,4 @@
-"""What acting on one object in one tick starts from (`Inputs`), and what comes of it (`Outcome`)."""
+"""The inputs (`Inputs`) and the result (`Outcome`) of applying a decision to one object."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 InFlight = Callable[[], Awaitable[Mapping[str, float]]]
-"""Runs in flight by pod name, infinite for one that is to leave last; a pod of which nothing is known is absent."""
+"""In-flight runs by pod name; infinite for a pod to be removed last. Pods without data are absent."""
 
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """Everything known of one object in one tick. `policy` and `decision` are None where nothing could be decided."""
+    """One object in one reconcile pass. `policy` and `decision` are None if nothing could be decided."""
 
     record: AgentDeploymentRecord
     live: LiveState
@@ -33,53 +33,53 @@ class Inputs:
     """The spec with every default filled in, for `status.effective`; empty while the spec does not parse."""
     observation: Observation
     decision: Decision | None
-    """Of this tick, or the last one in a tick that only follows what is under way."""
+    """The decision of this pass, or the previous one if this pass only follows a change in progress."""
     fresh: bool
-    """Whether `decision` was made in this tick."""
+    """Whether `decision` was made in this pass."""
     before: Memory
-    """What `decide` started from."""
+    """The controller state that `decide` was given."""
     now: float
     in_flight: InFlight
     failure: Problem | None = None
-    """Why nothing could be decided where that is the operator's own fault."""
+    """The internal error that prevented a decision, if any."""
     target: Target | None = None
-    """What `decide` was given; None unless `decision` was made in this pass."""
+    """The target that `decide` was given; None unless `decision` was made in this pass."""
 
 
 @dataclass(frozen=True, slots=True)
 class Delivered:
-    """Where the settings stand."""
+    """The delivery state of the settings."""
 
     condition: Condition
     generation: int | None = None
-    """Of the settings in the ConfigMap; None while there are none."""
+    """Generation of the settings in the ConfigMap; None while there are none."""
     text: str | None = None
-    """`tuning.json` as it stands."""
+    """The current content of `tuning.json`."""
     applied: int | None = None
-    """Lowest generation that pods report, as far as that is known."""
+    """The lowest generation that pods report, if known."""
     waiting: bool = False
-    """Pods owe a report."""
+    """Some pods have not reported the current generation."""
     overdue: bool = False
-    """They have owed it for so long that the service does not count as Ready."""
+    """The report is so late that the service no longer counts as Ready."""
     restart_generation: int | None = None
     """Generation that the pod template is to carry, with Restart delivery."""
     restarts: bool = False
-    """Whether that rolls the pods now."""
+    """Whether that starts a rollout now."""
     written: bool = False
     restored: str = ""
-    """What was put back after somebody else's hand, for an event; empty when nothing was."""
+    """Event message about files restored after an outside change; empty if none were."""
     problem: Problem | None = None
     missed: bool = False
-    """It has changed since it was read: look again at once."""
+    """The ConfigMap changed after it was read: reconcile again immediately."""
     native: Condition | None = None
-    """Of the framework's own settings file; None: nothing was looked at."""
+    """Condition of the framework's own settings file; None if it was not checked."""
     unowned: bool = False
-    """The ConfigMap may not be given its owner."""
+    """The API server refuses to set the ConfigMap's ownerReference."""
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Something to tell on the object."""
+    """An event to emit on the object."""
 
     reason: Reason
     note: str
@@ -89,41 +89,41 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What was done and what stands."""
+    """What a reconcile pass did, and the resulting state."""
 
     delivered: Delivered
     memory: Memory
-    """For the next `decide`: the decision's, corrected by what could not be carried out."""
+    """Controller state for the next `decide`: the decision's, corrected for what could not be applied."""
     problem: Problem | None = None
     hold: Problem | None = None
     """Why pods are not removed."""
     missed: bool = False
-    """Something has changed since it was read, so that an order was not carried out: look again at once."""
+    """A write was skipped because its object changed after it was read: reconcile again immediately."""
     replicas: int | None = None
-    """What the target's spec asks for now."""
+    """The Deployment's `spec.replicas` afterwards."""
     events: tuple[Event, ...] = ()
     writes: tuple[str, ...] = ()
-    """Kinds of what was written."""
+    """The kinds of writes that were made."""
     unowned: tuple[str, ...] = ()
-    """What the API server does not let us give its owner."""
+    """Objects on which the API server refuses to set an ownerReference."""
     gate_image: str = ""
-    """Of a gate that an adopted Deployment is still to get."""
+    """Image of the gate that an adopted Deployment still lacks."""
     revised: Inputs | None = None
     """The inputs with the decision that replaced a held scale-in; None if the first decision was kept."""
 
     def applied(self, decision: Decision) -> Settings:
-        """What of a decision holds now: replicas that are held, or could not be written, have not moved."""
+        """Return the settings in effect. Replicas that were held or could not be written are unchanged."""
         if self.replicas is None:
             return decision.settings
         return replace(decision.settings, replicas=self.replicas)
 
     def held(self, decision: Decision) -> str:
-        """Why replicas do not move as a decision says; empty where they do."""
+        """Return why the replica count differs from the decision; empty if it does not."""
         if self.applied(decision) == decision.settings:
             return ""
         why = self.hold or self.problem
         return why.message if why is not None else "The Deployment changed after it was read."
 
     def moved(self, decision: Decision) -> bool:
-        """Whether any knob of a decision moved."""
+        """Return whether any setting actually changed."""
         return self.applied(decision) != decision.current

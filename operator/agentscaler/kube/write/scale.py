@@ -1,4 +1,4 @@
-"""Replicas, through `/scale`. Pods that leave are the idle ones, or none leave."""
+"""Writes replicas through `/scale`. A scale-in removes the idlest pods, or none."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ from agentscaler.kube.write.write_progress import WriteProgress
 
 OUR_COST = -1_000_000
 _OURS = range(3 * OUR_COST, OUR_COST + 1)
-"""Costs of ours lie here, below the small numbers of users. A lower one is a user's again: that pod goes first."""
+"""The operator's deletion costs, below the small values that users set. An even lower cost is a user's again."""
 _ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Scaled:
-    """What became of an order."""
+    """The result of a request to scale."""
 
     replicas: int
-    """What the target's spec asks for now."""
+    """The Deployment's `spec.replicas` afterwards."""
     written: bool = False
     problem: Problem | None = None
     hold: Problem | None = None
 
 
 class Scaler:
-    """Moves the replicas of one target."""
+    """Scales one Deployment."""
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
@@ -43,10 +43,10 @@ class Scaler:
     async def choose(
         self, inputs: Inputs, facts: DeploymentFacts, wanted: int, progress: WriteProgress
     ) -> Scaled | None:
-        """Choose the pods that leave; why none may, or None. Never raises a `KubeError`.
+        """Mark the pods to remove. Return why none may be removed, or None. Never raises a `KubeError`.
 
-        Pods are only removed by a decision of our own when it is known what each of them is doing; a person's order
-        (a size, a bound, zero) is carried out in any case, with the idle ones first as far as that is known.
+        Automatic scale-in needs the in-flight runs of every ready pod. A user's request (a count, a bound or zero) is
+        always applied, idlest pods first as far as that is known.
         """
         try:
             hold = await self._mark(inputs, facts, wanted, progress)
@@ -55,7 +55,7 @@ class Scaler:
         return None if hold is None else Scaled(facts.replicas, hold=hold)
 
     async def scale(self, inputs: Inputs, facts: DeploymentFacts, wanted: int, progress: WriteProgress) -> Scaled:
-        """Bring the target to `wanted` replicas; never raises a `KubeError`. Fewer: `choose` comes before it."""
+        """Scale to `wanted` replicas. Call `choose` before a scale-in. Never raises a `KubeError`."""
         try:
             written = await self._write(facts, wanted, progress, inputs.now)
             return Scaled(wanted, written=True) if written else Scaled(facts.replicas)
@@ -63,7 +63,7 @@ class Scaler:
             return Scaled(facts.replicas, problem=problem_of(error))
 
     async def clear(self, inputs: Inputs, facts: DeploymentFacts, progress: WriteProgress) -> bool:
-        """Take our deletion costs off pods that stay; whether anything was written. Call it when no pod is leaving."""
+        """Remove the operator's deletion costs after a scale-in, and return whether anything was written."""
         if not progress.marked:
             return False
         marked = set(progress.marked)
@@ -79,10 +79,10 @@ class Scaler:
     async def _mark(
         self, inputs: Inputs, facts: DeploymentFacts, wanted: int, progress: WriteProgress
     ) -> Problem | None:
-        """Give the idlest pods the lowest deletion costs; a problem where it is not known which they are."""
+        """Give the idlest pods the lowest deletion costs, or return a hold if they cannot be identified."""
         pods = [pod for pod in await pods_of(self._api, facts) if not pod.terminating]
         ready = [pod for pod in pods if pod.ready]
-        # Pods that are not ready leave first, whatever their cost.
+        # Kubernetes removes pods that are not ready first, whatever their cost.
         leaving = len(ready) - max(0, wanted)
         if leaving <= 0:
             return None
@@ -90,7 +90,7 @@ class Scaler:
         unknown = [pod for pod in ready if pod.name not in busy]
         if unknown and not is_ordered(inputs, facts, wanted):
             return POD_RUNS_UNKNOWN
-        # What a user ranks below all of ours leaves before them, and keeps its cost: 32 bits leave no room under it.
+        # A pod that the user ranks below our range goes first and keeps its cost: 32 bits leave no room below it.
         leaving = max(0, leaving - sum(_goes_first(pod) for pod in ready))
         # Unknown pods go last: they may be the busiest.
         ranked = sorted(
@@ -116,10 +116,10 @@ class Scaler:
                 PODS.path(inputs.record.namespace, pod.name), body, content_type=MERGE, field_manager=MANAGER
             )
         except (NotFound, Conflict):
-            return  # it has gone already
+            return  # the pod is already gone
 
     async def _write(self, facts: DeploymentFacts, wanted: int, progress: WriteProgress, now: float) -> bool:
-        """Write the size unless somebody else has changed it since it was read."""
+        """Write the replica count, unless another writer has changed it since it was read."""
         path = DEPLOYMENTS.path(facts.namespace, facts.name, "scale")
         version = facts.resource_version
         for _ in range(_ATTEMPTS):
@@ -129,10 +129,10 @@ class Scaler:
             except NotFound:
                 return False
             except Conflict:
-                # As a rule only the Deployment's own status has moved on.
+                # Usually only the Deployment's status has changed.
                 live = await self._api.get(path)
                 if live["metadata"]["uid"] == facts.uid and live["spec"].get("replicas") == wanted:
-                    progress.wrote_deployment(live, now)  # an attempt before this one went through
+                    progress.wrote_deployment(live, now)  # an earlier attempt succeeded
                     return True
                 if live["metadata"]["uid"] != facts.uid or (live["spec"].get("replicas") or 0) != facts.replicas:
                     return False
@@ -152,7 +152,7 @@ def _goes_first(pod: PodFacts) -> bool:
 
 
 def is_ordered(inputs: Inputs, facts: DeploymentFacts, wanted: int) -> bool:
-    """Whether a person asks for this size, and not demand or a saving."""
+    """Return whether the user requested this count, as opposed to the autoscaler."""
     policy, decision = inputs.policy, inputs.decision
     if policy is None or decision is None or policy.replicas.mode is not Mode.AUTO:
         return True

@@ -1,9 +1,9 @@
-"""How settings reach the agents: the ConfigMap, and whether pods report it.
+"""Writes the settings ConfigMap and tracks whether the pods report its content.
 
-See `volume_refresh` for what makes running pods read it at once, and `deployment_writer` for restarts.
+`volume_refresh` makes running pods read it immediately, and `deployment_writer` restarts pods.
 
-Safe after a crash between any two writes: what is wanted is compared with the live file each time, a generation is
-never used for two contents, and only what pods report counts as delivered.
+A crash between any two writes is safe: the desired content is compared with the live file on every pass, a generation
+is never reused for different content, and only what pods report counts as delivered.
 """
 
 from __future__ import annotations
@@ -59,13 +59,13 @@ _NOT_USED = Condition(
 
 
 class SettingsDelivery:
-    """Writes the settings of one object and follows them until every ready pod reports them."""
+    """Writes the settings of one object and tracks them until every ready pod reports them."""
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
     async def write(self, inputs: Inputs, wanted: Settings, progress: WriteProgress) -> Delivered:
-        """Bring the ConfigMap to `wanted`, as far as that is allowed now; never raises a `KubeError`."""
+        """Update the ConfigMap to `wanted`, as far as that is allowed now. Never raises a `KubeError`."""
         facts, spec = inputs.live.configmap, inputs.record.spec
         if spec is not None and not takes_settings(spec):
             return Delivered(_delivered(True, Reason.NOT_NEEDED, "Agents of this framework accept no settings."))
@@ -108,10 +108,10 @@ class SettingsDelivery:
     def _next_step(
         self, inputs: Inputs, facts: ConfigMapFacts | None, wanted: Settings, progress: WriteProgress
     ) -> Settings:
-        """`wanted`, or what has to come before it so that a pod never holds more memory than it may."""
+        """Return `wanted`, or an intermediate step that frees memory first so that a pod never exceeds its limit."""
         live = settings_file.settings_of(facts.tuning) if facts is not None and facts.tuning else None
         if live is None or _by_restart(inputs):
-            return wanted  # a new process starts with all of it; two steps would be two restarts
+            return wanted  # a new process gets all settings at once; two steps would be two restarts
         step = settings_file.frees_first(live, wanted)
         if step != wanted:
             progress.freed_at = inputs.now
@@ -126,7 +126,7 @@ class SettingsDelivery:
         return wanted
 
     def _restart_pending(self, inputs: Inputs) -> bool:
-        """Whether settings that only a restart delivers have to wait for the next one."""
+        """Return whether settings delivered by restart must wait for the minimum restart interval."""
         spec, deployment = inputs.record.spec, inputs.live.deployment
         if spec is None or deployment is None:
             return False
@@ -139,12 +139,12 @@ class SettingsDelivery:
     def _file(
         self, inputs: Inputs, facts: ConfigMapFacts | None, target: Settings, progress: WriteProgress, *, same: bool
     ) -> str:
-        """`tuning.json` with a generation that no other content has had."""
+        """Render `tuning.json` with a generation that no other content has had."""
         record = inputs.record
         reported = inputs.observation.value(SignalName.APPLIED_GENERATION)
         status = (record.status.get("settings") or {}).get("generation") or 0
         if progress.tuning and same and (facts is None or _by_restart(inputs)):
-            # Put back after a hand: no pod has read anything else, so that the same content keeps its generation.
+            # Restoring after an outside change: no pod has read other content, so the generation can stay.
             return progress.tuning
         newest = max(status, _generation(progress.tuning), (facts.generation if facts else 0) or 0, int(reported or 0))
         return settings_file.text(target, newest + 1)
@@ -157,7 +157,7 @@ class SettingsDelivery:
         made: NativeFile,
         progress: WriteProgress,
     ) -> Delivered:
-        """Write all files at once: pods see all of them or none."""
+        """Write all files in one request, so that pods see all of them or none."""
         record = inputs.record
         restored = _restored(facts, progress, made.file)
         owner = self._owner(inputs)
@@ -180,7 +180,7 @@ class SettingsDelivery:
     async def _settle_name(
         self, inputs: Inputs, owner: Body, data: dict[str, str], made: NativeFile, progress: WriteProgress
     ) -> Delivered:
-        """A ConfigMap of the name exists that no LIST shows: newer than it, ours without its label, or foreign."""
+        """Handle an existing ConfigMap that the LIST did not show: it is too new, has lost its label, or is foreign."""
         name = settings_name(inputs.record)
         path = CONFIG_MAPS.path(inputs.record.namespace, name)
         try:
@@ -214,11 +214,11 @@ class SettingsDelivery:
             inputs.now,
             inputs.now,
         )
-        # Pods that are still to be made start with it.
+        # Pods that do not exist yet will start with the new file.
         progress.touches = 0 if inputs.live.deployment is not None else MOST_TOUCHES
 
     async def _owned(self, inputs: Inputs, facts: ConfigMapFacts, progress: WriteProgress) -> Delivered:
-        """Settings are as they should be; the owner may not be, after the AgentDeployment or the target came anew."""
+        """Repair the ownerReference, which is outdated after the AgentDeployment or the Deployment was recreated."""
         if facts.owner == self._owner(inputs)["uid"] or progress.may_not_own(inputs.now):
             return self._judge(inputs, progress)
         try:
@@ -231,7 +231,7 @@ class SettingsDelivery:
         return replace(self._judge(inputs, progress), written=True)
 
     async def _patch(self, inputs: Inputs, facts: ConfigMapFacts, body: Body, progress: WriteProgress) -> Body:
-        """Write it with its owner, or without where that is all that is refused."""
+        """Patch the ConfigMap with its ownerReference, or without it if only that is refused."""
         owner, metadata = self._owner(inputs), {"uid": facts.uid, "resourceVersion": facts.resource_version}
         path = CONFIG_MAPS.path(inputs.record.namespace, settings_name(inputs.record))
         write = partial(self._api.patch, path, content_type=MERGE, field_manager=MANAGER)
@@ -251,7 +251,7 @@ class SettingsDelivery:
         return owner_of(inputs.record)
 
     def _judge(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
-        """What pods say of the settings as they stand."""
+        """Compute the delivery state from what the pods report."""
         generation = _generation(progress.tuning) or None
         if generation is None:
             return Delivered(_delivered(None, Reason.WAITING_FOR_REPORT, "No settings have been written yet."))
@@ -279,7 +279,7 @@ class SettingsDelivery:
             progress.waiting_since, progress.delivered = None, generation
             return base
         if applied in {None, generation} and (progress.delivered == generation or _was_delivered(inputs, generation)):
-            # Signals are away, which MetricsAvailable says, or a pod is new: it has read the current file at its start.
+            # Either metrics are unavailable, which MetricsAvailable reports, or a new pod read the file at startup.
             return base
         if progress.waiting_since is None:
             progress.waiting_since = inputs.now
@@ -334,7 +334,7 @@ def _waiting(inputs: Inputs, *, overdue: bool) -> Condition:
 
 
 def _not_mounted(inputs: Inputs, deployment: DeploymentFacts) -> Condition:
-    """That no file reaches the agent, and what its owner has to add."""
+    """Return the condition for settings that cannot reach the agent, with what the user must add."""
     if lacks_gate(inputs.record, inputs.live):
         return _delivered(False, Reason.NO_GATE, gate_advice(inputs.record))
     message = (
@@ -358,21 +358,21 @@ def _by_restart(inputs: Inputs) -> bool:
 
 
 def _holds(text: str | None, settings: Settings) -> bool:
-    """Whether a file holds exactly these settings."""
+    """Return whether the file contains exactly these settings."""
     return text is not None and settings_file.settings_of(text) == replace(settings, replicas=0)
 
 
 def _was_delivered(inputs: Inputs, generation: int) -> bool:
-    """Whether status says so of this very generation: it outlives a restart of the operator."""
+    """Return whether status records this generation as delivered. That survives an operator restart."""
     status = inputs.record.status
     said = any(c.get("type") == "Delivered" and c.get("status") == "True" for c in status.get("conditions") or ())
     return said and (status.get("settings") or {}).get("generation") == generation
 
 
 def remembered(record: AgentDeploymentRecord, facts: ConfigMapFacts) -> str | None:
-    """After a start: the file that status speaks of, or the live one where status is older than it by one write.
+    """Recover `tuning.json` at startup: from status, or from the ConfigMap if status is one write behind.
 
-    A new object that finds settings (it adopts a Deployment that was adopted before) goes on from those.
+    A new object that finds existing settings, because its Deployment was adopted before, continues from those.
     """
     settings, generation = settings_file.from_status(record.status.get("settings") or {})
     live = facts.tuning or ""

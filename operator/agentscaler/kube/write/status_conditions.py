@@ -1,4 +1,4 @@
-"""The conditions of an object, out of what is live, what was decided and what could be written. Pure."""
+"""Computes an object's conditions from the live state, the decision and the result of the writes. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from agentscaler.kube.write.reconciliation import Inputs, Outcome
 
 LONGEST_MESSAGE = 1024
 
-# What keeps an object from being acted upon at all; other problems are shown, and the rest goes on.
+# These reasons block all writes for an object. Other problems are reported while scaling continues.
 _BLOCKING = frozenset(
     {
         Reason.INVALID_SPEC,
@@ -59,7 +59,7 @@ _UNOWNED = (
 
 
 def blocked(inputs: Inputs) -> Problem | None:
-    """Why nothing may be written for this object now; None when all is clear."""
+    """Return the problem that blocks all writes for this object, or None."""
     record, live = inputs.record, inputs.live
     if inputs.failure is not None:
         return inputs.failure
@@ -76,7 +76,7 @@ def blocked(inputs: Inputs) -> Problem | None:
 
 
 def unread(inputs: Inputs) -> Problem | None:
-    """That the target is known from before only; None when it could be read."""
+    """Return a problem if only the last known state of the target is available, else None."""
     if not inputs.live.unread:
         return None
     why = f"{sentence(inputs.live.unread)} The operator uses the last known state and does not reduce capacity."
@@ -84,18 +84,18 @@ def unread(inputs: Inputs) -> Problem | None:
 
 
 def metrics_as_told(inputs: Inputs) -> Condition | None:
-    """What status says of the signals; None where it says nothing yet."""
+    """Return the stored MetricsAvailable condition, or None if there is none yet."""
     return told(inputs.record.status.get("conditions") or (), ConditionType.METRICS_AVAILABLE, Reason.SIGNALS_FRESH)
 
 
 def nothing_done(inputs: Inputs, outcome: Outcome) -> bool:
-    """Whether nothing comes of a decision: there are no pods, and only a person can change that."""
+    """Return whether a problem prevented the decision, or the creation of the Deployment until the user acts."""
     problem = outcome.problem
     return problem is not None and (inputs.decision is None or (problem.stalled and inputs.live.deployment is None))
 
 
 def conditions(inputs: Inputs, outcome: Outcome) -> tuple[Condition, ...]:
-    """All conditions, each type once; those that only a decision knows are left out without one."""
+    """Return the current conditions. Those that come from a decision are omitted if there is none."""
     decided = {c.type: c for c in inputs.decision.conditions} if inputs.decision is not None else {}
     problem = outcome.problem
     if problem is not None and nothing_done(inputs, outcome):
@@ -119,7 +119,7 @@ def conditions(inputs: Inputs, outcome: Outcome) -> tuple[Condition, ...]:
     if limited is not None and not limited.status:
         found[ConditionType.SCALING_LIMITED] = too_many_pods(inputs, outcome.replicas) or limited
     if not inputs.live.known:
-        # Nobody has looked: these stay as they stand.
+        # Nothing was read, so these keep their stored values.
         del found[ConditionType.CONFLICT]
         if not stalled.status:
             del found[ConditionType.RECONCILING]
@@ -142,13 +142,13 @@ def without_withdrawn(
 def stamped(
     found: tuple[Condition, ...], previous: list[Mapping[str, Any]], generation: int, now: str
 ) -> list[dict[str, Any]]:
-    """Conditions as status holds them. The transition time moves only when the status flips.
+    """Convert conditions to their stored form. The transition time changes only when the status flips.
 
     Args:
-        found: The conditions of now.
-        previous: `status.conditions` as it stands; types that are not in `found` stay as they are.
-        generation: Of the spec that `found` is about.
-        now: RFC 3339.
+        found: The current conditions.
+        previous: The stored `status.conditions`. Types that are not in `found` are kept unchanged.
+        generation: Generation of the spec that `found` describes.
+        now: The current time in RFC 3339 format.
     """
     before = {str(each.get("type")): each for each in previous}
     made = {str(each.type): _stamp(each, before.get(str(each.type)), generation, now) for each in found}
@@ -201,7 +201,7 @@ def _able(inputs: Inputs, outcome: Outcome) -> Condition:
 
 
 def _held_up(kind: ConditionType, problem: Problem) -> Condition:
-    """Not so for a reason; where the target cannot be read, nobody knows."""
+    """Return a False condition for the problem, or an Unknown one if the target cannot be read."""
     status = None if problem.reason is Reason.TARGET_UNAVAILABLE else False
     return Condition(kind, status, problem.reason, problem.message)
 
@@ -252,7 +252,7 @@ def _ready(inputs: Inputs, outcome: Outcome, found: Mapping[ConditionType, Condi
         return Condition(
             kind, False, reason, metrics.message if metrics is not None else "No metrics have been read yet."
         )
-    # A change of settings on a service that runs well is Reconciling, and no reason to call it not Ready.
+    # A settings change on a healthy service counts as Reconciling and leaves it Ready.
     changing = delivered.waiting and not delivered.overdue and _has_reported(inputs)
     if delivered.condition.status is not True and not changing:
         return Condition(kind, False, delivered.condition.reason, delivered.condition.message)
@@ -260,7 +260,7 @@ def _ready(inputs: Inputs, outcome: Outcome, found: Mapping[ConditionType, Condi
 
 
 def _no_pod_ready(inputs: Inputs, deployment: DeploymentFacts) -> str:
-    """What keeps the pods, without the parts that change from look to look."""
+    """Explain why no pod is ready, without details that change on every pass."""
     stuck = next((pod.stuck for pod in inputs.live.pods if pod.stuck and pod.current), None)
     if stuck is None:
         return "No pod is ready."

@@ -1,4 +1,4 @@
-"""Writes the status of an object, if there is something to say."""
+"""Writes the status of an object when it has changed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from agentscaler.kube.write import status_conditions, status_document
 from agentscaler.kube.write.reconciliation import Event, Inputs, Outcome
 from agentscaler.kube.write.write_progress import WriteProgress
 
-# Conditions whose flip a person should see among the events, and the value that is the bad one.
+# Conditions whose transitions are emitted as events, each with its abnormal value.
 _TOLD = {
     ConditionType.STALLED: "True",
     ConditionType.CONFLICT: "True",
@@ -26,7 +26,7 @@ _TOLD = {
 
 
 class StatusWriter:
-    """The one writer of status. A write replaces the whole status of the very version that it was made from."""
+    """The only writer of status. A write replaces the whole status, on the resourceVersion it was built from."""
 
     def __init__(self, api: KubeApi, store: Store) -> None:
         self._api = api
@@ -35,26 +35,26 @@ class StatusWriter:
     async def write(
         self, inputs: Inputs, outcome: Outcome, progress: WriteProgress, *, must: bool = False
     ) -> tuple[bool, Problem | None, tuple[Event, ...]]:
-        """Write the status where it differs in more than drifting numbers; never raises a `KubeError`.
+        """Write the status if it differs in more than drifting numbers. Never raises a `KubeError`.
 
         Args:
-            inputs: The object in this tick.
+            inputs: The object in this reconcile pass.
             outcome: What was done.
-            progress: Notes on it.
-            must: It may not be put off, even where other writes wait for their turn.
+            progress: Write state from earlier passes.
+            must: Do not postpone the write, even under congestion.
 
         Returns:
-            Whether it was written, why it could not be, and the transitions that are worth an event.
+            Whether it was written, the problem if that failed, and the events for condition transitions.
         """
         record = self._store.get(inputs.record.uid)
         if record is None or record.generation != inputs.record.generation:
-            return False, None, ()  # gone, or changed by its user: the next tick speaks for the new one
+            return False, None, ()  # deleted or edited: the next pass reports on the new spec
         told = progress.to_tell(outcome.problem or status_conditions.unread(inputs), inputs.now)
         if told is None and not inputs.live.known:
-            return False, None, ()  # nothing is known, which is no news yet
+            return False, None, ()  # a short read failure is not reported
         outcome = replace(outcome, problem=told)
         if progress.has_just_gone_blind(outcome.memory.blind_observations, inputs.now) and _stands(inputs, outcome):
-            inputs = replace(inputs, decision=None)  # it has changed nothing, and what it says may be over at once
+            inputs = replace(inputs, decision=None)  # it changed nothing, and the outage may be brief
         old = dict(record.status)
         shown = status_document.shown(inputs, outcome, progress.fingerprint)
         if not status_document.is_worth_a_write(shown, old):
@@ -63,9 +63,9 @@ class StatusWriter:
         if not status_document.is_worth_a_write(new, old):
             return False, None, ()
         if self._api.is_congested and not must and not status_document.is_urgent(new, old):
-            return False, None, ()  # a later tick says it, together with what happens until then
+            return False, None, ()  # a later pass writes it, with whatever changes until then
         path = AGENT_DEPLOYMENTS.path(record.namespace, record.name, "status")
-        # Replacing the two preconditions by themselves makes the API server check them.
+        # Replacing uid and resourceVersion with themselves makes them preconditions.
         body = [
             {"op": "replace", "path": "/metadata/uid", "value": record.uid},
             {"op": "replace", "path": "/metadata/resourceVersion", "value": record.resource_version},
@@ -82,7 +82,7 @@ class StatusWriter:
 
 
 def _stands(inputs: Inputs, outcome: Outcome) -> bool:
-    """Whether status may go on to say that all signals are known."""
+    """Return whether status may keep reporting that metrics are available."""
     metrics = status_conditions.metrics_as_told(inputs)
     moved = inputs.decision is not None and outcome.moved(inputs.decision)
     ordered = stored_memory.orders(outcome.memory) != stored_memory.stored_orders(inputs.record.status)
@@ -95,7 +95,7 @@ def _transitions(new: Body, old: Body) -> list[Event]:
     for each in new["conditions"]:
         bad = _TOLD.get(each["type"])
         if each["type"] == ConditionType.METRICS_AVAILABLE and before.get(ConditionType.READY) != "True":
-            continue  # pods that have just been made are not scraped yet
+            continue  # new pods are not scraped yet
         known = before.get(each["type"])
         if bad is None or each["status"] == known or (known is None and each["status"] != bad):
             continue

@@ -1,6 +1,6 @@
-"""The touch: an annotation on each pod, upon which its kubelet refreshes the mounted settings within a second.
+"""Annotates ("touches") pods so that their kubelets refresh the mounted settings within a second.
 
-A touch that was lost is repeated while pods owe a report, a few times: the kubelet refreshes by itself in the end.
+The annotation is updated a few more times while pods have not reported. Kubelets also refresh volumes periodically.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from agentscaler.kube.write.write_progress import WriteProgress
 
 TOUCH_AGAIN_SECONDS: Final = 3.0
 MOST_TOUCHES: Final = 5
-"""After these (about 90 s) the kubelet has refreshed the volume by itself, and an agent that is silent stays so."""
+"""After this many attempts (about 90 s) the kubelet has refreshed the volume anyway, so more would not help."""
 
 
 class VolumeRefresh:
-    """Touches the pods of one object."""
+    """Annotates the pods of one object."""
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
     async def again(self, inputs: Inputs, delivered: Delivered, progress: WriteProgress) -> bool:
-        """Have the kubelets refresh the volume of pods that owe a report; whether anything was written.
+        """Trigger a volume refresh while pods have not reported, and return whether anything was written.
 
         Raises:
             KubeError: The pods cannot be read or written.
@@ -47,7 +47,7 @@ class VolumeRefresh:
         pods = inputs.live.pods if inputs.live.pods_known else await pods_of(self._api, deployment)
         progress.touched_at, progress.touches = inputs.now, progress.touches + 1
         mark = f"{delivered.generation}-{progress.touches}"
-        # A pod that came after the write has mounted the new file.
+        # A pod created after the write has already mounted the new file.
         old = [pod for pod in pods if not pod.terminating and pod.created_at <= progress.tuning_written_at + 1]
         await asyncio.gather(*(self._one(inputs, pod, mark) for pod in old))
         return bool(old)
@@ -58,4 +58,4 @@ class VolumeRefresh:
         try:
             await self._api.patch(path, body, content_type=MERGE, field_manager=MANAGER)
         except (NotFound, Conflict):
-            return  # gone, or another pod by now
+            return  # the pod was deleted or replaced

@@ -1,4 +1,4 @@
-"""What was last written for one object, and what that still waits for: kept from tick to tick."""
+"""The write state of one object, kept between reconcile passes."""
 
 from __future__ import annotations
 
@@ -12,88 +12,88 @@ from agentscaler.kube.read.live_state import ConfigMapFacts, DeploymentFacts, Li
 from agentscaler.kube.read.live_state_parser import config_map_facts
 
 PATIENCE_SECONDS = 60.0
-"""For so long status keeps what it says while the API server fails: others wait on it, and most failures are over."""
+"""How long status hides a transient failure. Other tools wait on status, and most failures end sooner."""
 NAME_AGAIN_SECONDS = 10.0
-"""After finding that a name is taken. Shorter than the pace of blocked objects, so that each look tries it."""
+"""Retry delay after a name conflict. Shorter than the interval of blocked objects, so that every pass retries."""
 _OWN_AGAIN_SECONDS = 300.0
-"""After the refusal of an owner."""
+"""Retry delay after an ownerReference was refused."""
 _CACHE_LAG_SECONDS = 15.0
-"""For so long at most a LIST from the API server's cache may not show an object that we have just created."""
+"""The longest time for which a cached LIST may lack an object that the operator has just created."""
 
 
 @dataclass(slots=True)
 class WriteProgress:
-    """Notes on one object. A restart loses them, and nothing but a repeated write or a short delay may come of that."""
+    """The write state of one object. Losing it in a restart may cost a repeated write or a short delay, no more."""
 
     wanted: Settings | None = None
-    """What the last decision set."""
+    """The settings of the last decision."""
     config_map_version: int = 0
-    """resourceVersion of our last write of it."""
+    """The ConfigMap's resourceVersion after the operator's last write."""
     config_map_written_at: float = 0.0
     deployment_version: int = 0
     deployment_written_at: float = 0.0
     tuning: str | None = None
-    """`tuning.json` as it was written or accepted last."""
+    """The last written or accepted content of `tuning.json`."""
     native: str | None = None
-    """The framework's own file, likewise; None: there is none, or it is not known."""
+    """The same for the framework's own file; None if there is none or it is unknown."""
     native_file: str = ""
-    """Its name: the file of another framework tells nothing of this one's."""
+    """The name of that file, which changes with the framework."""
     tuning_written_at: float = 0.0
     name_taken_at: float = -1e9
-    """When the name of the ConfigMap was last found to be somebody else's."""
+    """When a foreign ConfigMap was last found under the name of the settings ConfigMap."""
     waiting_since: float | None = None
-    """Since when pods have owed a report of the current generation."""
+    """Since when the operator has been waiting for pods to report the current generation."""
     delivered: int = 0
     """Generation that every ready pod has reported."""
     freed_at: float = 0.0
-    """When the first of two steps was written: less memory now, more with the next."""
+    """When the first of two steps was written. The first frees memory, and the second uses it."""
     touched_at: float = 0.0
     touches: int = 0
     refused_hash: str = ""
-    """Template that the API server refused."""
+    """Hash of the pod template that the API server rejected."""
     refused: Problem | None = None
     retry_at: float = 0.0
-    """Before this time what was refused is not tried again."""
+    """The earliest time to retry the rejected template."""
     fingerprint: str = ""
-    """Of the live template after our last apply."""
+    """Fingerprint of the live pod template after the operator's last write."""
     owner_refused_at: float = -1e9
-    """When the API server last refused to give something of ours its owner, and took the rest."""
+    """When the API server last refused an ownerReference but accepted the rest of the write."""
     restored_at: float = 0.0
-    """When somebody else's change of the template was last looked into, and put back as far as it was ours."""
+    """When an outside change of the pod template was last checked and the operator's fields were restored."""
     hold: Problem | None = None
-    """Why the pods that the last decision wanted to remove stay."""
+    """Why the last decision could not scale in."""
     marked: set[str] = field(default_factory=set)
-    """Pods that carry a deletion cost of ours."""
+    """Pods on which the operator has set a deletion cost."""
     trouble: Problem | None = None
-    """What time may mend, as it was first seen."""
+    """The ongoing transient problem, as it was first seen."""
     trouble_since: float = 0.0
     blind_since: float | None = None
-    """Since when the required signals have not been known; None while they are."""
+    """Since when the required metrics have been unavailable; None while they are available."""
     _replicas: int | None = None
-    """What the last write of the Deployment set, where that was its size alone."""
+    """The replica count of the last write to the Deployment, if that write went to `/scale`."""
     _config_map: ConfigMapFacts | None = None
-    """As our last write left it."""
+    """The ConfigMap as the operator's last write left it."""
 
     def last_native(self, file: str) -> str | None:
-        """The framework's own file as it was written last; None where nothing is known of a file of that name."""
+        """Return the last written content of the framework's file, or None if it had another name."""
         return self.native if self.native_file == file else None
 
     def may_not_own(self, now: float) -> bool:
-        """Whether the API server has refused an owner lately: everything is written without one meanwhile."""
+        """Return whether an ownerReference was refused recently. Writes omit it during that time."""
         return 0 <= now - self.owner_refused_at < _OWN_AGAIN_SECONDS
 
     def wrote_deployment(self, answer: Mapping[str, Any], now: float) -> None:
-        """Note a write of the Deployment or of its `/scale`."""
+        """Record a write to the Deployment or its `/scale`."""
         self.deployment_version, self.deployment_written_at = _version(answer["metadata"]["resourceVersion"]), now
         self._replicas = int(answer["spec"].get("replicas") or 0) if answer.get("kind") == "Scale" else None
 
     def wrote_config_map(self, answer: Mapping[str, Any], now: float) -> None:
-        """Note a write of the ConfigMap."""
+        """Record a write to the ConfigMap."""
         self.config_map_version, self.config_map_written_at = _version(answer["metadata"]["resourceVersion"]), now
         self._config_map = config_map_facts(answer)
 
     def brought_up(self, live: LiveState) -> LiveState:
-        """Facts of before with our own writes since then, so that more than one can follow while nothing is read."""
+        """Apply the operator's own writes to the last known state, so that scaling can continue while reads fail."""
         deployment, config_map = live.deployment, live.configmap
         if deployment is not None and self._replicas is not None and _behind(deployment, self.deployment_version, 0.0):
             version = str(self.deployment_version)
@@ -103,7 +103,7 @@ class WriteProgress:
         return replace(live, deployment=deployment, configmap=config_map)
 
     def to_tell(self, problem: Problem | None, now: float) -> Problem | None:
-        """The problem for status: at once where a person has to act, else in constant words once it has lasted."""
+        """Return the problem to report: at once if the user must act, else with a stable message once it has lasted."""
         if problem is None or problem.stalled:
             self.trouble = None
             return problem
@@ -112,7 +112,7 @@ class WriteProgress:
         return self.trouble if now - self.trouble_since >= PATIENCE_SECONDS else None
 
     def has_just_gone_blind(self, observations: int, now: float) -> bool:
-        """Whether signals have been unknown, in so many observations, for less than status is patient."""
+        """Return whether metrics are unavailable, but not yet for long enough to report it in status."""
         if not observations:
             self.blind_since = None
         elif self.blind_since is None or now < self.blind_since:
@@ -120,7 +120,7 @@ class WriteProgress:
         return self.blind_since is not None and now - self.blind_since < PATIENCE_SECONDS
 
     def is_ahead_of(self, live: LiveState, now: float) -> bool:
-        """Whether what was read is older than our own last write: nothing may be concluded from it."""
+        """Return whether the live state predates the operator's last write, and so must not be acted on."""
         return _behind(live.deployment, self.deployment_version, now - self.deployment_written_at) or _behind(
             live.configmap, self.config_map_version, now - self.config_map_written_at
         )
