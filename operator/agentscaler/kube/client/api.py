@@ -1,6 +1,6 @@
-"""The API server for async code: reads with a little patience, writes at a measured pace.
+"""An async API server client that retries reads and rate limits writes.
 
-The official client is synchronous, so that each request runs in a bounded pool of threads, JSON included.
+The official client is synchronous, so each request, including its JSON decoding, runs in a bounded thread pool.
 """
 
 from __future__ import annotations
@@ -31,22 +31,22 @@ MERGE: Final = "application/merge-patch+json"
 
 _THREADS = 12
 _WRITES_AT_ONCE = 8  # leaves threads for reads
-_MOST_WAITING = 4 * _WRITES_AT_ONCE  # from here on what can wait leaves its turn to the others
+_MOST_WAITING = 4 * _WRITES_AT_ONCE  # above this, writes that can wait are postponed
 _WRITE_ATTEMPTS = 3
 _READ_ATTEMPTS = 3
 _TIMED_OUT = frozenset({0, 504})
-"""Statuses (0: no answer) after which nobody knows whether a write was carried out."""
+"""Statuses (0: no response) after which it is unknown whether a write was applied."""
 _LONGEST_PATIENCE_SECONDS = 10.0
 _READ_SECONDS = 15.0
-"""For so long at most one read takes with its repeats, where no tick waits for it."""
+"""Time limit for one read, including retries, outside of a reconcile pass."""
 
 _deadline: ContextVar[float | None] = ContextVar("deadline", default=None)
-"""Monotonic time at which the reads of a tick end."""
+"""Monotonic deadline for the reads of the current reconcile pass."""
 
 
 @contextmanager
 def reads_within(seconds: float) -> Iterator[None]:
-    """Have all reads that are begun inside, also by tasks that are, share so much time, repeats included."""
+    """Give all reads started in this context, including those in child tasks, one shared deadline."""
     token = _deadline.set(time.monotonic() + seconds)
     try:
         yield
@@ -55,7 +55,7 @@ def reads_within(seconds: float) -> Iterator[None]:
 
 
 class Listing(list[Any]):
-    """All objects of a collection, or what was kept of them.
+    """The objects of a collection, or the values that `keep` returned for them.
 
     Attributes:
         list_version: The resourceVersion at which it was read.
@@ -69,14 +69,14 @@ class Listing(list[Any]):
 class KubeApi:
     """The API server.
 
-    What fails because of the moment (429, 5xx, no answer, half of one) is repeated twice, when the server asks for it.
-    Reads do so as long as their time allows (`reads_within`). Writes pass a token bucket, and are never repeated after
-    a time-out, since nobody knows whether such a write has happened.
+    Transient failures (429, 5xx, a missing or truncated response) are retried twice, honoring Retry-After. Reads retry
+    only until their deadline (`reads_within`). Writes pass through a token bucket and are never retried after a
+    timeout, because they may have been applied.
 
     Attributes:
-        requests: How many requests went out, by (verb, resource with group).
+        requests: The number of requests sent, by (verb, resource with group).
         failures: How many of them failed, by the name of their `KubeError`.
-        denied: What RBAC has refused since somebody emptied this; without names.
+        denied: The operations that RBAC denied since this set was last cleared, without object names.
     """
 
     def __init__(
@@ -88,14 +88,14 @@ class KubeApi:
         timeout_seconds: tuple[float, float] = (3.0, 10.0),
         leadership: Leadership | None = None,
     ) -> None:
-        """Connect when the first request is made.
+        """Create the client. It connects on the first request.
 
         Args:
             configuration: From `load_configuration`.
             writes_per_second: Average rate of writes.
-            write_burst: How many writes may go out at once.
+            write_burst: The number of writes that may be sent at once.
             timeout_seconds: (connect, read) of each request.
-            leadership: Without it no write is sent; None: this process acts alone.
+            leadership: Required for every write; None if leader election is off.
         """
         self.configuration = configuration
         self.requests: Counter[tuple[str, str]] = Counter()
@@ -110,14 +110,14 @@ class KubeApi:
 
     @property
     def is_congested(self) -> bool:
-        """Whether writes have to wait for their turn: what can wait should leave it to what cannot."""
+        """Whether writes are queueing, so that those that can wait should be postponed."""
         return self._bucket.is_empty or self._waiting >= _MOST_WAITING
 
     async def get(self, path: str, **params: str | int) -> Body:
-        """Read one object, or any path that answers a JSON object.
+        """Read one object, or any path that returns a JSON object.
 
         Raises:
-            KubeError: See the tree in `kube.client.errors`; so does every method here.
+            KubeError: See `kube.client.errors`. Every other request method raises it too.
         """
         return await self._read(Request("GET", path, params))
 
@@ -131,16 +131,16 @@ class KubeApi:
         field_selector: str = "",
         keep: Callable[[Body], Any] | None = None,
     ) -> Listing:
-        """Read a whole collection. A list that expires between two pages is begun once more, unpaged.
+        """Read a whole collection. If the list expires between two pages, it is read again without pagination.
 
         Args:
-            path: Of the collection.
-            limit: Objects a page; the server heeds it only where `resource_version` is "".
-            resource_version: "0" answers out of the server's cache, which may lag a little and costs it least, and
-                everything at once: for collections that are known to be small. "" is up to date, and comes by pages.
-            label_selector: Filters at the server.
-            field_selector: Likewise; `named` makes that of a single object.
-            keep: What to keep of each object; None drops it. Runs in a thread.
+            path: Path of the collection.
+            limit: Page size. The server honors it only if `resource_version` is "".
+            resource_version: "0" is served from the server's cache in one response. It is cheapest but may lag, and
+                suits small collections. "" is up to date and paginated.
+            label_selector: Server-side filter on labels.
+            field_selector: Server-side filter on fields; `named` selects a single object.
+            keep: Maps each object to the value to keep, or to None to drop it. Runs in a thread.
         """
         params: dict[str, str | int] = {
             "labelSelector": label_selector,
@@ -154,20 +154,20 @@ class KubeApi:
             return await self._pages(path, params, keep)
 
     async def ask(self, path: str, body: Body) -> Body:
-        """Ask by a POST that stores nothing: a review. Who may not write may still ask."""
+        """Send a POST that stores nothing, such as an access review. It does not require leadership."""
         return await self._read(Request("POST", path, {}, body, "application/json"))
 
     async def create(
         self, path: str, body: Body, *, field_manager: str, dry_run: bool = False, strict: bool = False
     ) -> Body:
-        """Create an object in the collection `path`. `Conflict` with `exists` says that the name is taken.
+        """Create an object in the collection `path`. Raises `Conflict` with `exists` if the name is taken.
 
         Args:
-            path: Of the collection.
+            path: Path of the collection.
             body: The object.
             field_manager: Who owns the fields.
             dry_run: Check everything, store nothing.
-            strict: Refuse unknown and doubled fields.
+            strict: Reject unknown and duplicate fields.
         """
         params = _write_params(field_manager, dry_run=dry_run, strict=strict)
         return await self._write(Request("POST", path, params, body, "application/json"))
@@ -183,16 +183,16 @@ class KubeApi:
         dry_run: bool = False,
         strict: bool = False,
     ) -> Body:
-        """Change an object. `Conflict`: a precondition fails or, with APPLY, another manager owns a field.
+        """Patch an object. Raises `Conflict` if a precondition fails or, with APPLY, another manager owns a field.
 
         Args:
-            path: Of the object or its subresource.
+            path: Path of the object or its subresource.
             body: The patch. `metadata.resourceVersion` and `metadata.uid` in it are preconditions.
             field_manager: Who owns the fields.
             content_type: MERGE, APPLY (server-side apply) or JSON.
             force: With APPLY: take fields over from their owners.
             dry_run: Check everything, store nothing.
-            strict: Refuse unknown and doubled fields.
+            strict: Reject unknown and duplicate fields.
         """
         params = _write_params(field_manager, dry_run=dry_run, strict=strict)
         if content_type == APPLY:
@@ -203,8 +203,8 @@ class KubeApi:
         """Delete an object.
 
         Args:
-            path: Of the object.
-            uid: Only if it still is that one; else `Conflict`.
+            path: Path of the object.
+            uid: Delete it only if it has this uid; otherwise raise `Conflict`.
         """
         preconditions = {} if uid is None else {"preconditions": {"uid": uid}}
         body = {"kind": "DeleteOptions", "apiVersion": "v1", **preconditions}
@@ -224,11 +224,11 @@ class KubeApi:
             following = metadata.get("continue")
             if not following:
                 return Listing(items, str(metadata.get("resourceVersion", "")))
-            # The token carries the version: the server refuses both.
+            # The token contains the version, and the server rejects a request with both.
             params = {key: value for key, value in params.items() if key != "resourceVersion"} | {"continue": following}
 
     async def _read(self, request: Request) -> Body:
-        """Send what changes nothing, so that it may be sent again."""
+        """Send a request that changes nothing and can therefore be retried."""
         shared = _deadline.get()
         until = time.monotonic() + _READ_SECONDS if shared is None else shared
         attempt = 1
@@ -241,7 +241,7 @@ class KubeApi:
                 raise Unavailable(late, access=request.access) from error
             except (Throttled, Unavailable) as error:
                 asked = error.retry_after_seconds
-                pause = (0.25 * 2**attempt if asked is None else asked) * random.uniform(1.0, 1.2)  # noqa: S311 (guards nothing)
+                pause = (0.25 * 2**attempt if asked is None else asked) * random.uniform(1.0, 1.2)  # noqa: S311 (jitter)
                 if attempt == _READ_ATTEMPTS or time.monotonic() + pause >= until:
                     raise
             await asyncio.sleep(pause)
@@ -249,7 +249,7 @@ class KubeApi:
 
     async def _write(self, request: Request) -> Body:
         if self._leadership is not None:
-            # Bound to the term of now: what was decided in one is not written in a later one.
+            # Bind the write to the current term: what was decided in one term is not written in a later one.
             budget = partial(self._leadership.budget_seconds, self._leadership.term, request.access)
             request = replace(request, budget=budget)
         attempt = 1
@@ -266,7 +266,7 @@ class KubeApi:
             except Unavailable as error:
                 if attempt == _WRITE_ATTEMPTS or error.status in _TIMED_OUT:
                     raise
-                await asyncio.sleep(0.25 * 2**attempt * random.uniform(0.5, 1.0))  # noqa: S311 (guards nothing)
+                await asyncio.sleep(0.25 * 2**attempt * random.uniform(0.5, 1.0))  # noqa: S311 (jitter)
             finally:
                 self._waiting -= 1
             attempt += 1
@@ -275,7 +275,7 @@ class KubeApi:
         asked = request.access
         try:
             if request.budget is not None:
-                request.budget()  # what may not be sent needs no thread
+                request.budget()  # fail early, without occupying a thread
             self.requests[asked.verb, asked.kind] += 1
             return await asyncio.get_running_loop().run_in_executor(self._threads, self._connection.call, request)
         except KubeError as error:
@@ -286,7 +286,7 @@ class KubeApi:
 
 
 def named(name: str) -> str:
-    """The field selector of one object: a LIST with it is as cheap as a GET, and its absence is no error."""
+    """Return the field selector for one object. Such a LIST is as cheap as a GET, and absence is not an error."""
     return f"metadata.name={name}"
 
 

@@ -1,7 +1,7 @@
-"""Connections that check whether this process still holds the Lease, just before each part of a request leaves.
+"""Connections that check that this process still holds the Lease just before sending each part of a request.
 
-Making a connection takes time, and so does getting from the headers to the body. A process may be paused in between for
-longer than its Lease lasts; a request whose body never comes writes nothing.
+Time passes while connecting, and between the headers and the body. A process may be paused there for longer than its
+Lease lasts. A request whose body is never sent writes nothing.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _sending = threading.local()
 
 @contextmanager
 def checked(check: Callable[[], object] | None) -> Iterator[None]:
-    """Have requests of this thread ask `check` before they leave; it raises when they may not."""
+    """Call `check` before this thread sends request data. It raises if the request must not be sent."""
     _sending.check = check
     try:
         yield
@@ -59,6 +59,6 @@ class _SecurePool(HTTPSConnectionPool):
 
 
 def install(manager: urllib3.PoolManager) -> None:
-    """Have a pool manager make such connections; one for a SOCKS proxy keeps its own."""
+    """Make a pool manager use checked connections. One for a SOCKS proxy keeps its own."""
     if manager.pool_classes_by_scheme is urllib3.poolmanager.pool_classes_by_scheme:
         manager.pool_classes_by_scheme = {"http": _PlainPool, "https": _SecurePool}

@@ -1,7 +1,7 @@
-"""One HTTP request to the API server by the official client: a `Request` in, a dict or a `KubeError` out.
+"""Sends one HTTP request with the official client: a `Request` in, a dict or a `KubeError` out.
 
-Synchronous and safe to use from several threads. The client's typed models cost ten times the CPU of a dict and refuse
-fields that they do not know; only its configuration, credentials and connection pool are used.
+Synchronous and thread-safe. Only the client's configuration, credentials and connection pool are used, because its
+typed models cost ten times the CPU of a dict and reject unknown fields.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Body = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What is asked of the API server."""
+    """A request to the API server."""
 
     method: str
     path: str
@@ -38,46 +38,47 @@ class Request:
     body: Any = None
     content_type: str = ""
     keep: Callable[[Body], Any] | None = None
-    """What to keep of each item of a list; None drops it. Applied in the thread, since items are large."""
+    """Maps each list item to the value to keep, or to None to drop it. Runs in the thread, since items are large."""
     budget: Callable[[], float] | None = None
-    """Seconds that it may take if it is sent now; raises when it may not be sent. None: the usual time-outs."""
+    """Returns the time limit if the request is sent now, or raises if it must not be sent. None: default timeouts."""
     read_seconds: float | None = None
-    """Longest wait for the answer, where it is not the usual one."""
+    """Read timeout, if it differs from the default."""
 
     @property
     def access(self) -> Access:
-        """What RBAC checks."""
+        """The operation, as RBAC checks it."""
         return access(self.method, self.path)
 
 
 def load_configuration(kubeconfig: str | None = None) -> client.Configuration:
-    """Where the API server is and who we are.
+    """Load the API server's address and the credentials.
 
     Args:
-        kubeconfig: Path of a file; None: in a cluster the ServiceAccount, else KUBECONFIG and `~/.kube/config`.
+        kubeconfig: Path of a kubeconfig. If None, use the ServiceAccount in a cluster, else KUBECONFIG or
+            `~/.kube/config`.
 
     Raises:
-        kubernetes.config.ConfigException: Neither is there, or the file is broken or asks for what cannot be had.
+        kubernetes.config.ConfigException: No configuration was found, or it is invalid or unsupported.
     """
-    configuration = client.Configuration(proxy="")  # not the environment's yet
+    configuration = client.Configuration(proxy="")  # the environment's proxy is considered later
     if kubeconfig is not None:
         try:
-            config.load_kube_config(kubeconfig, client_configuration=configuration)  # type: ignore[no-untyped-call]  # theirs
+            config.load_kube_config(kubeconfig, client_configuration=configuration)  # type: ignore[no-untyped-call]  # untyped library
         except config.ConfigException as error:
             raise config.ConfigException(f"kubeconfig {kubeconfig}: {error}") from error
     else:
         try:
-            config.load_incluster_config(configuration)  # type: ignore[no-untyped-call]  # theirs
+            config.load_incluster_config(configuration)  # type: ignore[no-untyped-call]  # untyped library
         except config.ConfigException:
-            config.load_kube_config(client_configuration=configuration)  # type: ignore[no-untyped-call]  # theirs
+            config.load_kube_config(client_configuration=configuration)  # type: ignore[no-untyped-call]  # untyped library
     _settle_proxy(configuration)
     return configuration
 
 
 def _settle_proxy(configuration: client.Configuration) -> None:
-    """Leave `proxy` at what kubectl would take, for every client that is made of the configuration.
+    """Set `proxy` as kubectl would, for every client created from this configuration.
 
-    That is `proxy-url` of the kubeconfig, whatever NO_PROXY says; else that of the environment, and never for loopback.
+    The kubeconfig's `proxy-url` wins regardless of NO_PROXY. The environment's proxy is never used for loopback.
     """
     host = configuration.host
     if not configuration.proxy:
@@ -87,13 +88,13 @@ def _settle_proxy(configuration: client.Configuration) -> None:
     configuration.no_proxy = ""
     if configuration.proxy is None:
         return
-    if is_socks_proxy_url(configuration.proxy) and find_spec("socks") is None:  # type: ignore[no-untyped-call]  # theirs
+    if is_socks_proxy_url(configuration.proxy) and find_spec("socks") is None:  # type: ignore[no-untyped-call]  # untyped library
         raise config.ConfigException(
             f"The SOCKS proxy {_without_user(configuration.proxy)} for the API server requires PySocks. "
             "Run `pip install PySocks`, or use an HTTP proxy."
         )
     parts = urlsplit(configuration.proxy)
-    if parts.username is not None:  # urllib3 takes them from headers only
+    if parts.username is not None:  # urllib3 reads proxy credentials only from headers
         user = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
         configuration.proxy_headers = urllib3.make_headers(proxy_basic_auth=user)
 
@@ -110,19 +111,19 @@ def _without_user(url: str) -> str:
 
 
 class Connection:
-    """Connections to the API server, opened when needed and kept."""
+    """A pool of connections to the API server, opened on demand."""
 
     def __init__(
         self, configuration: client.Configuration, *, connections: int, timeout_seconds: tuple[float, float]
     ) -> None:
-        """Prepare, without connecting.
+        """Create the pool without connecting.
 
         Args:
             configuration: From `load_configuration`.
-            connections: How many are kept: the number of threads that use them.
-            timeout_seconds: (connect, read) of each request; the client itself would wait for ever.
+            connections: Pool size, which should equal the number of threads that use it.
+            timeout_seconds: (connect, read) of each request. The official client has no default timeout.
         """
-        self.configuration = copy(configuration)  # credentials that are renewed are shared
+        self.configuration = copy(configuration)  # renewed credentials stay shared
         self.configuration.connection_pool_maxsize = connections
         self.configuration.retries = urllib3.Retry(0)
         self._client = client.ApiClient(self.configuration)
@@ -131,10 +132,10 @@ class Connection:
         self._timeout_seconds = timeout_seconds
 
     def call(self, request: Request) -> Body:
-        """Send it and wait for the answer.
+        """Send the request and return the decoded response.
 
         Raises:
-            KubeError: See the tree in `kube.client.errors`.
+            KubeError: See `kube.client.errors`.
         """
         status, data, headers = self._exchange(request)
         if status >= 400:
@@ -152,12 +153,12 @@ class Connection:
 
     @property
     def client(self) -> client.ApiClient:
-        """The official client, for what is more than one request and its answer."""
+        """The official client, for operations other than a single request."""
         return self._client
 
     def close(self) -> None:
         """Close all connections."""
-        self._client.close()  # type: ignore[no-untyped-call]  # theirs
+        self._client.close()  # type: ignore[no-untyped-call]  # untyped library
 
     def _exchange(self, request: Request) -> tuple[int, bytes, Mapping[str, str]]:
         headers = {**self._client.default_headers, "Accept": "application/json"}
@@ -172,7 +173,7 @@ class Connection:
             query = f"?{urlencode(params)}" if params else ""
             url = f"{self.configuration.host}{request.path}{query}"
             with checked_connection.checked(request.budget):
-                response = self._client.rest_client.request(  # type: ignore[no-untyped-call]  # theirs
+                response = self._client.rest_client.request(  # type: ignore[no-untyped-call]  # untyped library
                     request.method, url, headers=headers, body=request.body, _request_timeout=timeout
                 )
             return response.status, response.read(), response.headers
@@ -180,7 +181,7 @@ class Connection:
             raise Unavailable(f"cannot {request.access}: {_cause(error)}", access=request.access) from error
 
     def _limits(self, request: Request) -> tuple[float | tuple[float, float], Mapping[str, str | int]]:
-        """The time-out, and the parameters with it: the server too gives up a request in time."""
+        """Return the timeout and the query parameters, which pass the same timeout to the server."""
         if request.budget is None:
             connect, read = self._timeout_seconds
             return (connect, read if request.read_seconds is None else request.read_seconds), request.params
@@ -189,6 +190,6 @@ class Connection:
 
 
 def _cause(error: Exception) -> str:
-    """The innermost reason, without the client's own wrapping."""
+    """Return the innermost cause, without the client's wrapping."""
     reason = getattr(error, "reason", None)
     return str(reason if isinstance(reason, Exception) else error).partition("\n")[0][:300]

@@ -1,7 +1,7 @@
-"""Whether the CRD in the cluster has every field that this operator works with.
+"""Checks that the CRD in the cluster has every field that this operator uses.
 
-A CRD of an older version drops the fields that it does not know without a word: what the user writes has no effect, and
-status is written again and again. OpenAPI is read instead of the CRD, since no right is needed for that.
+With an older CRD, the API server silently drops unknown fields: the user's settings have no effect, and status is
+written on every pass. The check reads OpenAPI instead of the CRD, because that needs no RBAC permission.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from agentscaler.kube.client.errors import KubeError
 _PATH: Final = f"/openapi/v3/apis/{crd.API_VERSION}"
 _KIND: Final = {"group": crd.GROUP, "version": crd.VERSION, "kind": crd.KIND}
 _PATIENCE_SECONDS: Final = 10
-"""OpenAPI follows a change of the CRD by a second or two."""
+"""OpenAPI lags a change of the CRD by a second or two."""
 
 logger = logging.getLogger(__name__)
 
 
 async def require(api: KubeApi) -> str:
-    """What is wrong with the CRD, and the mend; empty when it has all fields, or when nobody can tell.
+    """Return the CRD's problem and its remedy; empty if it has all fields or cannot be checked.
 
     Args:
         api: The API server.
@@ -41,7 +41,7 @@ async def require(api: KubeApi) -> str:
 
 
 async def _lacking(api: KubeApi) -> list[str]:
-    """Fields that the CRD lacks, the outermost only."""
+    """Return the outermost fields that the CRD lacks."""
     try:
         document = await api.get(_PATH)
     except KubeError as error:

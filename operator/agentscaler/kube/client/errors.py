@@ -1,17 +1,17 @@
-"""What can go wrong between us and the API server, and what it means to the user of an object (`Problem`).
+"""API server errors, and what they mean for the user of an object (`Problem`).
 
 Every failed request is a `KubeError`:
 
 - NotFound: 404
-- Conflict: 409, somebody else wrote it first, or the name exists already
+- Conflict: 409, another writer was first, or the name already exists
 - Gone: 410
 - Invalid: 422 and 400, the object breaks its schema or a rule
 - Unauthorized: 401, the credentials are not accepted
 - Forbidden: 403, RBAC lacks a rule; the message says which
-- Refused: 403 for another reason: a quota, an admission policy, a namespace that is ending
+- Refused: 403 for another reason: a quota, an admission policy, a terminating namespace
 - Throttled: 429
-- Unavailable: 5xx, time-out, no connection, an answer that is not JSON
-- NotLeader: not sent, since another operator may act now
+- Unavailable: 5xx, a timeout, no connection, a response that is not JSON
+- NotLeader: not sent, because another replica may be the leader now
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from agentscaler.kube.client.paths import Access
 
 
 class KubeError(Exception):
-    """A request that the API server did not fulfil.
+    """A failed request to the API server.
 
     Attributes:
-        status: HTTP status; 0 when there was no answer.
+        status: HTTP status; 0 if there was no response.
         reason: The server's machine-readable reason (`AlreadyExists`), or empty.
-        access: What was asked for.
+        access: The requested operation.
     """
 
     def __init__(self, message: str, *, access: Access, status: int = 0, reason: str = "") -> None:
@@ -41,7 +41,7 @@ class KubeError(Exception):
         self.reason = reason
 
 
-class NotFound(KubeError):  # noqa: N818 (the names of this tree are those of HTTP, as in httpx)
+class NotFound(KubeError):  # noqa: N818 (named after HTTP statuses, as in httpx)
     """There is no such object, or no such kind."""
 
 
@@ -50,19 +50,19 @@ class Conflict(KubeError):  # noqa: N818 (see NotFound)
 
     @property
     def exists(self) -> bool:
-        """Whether it is the name that is taken."""
+        """Whether the conflict is that the name already exists."""
         return self.reason == "AlreadyExists"
 
 
 class Gone(KubeError):  # noqa: N818 (see NotFound)
-    """The resourceVersion or the continue token has expired: read anew."""
+    """The resourceVersion or the continue token has expired, so the read must start again."""
 
 
 class Invalid(KubeError):  # noqa: N818 (see NotFound)
-    """The API server refuses the object.
+    """The API server rejected the object.
 
     Attributes:
-        causes: (field, message) of each fault that it names.
+        causes: (field, message) of each reported error.
     """
 
     def __init__(self, message: str, *, causes: tuple[tuple[str, str], ...] = (), **context: Any) -> None:
@@ -71,7 +71,7 @@ class Invalid(KubeError):  # noqa: N818 (see NotFound)
 
 
 class Unauthorized(KubeError):  # noqa: N818 (see NotFound)
-    """The API server does not know us: the token or certificate is wrong or has expired."""
+    """Authentication failed: the token or certificate is wrong or has expired."""
 
 
 class Forbidden(KubeError):  # noqa: N818 (see NotFound)
@@ -80,7 +80,7 @@ class Forbidden(KubeError):  # noqa: N818 (see NotFound)
     Attributes:
         verb: `list`, `patch`, ...
         resource: Plural with subresource and group: `deployments/scale.apps`.
-        namespace: Where; empty: the whole cluster.
+        namespace: The namespace; empty for the whole cluster.
     """
 
     def __init__(self, message: str, *, access: Access, **context: Any) -> None:
@@ -91,11 +91,11 @@ class Forbidden(KubeError):  # noqa: N818 (see NotFound)
 
 
 class Refused(KubeError):  # noqa: N818 (see NotFound)
-    """RBAC allows it, and something else does not; the message is that of the API server."""
+    """RBAC allows the request, but something else denies it. The message is the API server's."""
 
 
 class Throttled(KubeError):  # noqa: N818 (see NotFound)
-    """The API server asks for patience.
+    """The API server is rate limiting the operator.
 
     Attributes:
         retry_after_seconds: How long to wait; 1 when the server does not say.
@@ -107,7 +107,7 @@ class Throttled(KubeError):  # noqa: N818 (see NotFound)
 
 
 class Unavailable(KubeError):  # noqa: N818 (see NotFound)
-    """The API server is down, unreachable, too slow or answers garbage. Status is 0 when no answer came.
+    """The API server is down, unreachable or too slow, or its response is invalid.
 
     Attributes:
         retry_after_seconds: How long to wait; None when the server does not say.
@@ -119,26 +119,26 @@ class Unavailable(KubeError):  # noqa: N818 (see NotFound)
 
 
 class NotLeader(KubeError):  # noqa: N818 (see NotFound)
-    """Not sent: this process does not hold the Lease, or not for long enough."""
+    """The request was not sent, because this process does not hold the Lease for long enough."""
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Why something could not be written, for a condition. The message holds nothing that changes from tick to tick."""
+    """Why a read or write failed, for a condition. The message is stable across passes."""
 
     reason: Reason
     message: str
     stalled: bool = False
-    """Only a person can mend it."""
+    """The problem lasts until the user acts."""
 
 
 _PASSING = (Conflict, Gone, NotFound, NotLeader, Throttled, Unauthorized, Unavailable)
-"""What the same request may get past at another time."""
+"""Transient errors: the same request may succeed later."""
 _IMMUTABLE = "field is immutable when `immutable` is set"
 
 
 def problem_of(error: KubeError) -> Problem:
-    """What a failed request means to the user of the object."""
+    """Translate a failed request into a problem for the object's status."""
     if isinstance(error, Forbidden):
         return Problem(Reason.FORBIDDEN, sentence(str(error)), stalled=True)
     if isinstance(error, _PASSING):
@@ -161,7 +161,7 @@ def permission_denied(access: Access) -> str:
 
 
 def missing_rule(access: Access) -> str:
-    """The RBAC rule that a request lacks, as a person would write it into a Role."""
+    """Return the instruction for adding the RBAC rule that a request lacks."""
     role = f"a Role in namespace {access.namespace}" if access.namespace else "a ClusterRole"
     return (
         f"add this rule to {role} bound to the operator's ServiceAccount: "
@@ -170,13 +170,13 @@ def missing_rule(access: Access) -> str:
 
 
 def from_response(access: Access, status: int, body: bytes, headers: Mapping[str, str]) -> KubeError:
-    """The error that an HTTP answer of 400 and above stands for.
+    """Return the error for an HTTP response with a status of 400 or above.
 
     Args:
-        access: What was asked for.
+        access: The requested operation.
         status: HTTP status.
-        body: The answer, a `Status` object as a rule.
-        headers: Of the answer; `Retry-After` counts.
+        body: The response body, usually a `Status` object.
+        headers: The response headers, for `Retry-After`.
     """
     answer = _decode(body)
     text = str(answer.get("message") or body[:200].decode(errors="replace") or f"HTTP {status}")
@@ -188,7 +188,7 @@ def from_response(access: Access, status: int, body: bytes, headers: Mapping[str
         return Refused(message, **context)
     if status == 403:
         return Forbidden(permission_denied(access), **context)
-    # A server-side apply of an object that does not fit its schema is answered so; it is no outage.
+    # This is the response to a server-side apply that violates the schema. It is not an outage.
     malformed = status == 500 and "failed to create typed patch object" in text
     if status in {400, 422} or malformed:
         return Invalid(message, causes=_causes(details), **context)
@@ -202,7 +202,7 @@ def from_response(access: Access, status: int, body: bytes, headers: Mapping[str
 
 
 def _of_rbac(text: str) -> bool:
-    """Whether an authorizer says so, of which the API server makes `... User "x" cannot list resource "pods" ...`."""
+    """Return whether the denial comes from an authorizer: `... User "x" cannot list resource "pods" ...`."""
     return 'User "' in text and " cannot " in text
 
 

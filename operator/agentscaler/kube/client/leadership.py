@@ -1,4 +1,4 @@
-"""Whether this process may write, and for how long: the gate that every write to the API server passes."""
+"""Tracks whether this process may write, and for how long. Every write to the API server checks it."""
 
 from __future__ import annotations
 
@@ -11,30 +11,30 @@ from agentscaler.kube.client.errors import NotLeader
 from agentscaler.kube.client.paths import Access
 
 MARGIN_SECONDS: Final = 0.5
-"""Kept free at the end of a Lease, since clocks drift and a request takes its time on the wire."""
+"""Safety margin at the end of a Lease, for clock drift and network latency."""
 LEAST_SECONDS: Final = 1.0
-"""A write that would get less time than this is not begun."""
+"""A write is not started with less time than this."""
 LONGEST_SECONDS: Final = 10.0
 
 _CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def boot_seconds() -> float:
-    """Seconds since the machine started. The time that it was suspended counts: a Lease does not wait for it."""
+    """Return the seconds since boot, including time in suspend, during which a Lease also expires."""
     return time.clock_gettime(_CLOCK)
 
 
 class Leadership:
-    """The right to write, in terms: a write belongs to the term in which it was decided, and to no later one.
+    """Leadership in numbered terms. A write is valid only in the term in which it was decided.
 
-    Safe to read in several threads; changed in one.
+    Any thread may read it; only one may change it.
     """
 
     def __init__(self, clock: Callable[[], float] = boot_seconds) -> None:
-        """Stand by.
+        """Start as a standby.
 
         Args:
-            clock: Seconds that never go back.
+            clock: A monotonic clock, in seconds.
         """
         self._clock = clock
         self._term = 0
@@ -42,7 +42,7 @@ class Leadership:
 
     @classmethod
     def without_end(cls) -> Leadership:
-        """Of a process that acts alone."""
+        """Return the permanent leadership of a process that runs without leader election."""
         alone = cls()
         alone.begin(math.inf)
         return alone
@@ -54,35 +54,35 @@ class Leadership:
 
     @property
     def is_held(self) -> bool:
-        """Whether a term is under way."""
+        """Whether this process is the leader now."""
         return self._clock() < self._until
 
     def begin(self, until: float) -> None:
-        """A new term.
+        """Begin a new term.
 
         Args:
-            until: When it ends unless it is extended, by the clock.
+            until: The time on the clock at which it ends unless it is extended.
         """
         self._term += 1
         self._until = until
 
     def extend(self, until: float) -> None:
-        """The term goes on."""
+        """Extend the current term."""
         self._until = until
 
     def end(self) -> None:
-        """The term is over."""
+        """End the current term."""
         self._until = -math.inf
 
     def budget_seconds(self, term: int, access: Access) -> float:
-        """How long a write may take that is begun now.
+        """Return the time limit for a write that starts now.
 
         Args:
-            term: In which it was decided.
-            access: What it does, for the message.
+            term: The term in which the write was decided.
+            access: The operation, for the error message.
 
         Raises:
-            NotLeader: The term is over, or too little is left of it.
+            NotLeader: The term has ended, or too little of it is left.
         """
         left = self._until - self._clock() - MARGIN_SECONDS
         if term != self._term or left < LEAST_SECONDS:

@@ -1,7 +1,7 @@
-"""Leader election by a Lease, as client-go does it: at most one of several operators acts.
+"""Leader election with a Lease, as in client-go: at most one operator replica writes.
 
-A holder counts its Lease from before its own write was sent; a candidate counts from when it saw that write. Both use
-their own clock for it and nobody else's timestamps, so that skewed clocks do no harm.
+The holder counts its Lease from before it sent the renewal, and a candidate from when it saw that renewal. Both use
+only their own clock, so clock skew does no harm.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from agentscaler.kube.client.leadership import Leadership, boot_seconds
 from agentscaler.kube.client.paths import LEASES, Access
 
 LEASE_SECONDS: Final = 8.0
-"""For so long a holder that shows no sign of life is waited for."""
+"""How long candidates wait for a holder that has stopped renewing."""
 RENEW_DEADLINE_SECONDS: Final = 5.0
-"""After so long without a renewal the holder gives up by itself; what is left is for writes on their way."""
+"""The holder steps down after this long without a renewal. The rest of the Lease is for writes in flight."""
 RETRY_SECONDS: Final = 1.0
 _TIMEOUT_SECONDS: Final = (1.0, 1.5)  # (connect, read): two attempts fit into the renew deadline
 _OWN_NAMESPACE: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
@@ -41,17 +41,17 @@ Clock = Callable[[], float]
 
 
 class _Result(Enum):
-    """What came of one attempt to get or keep the Lease."""
+    """The result of one attempt to acquire or renew the Lease."""
 
     HELD = auto()
     TAKEN = auto()
-    """Somebody else holds it, or may still believe so."""
+    """Another replica holds the Lease, or may still assume that it does."""
     FAILED = auto()
-    """Nobody can tell."""
+    """The request failed, so the holder is unknown."""
 
 
 def own_namespace() -> str:
-    """Namespace of the pod that this process runs in; empty outside of a cluster."""
+    """Return the namespace of this process's pod; empty outside a cluster."""
     try:
         return _OWN_NAMESPACE.read_text(encoding="utf-8").strip()
     except OSError:
@@ -59,12 +59,12 @@ def own_namespace() -> str:
 
 
 def new_identity() -> str:
-    """A name that no other process has, and no restart of this one: the pod's name and something random."""
+    """Return an identity that is unique across processes and restarts: the pod name plus a random suffix."""
     return f"{socket.gethostname()}_{uuid.uuid4().hex[:12]}"
 
 
 class Election:
-    """Gets the Lease, leads while it is held, and stands by again when it is lost."""
+    """Acquires the Lease, leads while holding it, and returns to standby when it is lost."""
 
     def __init__(
         self,
@@ -77,16 +77,16 @@ class Election:
         denied: set[Access] | None = None,
         clock: Clock = boot_seconds,
     ) -> None:
-        """Connect when `run` begins.
+        """Create the election. It connects when `run` starts.
 
         Args:
             configuration: From `load_configuration`.
-            leadership: Opened and closed here; nobody else does.
-            namespace: Of the Lease.
-            name: Of the Lease.
-            requests: Counts what is sent, by (verb, resource).
-            denied: Takes what RBAC refuses.
-            clock: That of `leadership`.
+            leadership: Its terms are begun and ended only here.
+            namespace: Namespace of the Lease.
+            name: Name of the Lease.
+            requests: Counts the requests sent, by (verb, resource).
+            denied: Collects the operations that RBAC denies.
+            clock: The clock that `leadership` uses.
         """
         self.identity = new_identity()
         self._leadership = leadership
@@ -106,18 +106,18 @@ class Election:
         self._told = ""
 
     async def run(self, stop: asyncio.Event, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Stand by, lead, stand by, until `stop` is set; then released the leader Lease.
+        """Alternate between standby and leading until `stop` is set, then release the Lease.
 
         Args:
-            stop: Ends it; `lead` has to heed it too, and has the Lease until it has ended.
-            lead: What a leader does. It is cancelled when the Lease is lost, and called anew for each term.
+            stop: Ends the election. `lead` must watch it too, and keeps the Lease until it returns.
+            lead: The leader's work. It is cancelled when the Lease is lost, and called again for each term.
         """
         try:
             while not stop.is_set():
                 if await self._attempt() is _Result.HELD:
                     await self._term(lead)
                 else:
-                    await _wait(stop, RETRY_SECONDS * random.uniform(1.0, 1.2))  # noqa: S311 (spreads load, guards nothing)
+                    await _wait(stop, RETRY_SECONDS * random.uniform(1.0, 1.2))  # noqa: S311 (jitter, not security)
         finally:
             await self._release()
 
@@ -132,7 +132,7 @@ class Election:
         leading = asyncio.create_task(lead())
         try:
             lost = await self._keep(leading)
-            # From here on no write passes, whatever still runs.
+            # From here on all writes are refused, even from tasks that still run.
             self._leadership.end()
             if not lost:
                 await leading
@@ -141,13 +141,13 @@ class Election:
         finally:
             self._leadership.end()
             leading.cancel()
-            # What was begun in this term has ended before the next one: its own failure is not hidden.
+            # Wait for this term's work to end before the next term, and do not hide its exception.
             (ended,) = await asyncio.gather(leading, return_exceptions=True)
         if isinstance(ended, Exception):
             raise ended
 
     async def _keep(self, leading: asyncio.Task[None]) -> str:
-        """Renew until `leading` has ended; else the reason why the Lease is lost."""
+        """Renew the Lease until `leading` ends. Return why the Lease was lost, or "" if it was not."""
         while True:
             await asyncio.wait({leading}, timeout=RETRY_SECONDS)
             if leading.done():
@@ -165,7 +165,7 @@ class Election:
                 self._leadership.extend(self._renewed_at + LEASE_SECONDS)
 
     async def _attempt(self) -> _Result:
-        """Get or renew the Lease, if it is ours or free."""
+        """Acquire or renew the Lease if it is free or ours."""
         began = self._clock()
         lease, self._own = self._own, None
         try:
@@ -175,7 +175,7 @@ class Election:
                     return _Result.TAKEN
             self._own = await self._write(lease)
         except Conflict:
-            return _Result.FAILED  # somebody was faster: the next attempt sees who
+            return _Result.FAILED  # another replica wrote first; the next attempt shows which
         except KubeError as error:
             self._tell(str(error))
             return _Result.FAILED
@@ -184,7 +184,7 @@ class Election:
         return _Result.HELD
 
     def _is_free(self, lease: Body | None) -> bool:
-        """Whether it may be taken: released, ours, or without a sign of life for as long as it says."""
+        """Return whether the Lease is released, ours, or has not been renewed for its whole duration."""
         now = self._clock()
         if lease is not None:
             spec = lease.get("spec") or {}
@@ -193,8 +193,8 @@ class Election:
             if spec != self._seen:
                 self._seen, self._seen_at = spec, now
         elif not self._seen:
-            return True  # there never was one
-        # One that was deleted by hand does not stop its holder before its time is over.
+            return True  # no Lease has existed yet
+        # Deleting the Lease does not stop its holder before the duration has passed.
         return now - self._seen_at >= float(self._seen.get("leaseDurationSeconds") or LEASE_SECONDS)
 
     async def _read(self) -> Body | None:
@@ -204,7 +204,7 @@ class Election:
             return None
 
     async def _write(self, lease: Body | None, holder: str | None = None) -> Body:
-        """Write the Lease over the very version that was read."""
+        """Write the Lease, conditional on the resourceVersion that was read."""
         before = (lease or {}).get("spec") or {}
         holder = self.identity if holder is None else holder
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
@@ -222,7 +222,7 @@ class Election:
         return await self._send(Request("PUT", self._path, {}, {**lease, "spec": spec}, "application/json"))
 
     async def _release(self) -> None:
-        """Let a standby take it at once; when that fails it waits for the Lease to end."""
+        """Release the Lease so that a standby takes over at once. If this fails, the standby waits for expiry."""
         if self._own is None:
             return
         try:
@@ -243,7 +243,7 @@ class Election:
             raise
 
     def _tell(self, error: str) -> None:
-        """Log a failure once, until it changes or passes."""
+        """Log a failure once, until it changes or ends."""
         if error != self._told:
             self._told = error
             logger.warning("the Lease cannot be read or written; trying again", extra={"error": error})

@@ -1,4 +1,4 @@
-"""Resources of the API server and their URL paths, built and taken apart."""
+"""API resources, and building and parsing their URL paths."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ VERBS = {"GET": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DEL
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One kind of objects, as its URL names it."""
+    """A resource type, as it appears in URLs."""
 
     group: str
     """Empty for the core group."""
@@ -17,7 +17,7 @@ class Resource:
     plural: str
 
     def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:
-        """The path of a collection (no name), of an object, or of its subresource; no namespace: all of them."""
+        """Return the path of a collection, an object or a subresource. An empty namespace means all namespaces."""
         root = f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
         parts = [root]
         if namespace:
@@ -42,7 +42,7 @@ SCALED_OBJECTS = Resource("keda.sh", "v1alpha1", "scaledobjects")
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What a request asks for, in the words of RBAC."""
+    """An operation in RBAC terms."""
 
     verb: str
     group: str
@@ -64,7 +64,7 @@ class Access:
 
 
 def access(method: str, path: str) -> Access:
-    """Read an HTTP method and a resource path back into what RBAC checks.
+    """Parse an HTTP method and a resource path into the operation that RBAC checks.
 
     Args:
         method: HTTP method in upper case.

@@ -20,13 +20,13 @@ _REVIEWS: Final = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What may be done with one resource."""
+    """The verbs that the operator needs on one resource."""
 
     group: str
     resource: str
     verbs: tuple[str, ...]
     required: bool = True
-    """Without it nothing works; else only what `why` says is missing."""
+    """Whether the operator cannot work without it. Otherwise `why` states the consequence."""
     why: str = ""
 
 
@@ -51,15 +51,15 @@ name; `create` cannot be."""
 
 
 async def missing(api: KubeApi, namespaces: Collection[str] = (), lease: tuple[str, str] | None = None) -> list[str]:
-    """What RBAC lacks for the operator to work, a sentence each; what it could do without is logged.
+    """Return a message for each missing required permission, and log the missing optional ones.
 
     Args:
         api: The API server.
-        namespaces: Where the operator works; empty: everywhere.
-        lease: Namespace and name of the Lease of leader election; None: there is none.
+        namespaces: The watched namespaces; empty for all.
+        lease: Namespace and name of the leader election Lease; None if leader election is off.
 
     Raises:
-        KubeError: The API server does not answer.
+        KubeError: The API server is unavailable.
     """
     denied = await _denied(api, _wanted(namespaces, lease))
     for rule, access in denied:
@@ -71,14 +71,14 @@ async def missing(api: KubeApi, namespaces: Collection[str] = (), lease: tuple[s
 
 
 class Permissions:
-    """What we may do, compared with what we need: at the start, and again whenever a request was denied.
+    """Checks the operator's RBAC permissions at startup, and again whenever a request was denied.
 
     Attributes:
-        lacking: The required permissions that are missing, a line each; empty when there are none.
+        lacking: The missing required permissions, one per line; empty if there are none.
     """
 
     def __init__(self, api: KubeApi, namespaces: Collection[str] = (), lease: tuple[str, str] | None = None) -> None:
-        """Ask nothing yet.
+        """Create the checker.
 
         Args:
             api: The API server.
@@ -94,7 +94,7 @@ class Permissions:
         """Find out what is missing.
 
         Returns:
-            `lacking`. It stays as it was when nobody can tell.
+            `lacking`, which is unchanged if the check fails.
         """
         try:
             self.lacking = "\n".join(await missing(self._api, self._namespaces, self._lease))
@@ -103,7 +103,7 @@ class Permissions:
         return self.lacking
 
     async def run(self) -> None:
-        """Follow what happens to them while the operator runs; changes are logged."""
+        """Recheck the permissions while the operator runs, and log changes."""
         required = [(rule, access) for rule, access in _wanted(self._namespaces, self._lease) if rule.required]
         kinds = {access.kind for _, access in required}
         while True:
@@ -116,7 +116,7 @@ class Permissions:
             try:
                 self.lacking = "\n".join(_sentences(await _denied(self._api, required)))
             except KubeError:
-                continue  # nobody can tell now
+                continue  # keep the last result
             if self.lacking and self.lacking != before:
                 logger.error("permissions are missing", extra={"mend": self.lacking})
             elif before and not self.lacking:

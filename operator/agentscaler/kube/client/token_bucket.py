@@ -10,7 +10,7 @@ from collections.abc import Callable
 class TokenBucket:
     """At most `per_second` writes on average and `burst` at once, first come, first served.
 
-    A caller takes its token at once and then waits until that token exists, so that no queue has to be kept.
+    A caller reserves its token immediately and then waits until it is available, so no queue is needed.
     """
 
     def __init__(self, per_second: float, burst: int, clock: Callable[[], float] = time.monotonic) -> None:
@@ -28,7 +28,7 @@ class TokenBucket:
         return filled < 1 or self._clock() < self._paused_until
 
     def wait_seconds(self) -> float:
-        """Take one token and say how long to wait before it may be used."""
+        """Reserve one token and return how long to wait before using it."""
         now = self._clock()
         self._tokens = min(self._burst, self._tokens + (now - self._filled_at) * self._per_second)
         self._filled_at = now
@@ -36,7 +36,7 @@ class TokenBucket:
         return max(0.0, -self._tokens / self._per_second, self._paused_until - now)
 
     def pause(self, seconds: float) -> None:
-        """Let nobody start before `seconds` have passed: the server asked for patience."""
+        """Delay all writes by `seconds`, as the server requested."""
         self._paused_until = max(self._paused_until, self._clock() + seconds)
 
     async def take(self) -> None:

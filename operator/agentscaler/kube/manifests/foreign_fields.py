@@ -1,7 +1,7 @@
-"""What others have added to a pod template, by the API server's own account of who wrote which field. Pure.
+"""Preserves the fields that others added to a pod template, as recorded in `managedFields`. Pure.
 
-That account (`managedFields`) is a tree: `f:name` is a field, `k:{...}` the item of a list with this key, and an empty
-branch is written as a whole. What nobody wrote was filled in by the API server, and is filled in anew.
+`managedFields` is a tree: `f:name` is a field, `k:{...}` is the list item with that key, and an empty branch is owned
+as a whole. A field without a manager is a default, which the API server fills in again.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from agentscaler.kube.manifests.owned_objects import NAME_LABEL
 Body = dict[str, Any]
 
 _KEY_DEFAULTS: Final = {"protocol": "TCP"}
-"""Of the fields that are keys of lists in a pod template, the only one that may be left out."""
+"""The only list key in a pod template that has a default."""
 
 
 def with_others(template: Body, live: Mapping[str, Any], ours: Collection[str]) -> Body:
-    """The template with what others have added to the live one; what it says itself goes before theirs.
+    """Return the template plus the fields that others added to the live one. The template's own values win.
 
     Args:
-        template: As it is to be.
+        template: The desired pod template.
         live: The Deployment.
         ours: Names of our field managers.
     """
     merged = deepcopy(template)
     for entry in live["metadata"].get("managedFields") or ():
         fields = _at(entry.get("fieldsV1") or {}, "f:spec", "f:template")
-        # Who wrote our label has brought a copy of the whole, out of a backup for one, and has added nothing.
+        # A manager that wrote our label copied the whole template, for example from a backup, and added nothing.
         copied = f"f:{NAME_LABEL}" in _at(fields, "f:metadata", "f:labels")
         if entry.get("manager") not in ours and not copied:
             _add(merged, live["spec"]["template"], fields)
@@ -62,7 +62,7 @@ def _add(wanted: Body, live: Mapping[str, Any], fields: Mapping[str, Any]) -> No
 
 
 def _items(wanted: Iterable[Any], live: Iterable[Body], fields: Mapping[str, Any]) -> list[Any]:
-    """A list with the items that others have added, each where it stands among those that both lists have."""
+    """Return the list with the items that others added, each in its position relative to the shared items."""
     merged = list(wanted)
     keys = [(json.loads(key[2:]), inner) for key, inner in fields.items() if key.startswith("k:")]
     if not keys:

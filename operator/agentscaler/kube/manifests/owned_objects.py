@@ -1,7 +1,7 @@
-"""The objects that we make, as plain dicts: the Deployment of a template, and the ConfigMap with the settings.
+"""The objects that the operator creates, as plain dicts: the Deployment and the settings ConfigMap.
 
-Pure. What is hashed is the user's part alone (template, container, restarts): a new operator version that injects
-something else reaches a workload only together with its next change by the user, and so rolls nothing by itself.
+Pure. The template hash covers only the user's input (template, container, gate, restarts). If a new operator version
+injects something different, a workload gets it with the user's next change, so an upgrade causes no rollout.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 MANAGER: Final = "agentscaler"
 """Field manager of templates and settings."""
 SCALE_MANAGER: Final = "agentscaler-scale"
-"""Field manager of replicas, by which a size that somebody else writes is told from ours."""
+"""Field manager of replicas, which distinguishes the operator's writes from foreign ones."""
 STATUS_MANAGER: Final = "agentscaler-status"
 OUR_MANAGERS: Final = frozenset({MANAGER, SCALE_MANAGER, STATUS_MANAGER})
 
@@ -42,13 +42,13 @@ Body = dict[str, Any]
 
 
 def fingerprint(value: object) -> str:
-    """16 hex digits that stand for a JSON value, whatever the order of its keys."""
+    """Return a hash of a JSON value as 16 hex digits, independent of key order."""
     canonical = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return hashlib.sha256(canonical.encode()).hexdigest()[:16]
 
 
 def template_hash(record: AgentDeploymentRecord, restart_generation: int | None) -> str:
-    """Stands for everything of a Deployment that is the user's, replicas excepted.
+    """Return a hash of everything in the Deployment that the user controls, except replicas.
 
     Args:
         record: An AgentDeployment with a template.
@@ -62,12 +62,12 @@ def template_hash(record: AgentDeploymentRecord, restart_generation: int | None)
 
 
 def settings_name(record: AgentDeploymentRecord) -> str:
-    """Name of the ConfigMap with the settings."""
+    """Return the name of the settings ConfigMap."""
     return f"{record.name}-settings"
 
 
 def owner_of(record: AgentDeploymentRecord) -> Body:
-    """The reference that makes the AgentDeployment the controller of what it owns."""
+    """Return the ownerReference that makes the AgentDeployment the controller."""
     return {
         "apiVersion": "agentscaler.dev/v1alpha1",
         "kind": "AgentDeployment",
@@ -78,7 +78,7 @@ def owner_of(record: AgentDeploymentRecord) -> Body:
 
 
 def adopted_owner(name: str, uid: str) -> Body:
-    """The reference that ties the settings of an adopted Deployment to it: they live as long as it does."""
+    """Return the ownerReference that makes the settings live as long as the adopted Deployment."""
     return {"apiVersion": "apps/v1", "kind": "Deployment", "name": name, "uid": uid}
 
 
@@ -90,14 +90,14 @@ def deployment(
     restarted_at: int | None = None,
     gate_image: str = "",
 ) -> Body:
-    """The Deployment of a template.
+    """Build the Deployment for `spec.template`.
 
     Args:
         record: An AgentDeployment with a template.
-        replicas: Its first size; None for every later apply, which leaves the size to `/scale`.
+        replicas: The initial replica count; None for updates, which leave the count to `/scale`.
         restart_generation: Settings generation that pods are (re)started for, with Restart delivery.
         restarted_at: Unix seconds of the last such restart.
-        gate_image: Of the gate, where the user wants one and names none.
+        gate_image: The gate image to use unless the spec names one.
 
     Raises:
         GateError: The pod cannot have the gate that is asked for.
@@ -126,7 +126,7 @@ def deployment(
 
 
 def config_map(record: AgentDeploymentRecord, owner: Body, data: Mapping[str, str]) -> Body:
-    """The ConfigMap with the settings.
+    """Build the settings ConfigMap.
 
     Args:
         record: The AgentDeployment.
@@ -147,7 +147,7 @@ def config_map(record: AgentDeploymentRecord, owner: Body, data: Mapping[str, st
 
 
 def mount_advice(record: AgentDeploymentRecord, container: str) -> str:
-    """What the owner of an adopted Deployment has to add to its template, as YAML in one line."""
+    """Return the instruction for mounting the settings in an adopted Deployment, with one-line YAML."""
     return (
         f"Add to the pod template's spec: volumes: [{{name: {SETTINGS_VOLUME}, "
         f"configMap: {{name: {settings_name(record)}, optional: true}}}}] and to container {container}: "
@@ -156,7 +156,7 @@ def mount_advice(record: AgentDeploymentRecord, container: str) -> str:
 
 
 def gate_advice(record: AgentDeploymentRecord) -> str:
-    """What the owner of an adopted Deployment has to do for its gate."""
+    """Return the instruction for adding the gate to an adopted Deployment."""
     which = f"deployment/{record.target_name} --namespace {record.namespace}"
     return (
         f"Deployment {record.target_name} has no gate, and the operator never edits adopted templates. Run "
@@ -165,7 +165,7 @@ def gate_advice(record: AgentDeploymentRecord) -> str:
 
 
 def _template(record: AgentDeploymentRecord, restart_generation: int | None, gate_image: str) -> Body:
-    """The user's template with our label, the settings volume and its mount, and the gate."""
+    """Return the user's template with the operator's label, the settings volume and mount, and the gate."""
     template: Body = deepcopy(dict(record.spec_raw["template"]))
     metadata = template.setdefault("metadata", {})
     metadata["labels"] = {**(metadata.get("labels") or {}), NAME_LABEL: record.name}
@@ -182,13 +182,13 @@ def _template(record: AgentDeploymentRecord, restart_generation: int | None, gat
 
 
 def equip(pod: Body, agent: Body, record: AgentDeploymentRecord, gate_image: str) -> None:
-    """Give a pod the settings and, where the user wants one, the gate, in place.
+    """Add the settings volume and, if the spec has one, the gate to a pod spec, in place.
 
     Args:
         pod: `spec` of the pod template.
         agent: The agent's container in it.
         record: The AgentDeployment.
-        gate_image: Of the gate, where the user names none.
+        gate_image: The gate image to use unless the spec names one.
 
     Raises:
         GateError: The pod cannot have the gate.

@@ -1,4 +1,4 @@
-"""The settings files that users start from: read one by one at a slow pace, and at once where one is not known yet."""
+"""Reads the users' base settings files: new ones immediately, known ones periodically."""
 
 from __future__ import annotations
 
@@ -18,34 +18,34 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 PACE_SECONDS: Final = 15.0
 MOST_AT_ONCE: Final = 20
-"""Known ones that one tick reads again: of very many each comes round more slowly."""
+"""The most known files to read again in one pass. With very many, each is refreshed less often."""
 
 Key = tuple[str, str]
 """Namespace and name."""
 
 
 class BaseFiles:
-    """ConfigMaps of users.
+    """The users' base ConfigMaps.
 
-    They carry no label of ours, and a LIST of all would bring every dashboard and rule file of the cluster: each is
-    asked for by its name.
+    Each is read by name, because they have no label of ours and a full LIST would return every dashboard and rule file
+    in the cluster.
     """
 
     def __init__(self, api: KubeApi) -> None:
-        """Read nothing yet.
+        """Create the reader.
 
         Args:
             api: The API server.
         """
         self._api = api
         self._known: dict[Key, Mapping[str, Any] | None] = {}
-        """Contents; None: there is no such ConfigMap."""
+        """The data of each ConfigMap; None if it does not exist."""
         self._read_at: dict[Key, float] = {}
         self._failures: dict[Key, KubeError] = {}
-        """Why the last look failed."""
+        """Why the last read failed."""
 
     async def refresh(self, records: Iterable[AgentDeploymentRecord], clock: float) -> None:
-        """Read what is due. A failed read keeps what was known.
+        """Read the ConfigMaps that are due. A failed read keeps the last content.
 
         Args:
             records: All objects.
@@ -61,10 +61,10 @@ class BaseFiles:
 
     async def _read(self, key: Key, clock: float) -> None:
         def keep(body: dict[str, Any]) -> Mapping[str, Any]:
-            binary = dict.fromkeys(body.get("binaryData") or (), b"")  # that it is there is all there is to say
+            binary = dict.fromkeys(body.get("binaryData") or (), b"")  # only the keys matter
             return binary | (body.get("data") or {})
 
-        # A base that came with its object may not be in the server's cache yet, and would cost a second generation.
+        # A base applied with its object may not be in the server's cache yet, which would cost a second generation.
         version = "0" if key in self._known else ""
         namespace, name = key
         try:
@@ -78,7 +78,7 @@ class BaseFiles:
         self._known[key], self._read_at[key] = next(iter(found), None), clock
 
     def of(self, record: AgentDeploymentRecord) -> BaseFacts | None:
-        """The file that an object starts from; None where it names none."""
+        """Return an object's base file, or None if its spec names none."""
         key = _key(record)
         if key is None or record.spec is None:
             return None

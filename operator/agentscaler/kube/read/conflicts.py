@@ -1,4 +1,4 @@
-"""Who else drives the replicas of a target: other autoscalers, other writers, other AgentDeployments."""
+"""Detects who else sets a target's replicas: other autoscalers, other writers or other AgentDeployments."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from agentscaler.kube.read.live_state import ConflictFacts, DeploymentFacts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 FOREIGN_WINDOW_SECONDS = 600.0
-"""A quarrel is over when nobody else has written for so long."""
+"""A write conflict ends after this long without a foreign write."""
 TRUCE_SECONDS = 15.0
-"""After the second foreign write of a quarrel no pod is ordered for so long; after each further one twice as long."""
+"""Scale-out backoff after the second foreign write. It doubles with each further one."""
 MOST_WRITES = 7
-"""Of a quarrel, that count: the longest truce is eight minutes."""
+"""The most foreign writes that count, which caps the backoff at eight minutes."""
 AUTOSCALERS_EVERY_SECONDS = 30.0
 _ABSENT_FOR_SECONDS = 300.0
 _KEDA = "autoscaling.keda.sh"
@@ -37,12 +37,12 @@ class ScaleTarget:
 
 
 class Autoscalers:
-    """HPAs and ScaledObjects of the cluster, read at a slow pace, one kind at a time."""
+    """The cluster's HPAs and ScaledObjects, listed infrequently and one kind at a time."""
 
     def __init__(self, api: KubeApi, namespaces: Collection[str] = ()) -> None:
         self._api = api
         self._namespaces = tuple(namespaces) or ("",)
-        # ScaledObjects come last and win: KEDA makes an HPA for each, and the person knows the ScaledObject.
+        # ScaledObjects take precedence: KEDA creates an HPA for each, but the user knows the ScaledObject.
         self._kinds = {"HorizontalPodAutoscaler": HORIZONTAL_POD_AUTOSCALERS, "ScaledObject": SCALED_OBJECTS}
         self._due_at = dict.fromkeys(self._kinds, 0.0)
         self._found: dict[str, dict[ScaleTarget, str]] = {kind: {} for kind in self._kinds}
@@ -51,19 +51,19 @@ class Autoscalers:
 
     @property
     def unread(self) -> str:
-        """Why it is not known yet who else scales what; empty once it is.
+        """Why other autoscalers are not known yet; empty once they are.
 
-        It takes both kinds: an HPA of KEDA's does not tell whether KEDA drives a target that it has scaled to zero.
+        Both kinds are needed: KEDA's HPA does not show whether KEDA controls a target that it scaled to zero.
         """
         return next(iter(self._unread.values()), "")
 
     @property
     def blind(self) -> str:
-        """Why some of them cannot be seen (RBAC); empty when all can."""
+        """The RBAC errors that hide some autoscalers; empty if there are none."""
         return " ".join(map(sentence, self._blind.values()))
 
     async def refresh(self, now: float) -> None:
-        """Read the kind that is due, if one is, and all until each was read once; on failure what was known stays.
+        """List the most overdue kind, or all due kinds until each was read once. A failure keeps the last result.
 
         Args:
             now: Monotonic seconds.
@@ -90,13 +90,13 @@ class Autoscalers:
         self._unread.pop(kind, None)
 
     def of(self, target: ScaleTarget) -> str:
-        """`ScaledObject agents/x`, or empty when no autoscaler names the target."""
+        """Return the autoscaler that scales the target, such as `ScaledObject agents/x`; empty if there is none."""
         return next((found[target] for found in reversed(self._found.values()) if target in found), "")
 
     async def _read(self, kind: str, resource: Resource) -> dict[ScaleTarget, str]:
         found: dict[ScaleTarget, str] = {}
         for namespace in self._namespaces:
-            # Up to date, since that comes by pages: a large cluster has many of them.
+            # Only an uncached LIST is paginated, and a large cluster has many of these objects.
             listing = await self._api.list(resource.path(namespace), resource_version="", keep=scale_target)
             for target, name in listing:
                 found[target] = f"{kind} {target.namespace}/{name}"
@@ -105,43 +105,43 @@ class Autoscalers:
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    """What stood at the last look."""
+    """A Deployment's state at the last read."""
 
     deployment: str
     generation: int
     replicas: int
     writers: tuple[str, ...] = ()
-    """Who made the latest foreign writes of a quarrel."""
+    """The managers of the latest foreign writes."""
     written_at: float = 0.0
     """When the last of them was seen."""
 
 
 class ForeignWriters:
-    """Who wrote the replicas of which Deployment lately.
+    """Tracks recent foreign writes to the replicas of each Deployment.
 
-    A field belongs to whoever wrote its live value. A size that is neither the one seen before nor the one that we
-    ordered, and belongs to somebody else, is a foreign write; its time is when it was seen, since the API server keeps
-    none for writes through `/scale`. What stood when a Deployment was first seen counts for nothing, nor does a stop at
-    zero or its end: nobody fights those, also not in the middle of a quarrel.
+    A field's manager is whoever wrote its live value. A write is foreign if the count differs from both the previous
+    one and the one that the operator wrote, and another manager owns it. It is dated when it is seen, because the API
+    server records no time for writes through `/scale`. The count found at the first read is ignored. So is scaling to
+    or from zero, which the operator never contests, even during a conflict.
     """
 
     def __init__(self) -> None:
         self._seen: dict[str, _Seen] = {}
 
     def scaled(self, uid: str, replicas: int) -> None:
-        """We have written a size ourselves: one that differs at the next look is somebody else's."""
+        """Record the operator's own replica write, so that a different count at the next read counts as foreign."""
         if uid in self._seen:
             self._seen[uid] = replace(self._seen[uid], replicas=replicas)
 
     def conflict(self, uid: str, facts: DeploymentFacts, now: float) -> ConflictFacts | None:
-        """Take in what is live; two foreign writes with less than the window between them are a conflict, one is not.
+        """Record the live state, and return a conflict after two foreign writes within the window.
 
-        A conflict takes nothing away, and what demand needs is ordered again, later after each further write: a deploy
-        that is repeated costs seconds, and a controller that always writes its own size is not fought all the time.
+        During a conflict the operator does not scale in, and scales out after a backoff that grows with each foreign
+        write. A repeated deploy thus costs seconds, and a controller that always resets the count is rarely contested.
 
         Args:
-            uid: Of the AgentDeployment.
-            facts: Its Deployment as it is.
+            uid: Uid of the AgentDeployment.
+            facts: Its live Deployment.
             now: Unix seconds.
         """
         known = self._seen.get(uid)
@@ -171,13 +171,13 @@ class ForeignWriters:
         )
 
     def forget_all_but(self, uids: Collection[str]) -> None:
-        """Drop the memory of all AgentDeployments but these."""
+        """Forget all AgentDeployments except these."""
         for uid in self._seen.keys() - set(uids):
             del self._seen[uid]
 
 
 def shared(records: Iterable[AgentDeploymentRecord]) -> dict[str, ConflictFacts]:
-    """The AgentDeployments that yield, by uid: on one target the oldest stays."""
+    """Return conflicts, by uid, for AgentDeployments that share their target with an older one."""
     groups: dict[tuple[str, str], list[AgentDeploymentRecord]] = {}
     for record in records:
         if record.spec is not None and not record.deleting:
@@ -195,7 +195,7 @@ def shared(records: Iterable[AgentDeploymentRecord]) -> dict[str, ConflictFacts]
 
 
 def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Autoscalers) -> ConflictFacts | None:
-    """Another autoscaler on the target, or on the AgentDeployment itself while that decides on its own."""
+    """Return a conflict if another autoscaler scales the Deployment, or this AgentDeployment in Auto mode."""
     deployment = ScaleTarget(record.namespace, "apps", "Deployment", record.target_name)
     if named := autoscalers.of(deployment):
         return ConflictFacts(
@@ -215,7 +215,7 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Autoscalers)
 
 
 def told_conflict(record: AgentDeploymentRecord) -> ConflictFacts | None:
-    """The other autoscaler that status names, for as long as nobody can look."""
+    """Return the autoscaler conflict stored in status, for use until autoscalers can be listed."""
     conflict = told(record.status.get("conditions") or (), ConditionType.CONFLICT, Reason.NO_CONFLICT)
     if conflict is None or not conflict.status or conflict.reason is not Reason.FOREIGN_AUTOSCALER:
         return None
@@ -223,7 +223,7 @@ def told_conflict(record: AgentDeploymentRecord) -> ConflictFacts | None:
 
 
 def replicas_are_auto(record: AgentDeploymentRecord) -> bool:
-    """Whether the operator decides on the replicas; without a word it does."""
+    """Return whether replicas are in Auto mode, which is the default."""
     tuning = record.spec.tuning if record.spec is not None else None
     replicas = tuning.replicas if tuning is not None else None
     mode = replicas.mode if replicas is not None else None
@@ -231,7 +231,7 @@ def replicas_are_auto(record: AgentDeploymentRecord) -> bool:
 
 
 def scale_target(body: Mapping[str, Any]) -> tuple[ScaleTarget, str] | None:
-    """What an autoscaler drives, and its name; None for one that drives nothing now."""
+    """Return an autoscaler's target and name, or None if it is inactive."""
     metadata = body["metadata"]
     if _is_paused(body) or _is_disabled(body):
         return None
@@ -244,18 +244,18 @@ def scale_target(body: Mapping[str, Any]) -> tuple[ScaleTarget, str] | None:
 
 
 def _is_paused(scaled_object: Mapping[str, Any]) -> bool:
-    """Whether KEDA has stopped scaling for a ScaledObject; with `paused-replicas` it first brings the target there."""
+    """Return whether KEDA has paused a ScaledObject. With `paused-replicas`, KEDA first scales to that count."""
     annotations = scaled_object["metadata"].get("annotations") or {}
     size = annotations.get(f"{_KEDA}/paused-replicas")
     if size is not None:
-        # Who pauses at zero has stopped the service, and nobody else is to start it.
+        # Pausing at zero stops the service on purpose, so the operator must not start it.
         return size != "0" and (scaled_object.get("status") or {}).get("pausedReplicaCount") is not None
-    # What is no boolean of Go counts as true there.
+    # KEDA treats a value that Go cannot parse as a boolean as true.
     return annotations.get(f"{_KEDA}/paused", "false") not in {"0", "f", "F", "false", "FALSE", "False"}
 
 
 def _is_disabled(hpa: Mapping[str, Any]) -> bool:
-    """Whether an HPA moves nothing: both directions are disabled, or KEDA has left it and nobody answers for it."""
+    """Return whether an HPA is inactive: both directions are disabled, or KEDA no longer serves its metrics."""
     behavior = (hpa.get("spec") or {}).get("behavior") or {}
     if all((behavior.get(way) or {}).get("selectPolicy") == "Disabled" for way in ("scaleUp", "scaleDown")):
         return True

@@ -1,4 +1,4 @@
-"""What is live in the cluster for one object: plain values, read by `Targets`, used by the loop and the actuator."""
+"""The live cluster state of one object, as plain values. `Targets` reads it for the loop and the actuator."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from agentscaler.core.target import Pod, Target
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
 
 DEFAULT_GRACE_SECONDS = 30.0
-"""What Kubernetes fills in."""
+"""The Kubernetes default."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Limits of one container. None: it has none."""
+    """The limits of one container; None for no limit."""
 
     memory_bytes: int | None = None
     cpu_cores: float | None = None
@@ -24,7 +24,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class DeploymentFacts:
-    """The target Deployment, as last read. Counts are those of its status unless they say `replicas`."""
+    """The target Deployment as last read. All counts except `replicas` come from its status."""
 
     uid: str
     namespace: str
@@ -44,7 +44,7 @@ class DeploymentFacts:
     controller: str
     """Uid of the AgentDeployment that controls it; empty without one."""
     owned: bool
-    """It carries our label and the AgentDeployment asked about is its controller."""
+    """It has the operator's label, and this AgentDeployment is its controller."""
     applied_hash: str
     """Annotation `agentscaler.dev/template-hash`; empty without one."""
     template_fingerprint: str
@@ -56,30 +56,30 @@ class DeploymentFacts:
     selector: str
     """Label selector as text, ready for a LIST and for `status.selector`."""
     instance: str
-    """What the selector demands of the label `agentscaler.dev/name`; empty when it does not."""
+    """The value that the selector requires of the label `agentscaler.dev/name`; empty if none."""
     containers: tuple[str, ...]
     container_limits: Mapping[str, Limits]
-    """As the template has them; what its pods really have may differ."""
+    """Limits in the pod template. The actual limits of pods may differ."""
     mounts: frozenset[tuple[str, str]]
     """(container, ConfigMap that it mounts)."""
     scale_writers: tuple[str, ...]
-    """Field managers that own `spec.replicas`: who wrote its live value."""
+    """Field managers that own `spec.replicas`, which are those that wrote its live value."""
     failure: str = ""
-    """Why the Deployment cannot make pods (quota, admission), or `ProgressDeadlineExceeded`; else empty."""
+    """Why the Deployment cannot create pods (quota, admission), or `ProgressDeadlineExceeded`; else empty."""
     gate_image: str = ""
-    """Of the gate beside the agent; empty without one."""
+    """Image of the gate sidecar; empty without one."""
     grace_seconds: float = DEFAULT_GRACE_SECONDS
     """`terminationGracePeriodSeconds` of the pod template."""
     max_surge: str = "25%"
-    """Pods that a rollout may have beyond `replicas`, as a number or a share of them."""
+    """Extra pods that a rollout may create, as a number or a percentage of `replicas`."""
     template_annotations: Mapping[str, str] = field(default_factory=dict)
     paused: bool = False
-    """`spec.paused`: pods stay on the template that they have, and the Deployment scales as ever."""
+    """`spec.paused`: pods keep their current template, and the Deployment still scales."""
     images: Mapping[str, str] = field(default_factory=dict)
     """Image of each container in the pod template, by container name."""
 
     def agent(self, settings: str) -> str:
-        """The agent's container of an adopted Deployment, where the user does not name it.
+        """Return the agent container of an adopted Deployment, for a spec that does not name it.
 
         Args:
             settings: Name of the ConfigMap with the settings.
@@ -89,17 +89,17 @@ class DeploymentFacts:
 
     @property
     def sized_by_us(self) -> bool:
-        """Whether the operator alone wrote the live size; not where nobody is told to have done so."""
+        """Whether the operator alone wrote the live replica count; False if no writer is recorded."""
         return bool(self.scale_writers) and OUR_MANAGERS.issuperset(self.scale_writers)
 
     @property
     def rolling_out(self) -> bool:
-        """Whether pods of an older ReplicaSet are replaced, or the controller has not seen the latest template."""
+        """Whether older ReplicaSets still have pods, or the controller has not seen the latest spec."""
         return not self.paused and (self.observed_generation < self.generation or self.updated < self.status_replicas)
 
     @property
     def changing(self) -> bool:
-        """Whether pods are on their way in or out."""
+        """Whether pods are starting, unready or being replaced or removed."""
         return self.rolling_out or not self.replicas == self.status_replicas == self.ready
 
 
@@ -110,9 +110,9 @@ class ConfigMapFacts:
     uid: str
     resource_version: str
     ours: bool
-    """It carries our labels for this object; else it is somebody else's and is never touched."""
+    """It has the operator's label. Otherwise it is foreign and is never modified."""
     tuning: str | None
-    """`tuning.json` as it stands, to the byte."""
+    """The exact content of `tuning.json`."""
     generation: int | None
     """The generation that `tuning.json` states; None when it is missing or broken."""
     data: Mapping[str, str] = field(default_factory=dict)
@@ -123,26 +123,26 @@ class ConfigMapFacts:
 
 @dataclass(frozen=True, slots=True)
 class BaseFacts:
-    """The user's own settings file, which the framework's is made from."""
+    """The user's settings file, on which the generated framework file is based."""
 
     name: str
-    """Of its ConfigMap."""
+    """Name of its ConfigMap."""
     key: str
     text: str | None
-    """None: it is not there."""
+    """None if the file is missing."""
     missing: str = ""
-    """Why it is not there, and the mend."""
+    """Why the file is missing, and what to do."""
     unread: bool = False
-    """Nobody can tell now whether it is there."""
+    """The read failed, so it is unknown whether the file exists."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """Why a pod does not come, as the scheduler or the kubelet says it."""
+    """Why a pod is not starting, as reported by the scheduler or the kubelet."""
 
     reason: str
     detail: str
-    """It changes from look to look: it counts nodes and seconds."""
+    """Changes between reads, because it contains node counts and durations."""
     container: str = ""
 
     @property
@@ -151,7 +151,7 @@ class Stuck:
         return f"{self.reason} of container {self.container}" if self.container else self.reason
 
     def __str__(self) -> str:
-        """The kind, and the detail behind it."""
+        """Return the kind, followed by the detail."""
         return f"{self.kind}: {self.detail}" if self.detail else self.kind
 
 
@@ -177,16 +177,16 @@ class PodFacts:
     template_hash: str = ""
     """Label `pod-template-hash`."""
     killed_at: Mapping[str, float] = field(default_factory=dict)
-    """When a container was killed for memory, by its name, where that was its last end."""
+    """When each container was OOMKilled, by name, if that was its last termination."""
     limits: Mapping[str, Limits] = field(default_factory=dict)
-    """In force, by container."""
+    """The applied limits, by container."""
     was_ready: bool = False
-    """It is not ready now and has been."""
+    """The pod was ready and no longer is."""
 
     def pod(self, container: str) -> Pod:
-        """As the core needs it. What happens to other containers than the agent's says nothing of its workers."""
+        """Convert to the core's view. Only the agent container's OOM kills say anything about workers."""
         ready_at = self.ready_at if self.ready else None
-        # Any restart makes a pod Ready anew; that a pod has begun is told by the agent's alone.
+        # Any restart resets the Ready time, but only the agent's shows that an unready pod had started.
         restarted = container in self.restarts if ready_at is None else bool(self.restarts)
         killed_at = self.killed_at.get(container)
         problem, kind = (str(self.stuck), self.stuck.kind) if self.stuck else ("", "")
@@ -195,38 +195,38 @@ class PodFacts:
 
 @dataclass(frozen=True, slots=True)
 class ConflictFacts:
-    """Somebody else drives the target."""
+    """Another controller scales the target."""
 
     reason: Reason
     message: str
     may_grow: bool = False
-    """Whether more pods may be ordered all the same, now."""
+    """Whether scale-out is allowed now despite the conflict."""
 
 
 @dataclass(frozen=True, slots=True)
 class LiveState:
-    """All of it for one object. `known` False: nothing was read, `problems` says why, and nothing may be concluded."""
+    """The live state of one object. If `known` is False, nothing was read, and `problems` says why."""
 
     deployment: DeploymentFacts | None = None
     configmap: ConfigMapFacts | None = None
     base: BaseFacts | None = None
-    """None: the object names none."""
+    """None if the spec names no base file."""
     pods: tuple[PodFacts, ...] = ()
     pods_known: bool = False
-    """Whether `pods` was read in this tick."""
+    """Whether `pods` was read in this pass."""
     conflict: ConflictFacts | None = None
     problems: tuple[Condition, ...] = ()
     container: str = ""
-    """The container whose limits and settings volume count."""
+    """Name of the agent container."""
     settings_mounted: bool = False
     """Whether that container mounts the ConfigMap with the settings."""
     adopted: bool = False
-    """The Deployment is somebody else's by the user's will."""
+    """The Deployment belongs to the user, who named it in `scaleTargetRef`."""
     known: bool = True
     limits: Mapping[str, Limits] = field(default_factory=dict)
-    """As current pods have them, by container; empty: no pod has told them yet, and the template's count."""
+    """Actual limits of the current pods, by container. While this is empty, the template's limits apply."""
     unread: str = ""
-    """Why these are facts of before, on which nothing is saved; empty when they are those of now."""
+    """Why this is only the last known state, which never allows a reduction; empty if it is current."""
 
     @property
     def ready_replicas(self) -> int:
@@ -240,10 +240,10 @@ class LiveState:
         return min(self.deployment.ready, self.deployment.updated)
 
     def target(self, *, restart_delivery: bool) -> Target:
-        """The target as the core needs it; one of no replicas while there is no Deployment.
+        """Convert to the core's view. Without a Deployment the target has zero replicas.
 
         Args:
-            restart_delivery: Settings reach the pods by a restart only.
+            restart_delivery: Settings reach the pods only through a restart.
         """
         deployment = self.deployment
         if deployment is None:

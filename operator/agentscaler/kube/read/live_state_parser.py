@@ -1,4 +1,4 @@
-"""From objects as the API server shows them to the values of `live_state`. Pure."""
+"""Parses API objects into the values of `live_state`. Pure."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _LONGEST_PROBLEM = 200
 
 
 def deployment_facts(body: Body) -> DeploymentFacts:
-    """Facts of a Deployment. `owned` says only that some AgentDeployment of our label controls it."""
+    """Parse a Deployment. `owned` here means only that it has our label and some AgentDeployment controls it."""
     metadata, spec, status = body["metadata"], body.get("spec") or {}, body.get("status") or {}
     annotations = metadata.get("annotations") or {}
     template = spec.get("template") or {}
@@ -95,7 +95,7 @@ def deployment_facts(body: Body) -> DeploymentFacts:
 
 
 def config_map_facts(body: Body) -> ConfigMapFacts:
-    """Facts of a ConfigMap with settings."""
+    """Parse a settings ConfigMap."""
     metadata, data = body["metadata"], body.get("data") or {}
     tuning = data.get(SETTINGS_FILE)
     owners = metadata.get("ownerReferences") or ()
@@ -112,12 +112,12 @@ def config_map_facts(body: Body) -> ConfigMapFacts:
 
 
 def base_facts(name: str, key: str, data: Mapping[str, Any] | None, own: str) -> BaseFacts:
-    """What a ConfigMap says of the user's own file.
+    """Extract the user's base file from a ConfigMap.
 
     Args:
-        name: Of the ConfigMap.
-        key: Of the file.
-        data: Of the ConfigMap, bytes for what is not UTF-8; None: there is none.
+        name: Name of the ConfigMap.
+        key: Key of the file.
+        data: The ConfigMap's data, with bytes for values that are not UTF-8; None if the ConfigMap does not exist.
         own: Name of the ConfigMap that the operator writes.
     """
     text = (data or {}).get(key)
@@ -135,11 +135,11 @@ def base_facts(name: str, key: str, data: Mapping[str, Any] | None, own: str) ->
 
 
 def pod_facts(body: Body, current_hash: str | None = None) -> PodFacts:
-    """Facts of a pod.
+    """Parse a pod.
 
     Args:
         body: The pod.
-        current_hash: `pod-template-hash` of the current ReplicaSet; None: there is only one.
+        current_hash: `pod-template-hash` of the current ReplicaSet; None if there is only one ReplicaSet.
     """
     metadata, status = body["metadata"], body.get("status") or {}
     annotations = metadata.get("annotations") or {}
@@ -166,17 +166,17 @@ def pod_facts(body: Body, current_hash: str | None = None) -> PodFacts:
 
 
 def is_ours(metadata: Body) -> bool:
-    """Whether an object carries the label of all that we manage."""
+    """Return whether an object has the operator's managed-by label."""
     return MANAGED_BY.items() <= (metadata.get("labels") or {}).items()
 
 
 def is_finished(pod: Body) -> bool:
-    """Whether a pod has ended for good (evicted, for one): such pods are listed, and count for nothing."""
+    """Return whether a pod has finished, for example by eviction. Such pods are still listed but do not count."""
     return (pod.get("status") or {}).get("phase") in {"Failed", "Succeeded"}
 
 
 def tuning_generation(tuning: str | None) -> int | None:
-    """The generation that a `tuning.json` states; None when it is missing or broken."""
+    """Return the generation in a `tuning.json`; None if the file is missing or invalid."""
     try:
         generation = json.loads(tuning or "")["generation"]
     except (ValueError, KeyError, TypeError, RecursionError):
@@ -185,11 +185,11 @@ def tuning_generation(tuning: str | None) -> int | None:
 
 
 def limits(container: Body, *others: Body) -> Limits:
-    """Limits of a container.
+    """Return the limits of a container.
 
     Args:
-        container: It, or its status.
-        others: What has `resources` of its own that count where the container has none, such as the pod's spec.
+        container: The container or its status.
+        others: Fallbacks with their own `resources`, such as the pod's spec, for limits that the container lacks.
     """
     stated: dict[str, Any] = {}
     for each in (container, *others):
@@ -199,13 +199,13 @@ def limits(container: Body, *others: Body) -> Limits:
 
 
 def grace_seconds(pod_spec: Body) -> float:
-    """What a pod that is told to go has to finish its runs. 0 is a value of its own: killed at once."""
+    """Return the termination grace period. 0 is a valid value and means an immediate kill."""
     stated = _integer(pod_spec.get("terminationGracePeriodSeconds"))
     return DEFAULT_GRACE_SECONDS if stated is None else float(max(stated, 0))
 
 
 def selector_text(selector: Body) -> str:
-    """A label selector as the API takes it in a query: `app=a,tier in (x,y),!z`."""
+    """Format a label selector for a query: `app=a,tier in (x,y),!z`."""
     terms = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
     for expression in selector.get("matchExpressions") or ():
         key, values = expression["key"], ",".join(expression.get("values") or ())
@@ -220,7 +220,7 @@ def selector_text(selector: Body) -> str:
 
 
 def _max_surge(strategy: Body) -> str:
-    """What the API server fills in is a quarter."""
+    """Return the strategy's `maxSurge`, which defaults to 25%."""
     if strategy.get("type") == "Recreate":
         return "0"
     return str((strategy.get("rollingUpdate") or {}).get("maxSurge", "25%"))
@@ -250,7 +250,7 @@ def _mounts(pod_spec: Body) -> Iterator[tuple[str, str]]:
 
 
 def _scale_writers(managed_fields: Iterable[Body]) -> Iterator[str]:
-    # Entries made through `/scale` carry no time, so that only the value tells of a new write.
+    # Entries written through `/scale` have no timestamp, so only a changed value reveals a new write.
     for entry in managed_fields:
         owned = ((entry.get("fieldsV1") or {}).get("f:spec") or {}).keys()
         if entry.get("subresource", "") in {"", "scale"} and "f:replicas" in owned:
@@ -274,21 +274,21 @@ def _stuck(conditions: Mapping[str, Body], status: Body) -> Stuck | None:
         for container in status.get(key) or ():
             waiting = (container.get("state") or {}).get("waiting") or {}
             if waiting.get("reason") in _STUCK:
-                # The kubelet says the one while it tries and the other in between: a condition would flip with it.
+                # The kubelet alternates between the two reasons, which would make a condition flap.
                 reason = waiting["reason"].replace("ErrImagePull", "ImagePullBackOff")
                 return Stuck(reason, (waiting.get("message") or "")[:_LONGEST_PROBLEM], container["name"])
     return None
 
 
 def _limits_in_force(pod_spec: Body, status: Body) -> Iterator[tuple[str, Limits]]:
-    """What the kubelet has applied, else what is asked for; a limit of the whole pod is also that of a container."""
+    """Yield the limits that the kubelet applied, else those in the spec. Pod-level limits bound each container."""
     applied = {each.get("name"): each for each in status.get("containerStatuses") or ()}
     for container in pod_spec.get("containers") or ():
         yield container["name"], limits(applied.get(container["name"], {}), container, status, pod_spec)
 
 
 def _restarts(pod_spec: Body, status: Body) -> Iterator[str]:
-    """An ordinary init container that fails is a slow start, and no restart of the pod's work."""
+    """Yield the restarted containers. Retries of an ordinary init container are only a slow start."""
     sidecars = {each["name"] for each in pod_spec.get("initContainers") or () if each.get("restartPolicy") == "Always"}
     for each in status.get("containerStatuses") or ():
         if each.get("restartCount"):
@@ -299,9 +299,9 @@ def _restarts(pod_spec: Body, status: Body) -> Iterator[str]:
 
 
 def _has_flipped(condition: Body, status: Body) -> bool:
-    """Whether a condition of a pod has changed since the kubelet took the pod: it begins with the first status."""
+    """Return whether a pod condition has changed since the kubelet first reported the pod."""
     flipped_at, began_at = unix_seconds(condition.get("lastTransitionTime")), unix_seconds(status.get("startTime"))
-    # Both are whole seconds, and two looks at the clock.
+    # Both times are whole seconds and come from separate clock readings.
     return flipped_at is not None and began_at is not None and flipped_at - began_at > 1
 
 
@@ -326,6 +326,6 @@ def _integer(text: Any) -> int | None:
 @lru_cache(maxsize=4096)
 def _quantity(text: str) -> float | None:
     try:
-        return float(parse_quantity(text)) if text else None  # type: ignore[no-untyped-call]  # theirs
+        return float(parse_quantity(text)) if text else None  # type: ignore[no-untyped-call]  # untyped library
     except ValueError:
         return None

@@ -1,4 +1,4 @@
-"""Limits as pods have them: a LimitRange, a VPA or a resize in place sets them there, and not in the template."""
+"""The limits that pods actually have. A LimitRange, a VPA or an in-place resize does not change the template."""
 
 from __future__ import annotations
 
@@ -10,33 +10,33 @@ from typing import Final
 from agentscaler.kube.read.live_state import DeploymentFacts, Limits, PodFacts
 
 AGAIN_SECONDS: Final = 300.0
-"""Pace at which the pods of a Deployment at rest are read: a resize in place changes nothing about it."""
+"""How often the pods of an unchanged Deployment are read, because an in-place resize does not show on it."""
 SINGLE_READS: Final = 20
-"""Adopted Deployments have a LIST each: so many of those that are at rest are read again in one round."""
+"""The most unchanged adopted Deployments to read again in one round, since each takes its own LIST."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
     limits: Mapping[str, Limits]
     template: str
-    """Fingerprint of the template that these pods have; empty if there was none of the Deployment's current one."""
+    """Fingerprint of these pods' template; empty if no pod had the Deployment's current template."""
     at: float
 
 
 class PodLimits:
-    """The limits of all Deployments, remembered from one reading of their pods to the next."""
+    """The limits of all Deployments, cached between reads of their pods."""
 
     def __init__(self) -> None:
-        """Know nothing yet."""
+        """Start with an empty cache."""
         self._seen: dict[str, _Seen] = {}
 
     def due(self, deployments: Iterable[DeploymentFacts], clock: float) -> list[DeploymentFacts]:
-        """Whose pods have to be read for their limits: all that are not known, and some that were known long ago.
+        """Return the Deployments whose pods must be read: all with unknown limits, and some with old ones.
 
-        A rollout may begin and end between two rounds: limits of another template are not known ones.
+        A rollout may start and finish between two rounds, so limits seen for another template count as unknown.
 
         Args:
-            deployments: Those of this round.
+            deployments: The Deployments of this round.
             clock: Monotonic seconds.
         """
         unknown: list[DeploymentFacts] = []
@@ -53,11 +53,11 @@ class PodLimits:
         return [*unknown, *(each for _, each in old if each.owned), *(each for _, each in single[:SINGLE_READS])]
 
     def learn(self, deployment: DeploymentFacts, pods: Sequence[PodFacts], clock: float) -> None:
-        """Take in the pods of a Deployment, which may be none.
+        """Record the limits of a Deployment's pods, if it has any.
 
         Args:
-            deployment: As it was read with them.
-            pods: All of them.
+            deployment: The Deployment, as read together with the pods.
+            pods: All its pods.
             clock: Monotonic seconds.
         """
         alive = [pod for pod in pods if not pod.terminating]
@@ -67,7 +67,7 @@ class PodLimits:
             self._seen[deployment.uid] = _Seen(_least(current or alive), template, clock)
 
     def of(self, deployment: DeploymentFacts) -> Mapping[str, Limits]:
-        """Limits by container; empty where no pod has told them, and those of the template are the best guess."""
+        """Return the limits by container; empty if no pod has shown them, so that the template's are the best guess."""
         seen = self._seen.get(deployment.uid)
         if seen is None or (not deployment.status_replicas and seen.template != deployment.template_fingerprint):
             return {}
@@ -77,14 +77,14 @@ class PodLimits:
         """Forget Deployments that are gone.
 
         Args:
-            uids: Those that are not.
+            uids: Uids of the Deployments that still exist.
         """
         for uid in self._seen.keys() - uids:
             del self._seen[uid]
 
 
 def _least(pods: Sequence[PodFacts]) -> Mapping[str, Limits]:
-    """The smallest limits: while a resize goes from pod to pod, they are what the worst pod has."""
+    """Return the smallest limits, which are those of the worst pod while a resize is in progress."""
     names = {name for pod in pods for name in pod.limits}
     found = {name: [pod.limits[name] for pod in pods if name in pod.limits] for name in names}
     return MappingProxyType(

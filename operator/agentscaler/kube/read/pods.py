@@ -1,4 +1,4 @@
-"""Reads the pods of Deployments that are changing: a LIST each for a few, one LIST for many."""
+"""Reads the pods of changing Deployments: one LIST each if there are few, else one LIST for all."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ class Pods:
         self._api = api
         self._clusterwide = clusterwide
         self._last: dict[str, tuple[PodFacts, ...]] = {}
-        """Of Deployments that were changing when their pods were last read, by uid."""
+        """The last pods read of each Deployment that was changing at the time, by Deployment uid."""
 
     async def of(self, deployments: Sequence[DeploymentFacts]) -> dict[str, tuple[PodFacts, ...]]:
-        """The pods of each Deployment, oldest first, by its uid.
+        """Return the pods of each Deployment, oldest first, by Deployment uid.
 
-        Where they cannot be read now they are those of before while it is changing; else they are missing.
+        If the read fails, a changing Deployment gets its last known pods, and any other is omitted.
 
         Args:
-            deployments: Those whose pods are wanted now.
+            deployments: The Deployments whose pods are needed.
         """
         scopes = self._scopes(deployments)
         rolling = {scope for d, scope in scopes if d.rolling_out}
@@ -67,13 +67,13 @@ class Pods:
         """Forget the pods of Deployments that are gone.
 
         Args:
-            uids: Those that are not.
+            uids: Uids of the Deployments that still exist.
         """
         for uid in self._last.keys() - uids:
             del self._last[uid]
 
     def _scopes(self, deployments: Sequence[DeploymentFacts]) -> list[tuple[DeploymentFacts, _Scope]]:
-        """Which LIST serves which Deployment."""
+        """Pair each Deployment with the LIST that returns its pods."""
         places = [d.namespace for d in deployments if d.owned and d.instance]
         everywhere = self._clusterwide and len(set(places)) > _FEW
         return [
@@ -99,10 +99,10 @@ class Pods:
 
 
 async def pods_of(api: KubeApi, deployment: DeploymentFacts) -> tuple[PodFacts, ...]:
-    """The pods of one Deployment right now, without those that have ended for good.
+    """Read the current pods of one Deployment, bypassing the server's cache and omitting finished pods.
 
     Raises:
-        KubeError: They cannot be read.
+        KubeError: The pods cannot be read.
     """
     found = await api.list(
         PODS.path(deployment.namespace), label_selector=deployment.selector, resource_version="", keep=pod_of
@@ -111,9 +111,9 @@ async def pods_of(api: KubeApi, deployment: DeploymentFacts) -> tuple[PodFacts, 
 
 
 def pod_of(body: Mapping[str, Any]) -> tuple[tuple[str, str], PodFacts] | None:
-    """A pod under namespace and name of the Deployment that it is of: selectors may overlap, owners do not.
+    """Return a pod with its Deployment's namespace and name, taken from its owner since selectors may overlap.
 
-    None for one that has ended for good, or is of no Deployment.
+    Return None for a finished pod, or one that belongs to no Deployment.
     """
     metadata = body["metadata"]
     owner = _controller(metadata)
@@ -124,9 +124,10 @@ def pod_of(body: Mapping[str, Any]) -> tuple[tuple[str, str], PodFacts] | None:
 
 
 def _replica_set(body: Mapping[str, Any]) -> tuple[_Key, tuple[tuple[str, str], str]] | None:
-    """Deployment, and which hash stands for its uid and a template: the current one is the Deployment's own template.
+    """Return a ReplicaSet's Deployment, and its template hash keyed by Deployment uid and template fingerprint.
 
-    The Deployment's revision would name the wrong ReplicaSet until the controller has seen a new template.
+    The current ReplicaSet is the one with the Deployment's template. The Deployment's revision would name the wrong one
+    until the controller has seen a new template.
     """
     metadata = body["metadata"]
     owner = _controller(metadata)

@@ -1,4 +1,4 @@
-"""What is wrong with what is live, as conditions that say what to do. Pure."""
+"""Problems with the live state, as conditions that say what to do. Pure."""
 
 from __future__ import annotations
 
@@ -12,33 +12,33 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 
 def unreadable(errors: Sequence[KubeError]) -> Condition:
-    """The target cannot be read: nothing is known of it."""
+    """Return the condition for a target that cannot be read."""
     forbidden = any(isinstance(error, Forbidden) for error in errors)
     reason = Reason.FORBIDDEN if forbidden else Reason.TARGET_UNAVAILABLE
     return Condition(ConditionType.ABLE_TO_SCALE, None, reason, " ".join(sorted({sentence(str(e)) for e in errors})))
 
 
 def unreadable_pods(deployment: DeploymentFacts) -> Condition:
-    """The pods cannot be read, and nobody has yet: their limits are not known, and settings could break them."""
+    """Return the condition for pods that were never read. Without their limits, settings could break them."""
     message = f"The pods of Deployment {deployment.name} cannot be read. The operator will retry."
     return Condition(ConditionType.ABLE_TO_SCALE, None, Reason.TARGET_UNAVAILABLE, message)
 
 
 def blind(message: str) -> Condition:
-    """Other autoscalers cannot be seen, so that nobody knows of a conflict."""
+    """Return the condition for autoscalers that cannot be listed, so that a conflict would go unnoticed."""
     return Condition(ConditionType.CONFLICT, None, Reason.FORBIDDEN, message)
 
 
 def problems(
     record: AgentDeploymentRecord, deployment: DeploymentFacts | None, config_map: ConfigMapFacts | None, container: str
 ) -> Iterator[Condition]:
-    """Everything that a person has to mend at the target.
+    """Yield the problems with the target that the user must fix.
 
     Args:
         record: The AgentDeployment.
-        deployment: Its target; None: there is none.
-        config_map: Of the name of its settings; None: there is none.
-        container: The container that counts.
+        deployment: Its target, or None if that does not exist.
+        config_map: The ConfigMap with the name of its settings, or None if that does not exist.
+        container: Name of the agent container.
     """
     if config_map is not None and not config_map.ours:
         yield Condition(ConditionType.DELIVERED, False, Reason.NAME_TAKEN, config_map_taken(record))
@@ -49,7 +49,7 @@ def problems(
                 f"Deployment {record.target_name} does not exist. Create it, or correct scaleTargetRef.name.",
             )
         return
-    # A Deployment with our selector that nobody controls is taken (back) by the next write.
+    # The next write takes over a Deployment that has our selector and no controller.
     orphan = not deployment.controller and deployment.instance == record.name
     if not record.adopts and not deployment.owned and not orphan:
         yield _not_able(Reason.NAME_TAKEN, deployment_taken(deployment.name))

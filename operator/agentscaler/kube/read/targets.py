@@ -1,7 +1,7 @@
-"""Reads what is live for many objects at once: bulk LISTs, never a GET per object at rest.
+"""Reads the live state of many objects at once with bulk LISTs. Only adopted Deployments are read by name.
 
-What cannot be read now is as it was last seen: growth goes on from there, with preconditions that an older look does
-not pass, and nothing is taken away.
+If a read fails, the last known state is used. Scale-out continues from it, with write preconditions that fail if the
+state is outdated, and capacity is not reduced.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ Key = tuple[str, str]
 _OURS = ",".join(f"{key}={value}" for key, value in MANAGED_BY.items())
 _NAMESPACES_ONE_BY_ONE = 10
 _SPARED_BY_A_LIST = 50
-"""A request more is worth as much as so many objects less."""
+"""One additional request costs as much as listing this many objects."""
 _ADOPTED_ONE_BY_ONE = 20
-"""Users' Deployments carry no label of ours: more of them than these are found among all others of their namespaces."""
+"""Adopted Deployments have no label of ours. Above this number, their whole namespaces are listed instead."""
 READ_SECONDS = 10.0
-"""All reads of one tick, with their repeats, end within this time; then the last known state stands."""
+"""Time limit for all reads of one pass, including retries. After it, the last known state is used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,17 +49,17 @@ class _Asked:
     name: str = ""
     """Empty: all."""
     adopted: bool = False
-    """Whether it is for targets that belong to users."""
+    """Whether this LIST is for adopted Deployments."""
 
     def concerns(self, record: AgentDeploymentRecord) -> bool:
-        """Whether an object cannot be known without it."""
+        """Return whether the object's state depends on this LIST."""
         here = self.namespace in {"", record.namespace} and self.name in {"", record.target_name}
         return here and (record.adopts or not self.adopted)
 
 
 @dataclass(slots=True)
 class _Found:
-    """What one round of LISTs brought."""
+    """The results of one round of LISTs."""
 
     deployments: dict[Key, DeploymentFacts] = field(default_factory=dict)
     adopted: dict[Key, DeploymentFacts] = field(default_factory=dict)
@@ -67,25 +67,25 @@ class _Found:
     failures: dict[_Asked, KubeError] = field(default_factory=dict)
 
     def failed(self, record: AgentDeploymentRecord) -> list[KubeError]:
-        """Why an object could not be looked at; empty when all was read."""
+        """Return the errors of the LISTs that the object depends on."""
         return [error for asked, error in self.failures.items() if asked.concerns(record)]
 
 
 class Targets:
-    """The live side of all objects.
+    """Reads the live state of all objects.
 
-    Two LISTs bring everything that is ours, or two of each namespace that is asked about where the others hold many
-    objects; one more each adopted Deployment, or each namespace where those are many. HPAs and ScaledObjects come at a
-    slower pace, pods only of what is changing. Facts of an unchanged resourceVersion are kept, so that an object at
-    rest costs little more than its share of the LIST.
+    Two LISTs return all owned Deployments and ConfigMaps, or two per namespace if that skips many objects. Each adopted
+    Deployment takes one more, or each of their namespaces if there are many. HPAs and ScaledObjects are read less
+    often, and pods only for Deployments that are changing. An object is parsed again only if its resourceVersion
+    changed, so an idle object costs little more than its share of the LIST.
     """
 
     def __init__(self, api: KubeApi, namespaces: Collection[str] = ()) -> None:
-        """Read nothing yet.
+        """Create the reader.
 
         Args:
             api: The API server.
-            namespaces: Where the operator works; empty: everywhere.
+            namespaces: The watched namespaces; empty for all.
         """
         self._api = api
         self._namespaces = tuple(namespaces)
@@ -95,7 +95,7 @@ class Targets:
         self._last = _Found()
         self._pod_limits = PodLimits()
         self._seen: set[str] = set()
-        """Objects that were looked at as a whole, by uid: only of these it is known what there was not."""
+        """Uids of the objects that were fully read once. Only for these is a missing resource known to be absent."""
         self._base_files = BaseFiles(api)
 
     async def list(
@@ -106,13 +106,13 @@ class Targets:
         among: Iterable[AgentDeploymentRecord] | None = None,
         pods_for: Collection[str] = (),
     ) -> dict[str, LiveState]:
-        """What is live now, by uid of the AgentDeployment; as it was last seen where a read fails, and that is told.
+        """Return the live state by AgentDeployment uid. After a failed read it is the last known state, marked so.
 
         Args:
-            records: The objects asked about.
+            records: The objects to read.
             now: Unix seconds.
-            among: All objects there are, so that shared targets are found; None: `records` are all.
-            pods_for: Of the objects whose pods are wanted although nothing about them changes, the uids.
+            among: All existing objects, to detect shared targets; None if `records` is all of them.
+            pods_for: Uids of the objects whose pods are needed even if their Deployment is not changing.
         """
         if not records:
             return {}
@@ -120,11 +120,11 @@ class Targets:
             return await self._list(records, tuple(records if among is None else among), now, pods_for)
 
     def scaled(self, uid: str, replicas: int) -> None:
-        """We have written a size ourselves: another one at the next look is somebody else's.
+        """Record the operator's own replica write, so that a different count at the next read counts as foreign.
 
         Args:
-            uid: Of the AgentDeployment.
-            replicas: What was written.
+            uid: Uid of the AgentDeployment.
+            replicas: The count that was written.
         """
         self._writers.scaled(uid, replicas)
 
@@ -148,7 +148,7 @@ class Targets:
         return lives
 
     async def _add_pods(self, lives: dict[str, LiveState], wanted: Collection[str], clock: float) -> None:
-        """Pods of what is changing or wanted, and of all the limits that their pods have."""
+        """Add the pods of changing or requested Deployments, and the actual container limits of all."""
         targets = {uid: live.deployment for uid, live in lives.items() if live.deployment is not None}
         shown = {uid for uid, deployment in targets.items() if deployment.changing or uid in wanted}
         asked = {targets[uid].uid: targets[uid] for uid in shown}
@@ -191,14 +191,14 @@ class Targets:
         ]
         for place, name in self._adopted_places(adopted):
             asked = _Asked(DEPLOYMENTS, place, name, adopted=True)
-            # By pages where it is not a single one: all those of a large cluster are too much for one answer.
+            # Paginate unless one is read by name: a large cluster's Deployments are too many for one response.
             how = {"field_selector": named(name)} if name else {"resource_version": ""}
             reads.append(read(asked, keep_adopted, found.adopted, **how))
         await asyncio.gather(*reads)
         return found
 
     def _adopted_places(self, adopted: Collection[Key]) -> Sequence[Key]:
-        """Where to look for adopted Deployments: namespaces and names, empty for all."""
+        """Return the (namespace, name) pairs to list for adopted Deployments. An empty part means all."""
         if len(adopted) <= _ADOPTED_ONE_BY_ONE:
             return sorted(adopted)
         places = {namespace for namespace, _ in adopted}
@@ -209,7 +209,7 @@ class Targets:
     def _places(
         self, records: Iterable[AgentDeploymentRecord], everyone: Iterable[AgentDeploymentRecord]
     ) -> Sequence[str]:
-        """Where to look for what is ours: in single namespaces only if those LISTs spare enough objects."""
+        """Return the namespaces to list for owned objects: single ones only if that skips enough objects."""
         everywhere = self._namespaces or ("",)
         asked = {record.namespace for record in records}
         spared = sum(record.namespace not in asked for record in everyone)
@@ -220,7 +220,7 @@ class Targets:
     def _remember(
         self, found: _Found, records: Iterable[AgentDeploymentRecord], everyone: Collection[AgentDeploymentRecord]
     ) -> None:
-        """Keep what was found, and the facts of before of objects that were not looked at in this round."""
+        """Store the results, and keep the earlier state of objects that were not read in this round."""
         seen = [record for record in records if not found.failed(record)]
         targets = {(each.namespace, each.target_name) for each in everyone}
         targets -= {(each.namespace, each.target_name) for each in seen}
@@ -264,7 +264,7 @@ class Targets:
             written = self._writers.conflict(record.uid, deployment, now)
             conflict = conflict or written
             if not container or (not record.adopts and container not in deployment.containers):
-                # Of a template that has just renamed it: its pods have the old one until the Deployment is written.
+                # The template has just renamed the container; pods have the old name until the update.
                 container = deployment.agent(settings_name(record))
         unseen = (blind(self._autoscalers.blind),) if self._autoscalers.blind and conflict is None else ()
         return LiveState(
@@ -287,12 +287,12 @@ def _kept(last: Mapping[Key, Any], wanted: Collection[Key], found: Mapping[Key, 
 def _keeper(
     known: Mapping[Key, Any], facts: Callable[[Mapping[str, Any]], Any], wanted: Collection[Key] | None = None
 ) -> Callable[[dict[str, Any]], tuple[Key, Any] | None]:
-    """What a LIST keeps of an object: its key and facts, the known ones where it has not changed.
+    """Return a `keep` function that maps an object to its key and facts, reusing the facts of unchanged objects.
 
     Args:
         known: Facts of the last round.
-        facts: Makes them.
-        wanted: Keys to keep; None: all.
+        facts: Parses an object.
+        wanted: The keys to keep; None for all.
     """
 
     def keep(body: dict[str, Any]) -> tuple[Key, Any] | None:

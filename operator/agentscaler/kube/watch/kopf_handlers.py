@@ -1,8 +1,8 @@
-"""kopf as a watcher: each event goes into the store, and nothing else happens here.
+"""Uses kopf only as a watcher that puts each event into the store.
 
-No timer, daemon, index, finalizer or change handler: each of them costs CPU for ever or writes to every object. With
-5,000 objects an index takes 122 s of CPU at the start, timers take 9 % of a core for ever, and a finalizer is a write
-to each; these events take 3.4 s once.
+There are no timers, daemons, indexes, finalizers or change handlers, because each costs CPU permanently or writes to
+every object. With 5,000 objects, an index takes 122 s of CPU at startup, timers take 9 % of a core permanently, and a
+finalizer is one write per object. These events take 3.4 s once.
 """
 
 from __future__ import annotations
@@ -24,51 +24,51 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.kube.watch.store import Store
 
 LOGIN_SECONDS: Final = 300
-"""Tokens are renewed in their files long before they end; Kubernetes asks for a look every few minutes."""
+"""How often credentials are reloaded. Token files are rotated long before they expire."""
 
 
 class NullDiffBase(kopf.DiffBaseStorage):
-    """Keeps no last-handled state: nobody asks kopf what has changed."""
+    """Stores no last-handled state, because no handler needs a diff."""
 
     def build(self, **_: Any) -> Any:
-        """Nothing to compare with, and no deep copy of the object."""
+        """Return an empty essence, which avoids a deep copy of the object."""
         return {}
 
     def fetch(self, **_: Any) -> None:
-        """Nothing was kept."""
+        """Return nothing, since nothing is stored."""
 
     def store(self, **_: Any) -> None:
-        """Keep nothing: an annotation would be a write on each object."""
+        """Store nothing, since an annotation would be a write to every object."""
 
 
 class NullProgress(kopf.ProgressStorage):
-    """Keeps no progress of handlers: there are none that could be half done."""
+    """Stores no handler progress, because no handler has several steps."""
 
     def fetch(self, **_: Any) -> None:
-        """Nothing was kept."""
+        """Return nothing, since nothing is stored."""
 
     def store(self, **_: Any) -> None:
-        """Keep nothing."""
+        """Store nothing."""
 
     def purge(self, **_: Any) -> None:
-        """There is nothing to remove."""
+        """Do nothing, since nothing is stored."""
 
     def touch(self, **_: Any) -> None:
-        """Wake nobody up."""
+        """Do nothing, since no handler is ever delayed."""
 
     def clear(self, *, essence: Any) -> Any:
-        """There is nothing of ours in it."""
+        """Return the essence unchanged."""
         return essence
 
 
 @dataclass(frozen=True, kw_only=True)
 class Login(kopf.ConnectionInfo):
-    """What kopf connects with, and `tls-server-name` of the kubeconfig, for which kopf has no field."""
+    """Kopf's connection info plus the kubeconfig's `tls-server-name`, for which kopf has no field."""
 
     tls_server_name: str | None = None
 
     def as_ssl_context(self) -> ssl.SSLContext:
-        """A context that asks for that name, and checks it, whatever host the connection goes to."""
+        """Return a context that requests and verifies `tls_server_name`, whichever host it connects to."""
         context = super().as_ssl_context()
         if self.tls_server_name:
             wrap, name = context.wrap_bio, self.tls_server_name
@@ -81,13 +81,13 @@ class Login(kopf.ConnectionInfo):
 
 
 def login(configuration: client.Configuration) -> Login:
-    """The connection that kopf has to use: the one that all of the operator uses.
+    """Return connection info for kopf from the configuration that the rest of the operator uses.
 
     Args:
-        configuration: From `load_configuration`; the token is read anew at each call.
+        configuration: From `load_configuration`. The token is read again on each call.
     """
     scheme, _space, token = (configuration.get_api_key_with_prefix("BearerToken") or "").partition(" ")
-    # At whole multiples: kopf gives up on credentials that were refused before, and knows them by all of their fields.
+    # Expire at fixed multiples: kopf gives up on rejected credentials, which it identifies by all their fields.
     until = (time.time() // LOGIN_SECONDS + 1) * LOGIN_SECONDS
     return Login(
         server=configuration.host,
@@ -106,16 +106,16 @@ def login(configuration: client.Configuration) -> Login:
 
 
 def registry(store: Store, configuration: client.Configuration) -> kopf.OperatorRegistry:
-    """The handlers, bound to a store and to the credentials that all of the operator uses.
+    """Return the handlers, bound to a store and to the operator's credentials.
 
     Args:
-        store: Where events go.
+        store: Receives the watch events.
         configuration: From `load_configuration`.
 
     Raises:
-        ConfigException: The watch cannot go through such a proxy.
+        ConfigException: The configured proxy is a SOCKS proxy, which the watch does not support.
     """
-    if is_socks_proxy_url(configuration.proxy):  # type: ignore[no-untyped-call]  # theirs
+    if is_socks_proxy_url(configuration.proxy):  # type: ignore[no-untyped-call]  # untyped library
         raise ConfigException(
             "Watches do not work through a SOCKS proxy. Set an HTTP proxy in proxy-url or HTTPS_PROXY."
         )
@@ -139,16 +139,16 @@ def registry(store: Store, configuration: client.Configuration) -> kopf.Operator
 
 
 class Backoffs:
-    """Pauses between attempts to reach the API server, in seconds, without end: an outage is no reason to die."""
+    """Endless retry delays in seconds, so that an API server outage does not end the process."""
 
     def __iter__(self) -> Iterator[float]:
-        """Rising to ten seconds."""
+        """Yield delays that rise to ten seconds."""
         yield from (1.0, 1.0, 2.0, 3.0, 5.0, 8.0)
         yield from repeat(10.0)
 
 
 def settings() -> kopf.OperatorSettings:
-    """Settings of kopf: no writes, no scans, no peering, small pages, no task per idle object."""
+    """Return kopf's settings: no writes, no scans, no peering, small pages, no task per idle object."""
     chosen = kopf.OperatorSettings()
     chosen.scanning.disabled = True
     chosen.peering.standalone = True

@@ -1,4 +1,4 @@
-"""Runs kopf as one part among others."""
+"""Runs kopf as one component of the operator process."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from agentscaler.kube.watch import kopf_handlers
 from agentscaler.kube.watch.store import Store
 
 
-class WatchFailed(Exception):  # noqa: N818 (it is what happened)
-    """There is no watch, and kopf would not try again by itself."""
+class WatchFailed(Exception):  # noqa: N818 (names the event)
+    """The watch could not start, and kopf would not retry."""
 
 
 class Watch:
     """The watch of AgentDeployments.
 
     Attributes:
-        missing: Why there is no watch; empty once kopf has found what to watch.
+        missing: Why the watch is not running; empty once kopf has discovered the resource.
     """
 
     def __init__(self, store: Store, configuration: client.Configuration, namespaces: Collection[str] = ()) -> None:
-        """Watch nothing yet.
+        """Create the watch without starting it.
 
         Args:
-            store: Where events go.
+            store: Receives the watch events.
             configuration: From `load_configuration`.
-            namespaces: Where the operator works; empty: everywhere.
+            namespaces: The watched namespaces; empty for all.
         """
         self._store = store
         self._configuration = configuration
@@ -43,11 +43,11 @@ class Watch:
         """Watch until `stop` is set.
 
         Args:
-            stop: Ends it in an orderly way.
-            spawned: Called once kopf has taken over the signal handlers, to take them back.
+            stop: Shuts the watch down gracefully.
+            spawned: Called after kopf has installed its signal handlers, so that the caller can replace them.
 
         Raises:
-            ExceptionGroup: The watch has failed for good.
+            ExceptionGroup: The watch has failed permanently.
         """
         older = asyncio.all_tasks()
         insights = Insights()
@@ -56,7 +56,7 @@ class Watch:
             settings=kopf_handlers.settings(),
             insights=insights,
             stop_flag=stop,
-            # Without one kopf asks for the user's name, which a numeric user of a container does not have.
+            # Otherwise kopf looks up the user name, which a container's numeric user does not have.
             identity=cast("Any", "agentscaler"),
             clusterwide=not self._namespaces,
             namespaces=self._namespaces,
@@ -64,12 +64,12 @@ class Watch:
         spawned()
         async with asyncio.TaskGroup() as group:
             checking = group.create_task(self._check(insights))
-            # kopf waits at its end for tasks that are younger than itself.
+            # On shutdown, kopf waits for tasks that were created after it.
             await group.create_task(kopf.run_tasks(tasks, ignored={*older, checking}))
             checking.cancel()
 
     async def _check(self, insights: Insights) -> None:
-        """Kopf looks only once for what to watch, and an API server that has just started may not know it yet."""
+        """Fail if discovery lacked the resource: kopf tries once, and a starting API server may not list it yet."""
         await insights.ready_resources.wait()
         if not insights.watched_resources:
             raise WatchFailed(f"the API server's discovery does not list {AGENT_DEPLOYMENTS.plural}")

@@ -1,6 +1,6 @@
-"""Makes the store equal to a LIST: at start, which is the barrier before the first tick, and every few minutes.
+"""Resynchronizes the store with a LIST: before the first reconcile pass, and then every few minutes.
 
-kopf never reports objects that were deleted while its watch was down: without this, ghosts would be tuned for ever.
+kopf never reports objects that were deleted while its watch was down. Without a resync they would stay cached.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ MISSING_CRD: Final = (
 )
 
 
-class CannotStart(Exception):  # noqa: N818 (it is the sentence that a person reads)
-    """The operator has nothing to work on until a person acts; the message says what to do."""
+class CannotStart(Exception):  # noqa: N818 (reads as the log message)
+    """The operator cannot start until the user acts. The message says what to do."""
 
 
 class Resync:
-    """Keeps the store honest.
+    """Keeps the store in sync with the API server.
 
     Attributes:
-        tried_at: Monotonic time of the last attempt, whatever came of it.
-        failure: Why the last attempt failed; empty when it did not.
+        tried_at: Monotonic time of the last attempt, successful or not.
+        failure: Why the last attempt failed; empty if it succeeded.
     """
 
     def __init__(
@@ -50,14 +50,14 @@ class Resync:
         every_seconds: float = 300,
         done: Callable[[int], None] = lambda _ghosts: None,
     ) -> None:
-        """Read nothing yet.
+        """Create the resync without starting it.
 
         Args:
             api: The API server.
-            store: To be kept honest.
-            namespaces: Where the operator works; empty: everywhere.
-            every_seconds: Pace, give or take a tenth, so that several operators do not read in step.
-            done: Told after each success how many ghosts were dropped.
+            store: The store to keep in sync.
+            namespaces: The watched namespaces; empty for all.
+            every_seconds: The interval, with 10 % jitter so that several operators do not list at the same time.
+            done: Called after each success with the number of stale entries removed.
         """
         self._api = api
         self._store = store
@@ -70,20 +70,20 @@ class Resync:
 
     @property
     def unready(self) -> str:
-        """Why the operator is not ready; empty also in the first minute of a failure.
+        """Why the operator is not ready; empty if it is, and during the first minute of a failure.
 
-        Others wait for readiness, and the store is as good as it was.
+        Other tools wait on readiness, and the store is still usable.
         """
         return self.failure if time.monotonic() - self._failing_since >= _PATIENCE_SECONDS else ""
 
     async def once(self) -> None:
-        """One LIST of everything.
+        """List all AgentDeployments and update the store.
 
         Raises:
-            KubeError: It cannot be read; the store is as before.
+            KubeError: The LIST failed; the store is unchanged.
         """
         try:
-            # Up to date, not from the cache: an older answer would bring ghosts back.
+            # Bypass the server's cache: an older response would bring deleted objects back.
             listings = [
                 await self._api.list(AGENT_DEPLOYMENTS.path(namespace), resource_version="", keep=_slim)
                 for namespace in self._namespaces
@@ -105,10 +105,10 @@ class Resync:
             logger.info("resync removed stale cache entries", extra={"ghosts": ghosts})
 
     async def first(self) -> None:
-        """Read until it works; wait where only time can mend it.
+        """List until it succeeds, retrying transient errors.
 
         Raises:
-            CannotStart: The CRD is missing, or RBAC does not let us.
+            CannotStart: The CRD is missing, or the request is not authenticated or not authorized.
         """
         pause_seconds = 1.0
         while True:
@@ -130,7 +130,7 @@ class Resync:
                 return
 
     async def finds_no_crd(self) -> bool:
-        """Whether the API server says that there are no AgentDeployments."""
+        """Return whether the API server reports that the CRD does not exist."""
         try:
             await self.once()
         except NotFound:
@@ -140,10 +140,10 @@ class Resync:
         return False
 
     async def run(self) -> None:
-        """Read again and again; a failure is logged and mended by the next time, which then comes sooner."""
+        """Resync periodically. A failure is logged and retried after a shorter interval."""
         while True:
             pace = self._every_seconds if not self.failure else min(self._every_seconds, _LONGEST_PAUSE_SECONDS)
-            await asyncio.sleep(pace * random.uniform(0.9, 1.1))  # noqa: S311 (spreads load, guards nothing)
+            await asyncio.sleep(pace * random.uniform(0.9, 1.1))  # noqa: S311 (jitter, not security)
             try:
                 await self.once()
             except KubeError as error:

@@ -1,4 +1,4 @@
-"""What we know of every AgentDeployment: filled by watch events, corrected by LISTs, read by the loop."""
+"""The cache of AgentDeployments: filled by watch events, corrected by LISTs, read by the loop."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ class AgentDeploymentRecord:
     created_at: float
     """Unix seconds."""
     spec: AgentDeploymentSpec | None
-    """None when it does not parse."""
+    """None if the spec is invalid."""
     invalid: str
-    """Why it does not parse; empty when it does."""
+    """Why the spec is invalid; empty if it is valid."""
     spec_raw: Mapping[str, Any]
     status: Mapping[str, Any] = field(default_factory=dict)
-    """As last seen or last written by us."""
+    """The status as last read or written."""
     deleting: bool = False
     """It has a deletionTimestamp."""
 
@@ -40,16 +40,16 @@ class AgentDeploymentRecord:
 
     @property
     def adopts(self) -> bool:
-        """Whether the Deployment is somebody else's."""
+        """Whether it scales an existing Deployment named in `scaleTargetRef`."""
         return self.spec is not None and self.spec.scale_target_ref is not None
 
 
 class Store:
     """All records, by uid.
 
-    Watch events, our own writes' answers and LISTs arrive in any order. What is newer stays: resourceVersions of one
-    resource are compared as numbers, which the API server promises. uids are never used twice, so that one that was
-    deleted stays deleted however late an older event comes.
+    Watch events, write responses and LISTs arrive in any order, and the newest version wins. The API server guarantees
+    that resourceVersions of one resource compare as numbers. Uids are never reused, so a deleted object stays deleted
+    however late an older event arrives.
     """
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class Store:
         return len(self._records)
 
     def put(self, body: Mapping[str, Any]) -> None:
-        """Take in an object as a watch event shows it, unless something newer is known."""
+        """Store an object from a watch event, unless a newer version is known."""
         uid, version = body["metadata"]["uid"], body["metadata"]["resourceVersion"]
         if uid in self._deleted:
             return
@@ -69,26 +69,26 @@ class Store:
             self._records[uid] = project(body, known)
 
     def patched(self, uid: str, body: Mapping[str, Any]) -> None:
-        """Take in the API server's answer to a write of ours: it is ahead of the watch."""
+        """Store the response to one of the operator's writes, which is ahead of the watch."""
         if uid in self._records and body["metadata"]["uid"] == uid:
             self.put(body)
 
     def delete(self, uid: str) -> None:
-        """Forget an object for good."""
+        """Forget an object permanently."""
         self._records.pop(uid, None)
         self._deleted[uid] = None
         while len(self._deleted) > 10_000:
             del self._deleted[next(iter(self._deleted))]
 
     def resync(self, bodies: Iterable[Mapping[str, Any]], list_version: str = "") -> int:
-        """Make the store equal to a whole LIST: add, replace, drop ghosts.
+        """Make the store match a complete LIST: add, replace, and remove stale entries.
 
         Args:
-            bodies: All objects there are.
+            bodies: All existing objects.
             list_version: The LIST's resourceVersion. Records that are newer than it stay.
 
         Returns:
-            How many ghosts were dropped.
+            The number of stale entries removed.
         """
         seen: set[str] = set()
         for body in bodies:
@@ -105,24 +105,24 @@ class Store:
         return len(ghosts)
 
     def snapshot(self) -> tuple[AgentDeploymentRecord, ...]:
-        """All records, in the order in which they became known."""
+        """Return all records in the order in which they were first seen."""
         return tuple(self._records.values())
 
     def get(self, uid: str) -> AgentDeploymentRecord | None:
-        """The record of a uid."""
+        """Return the record with this uid, or None."""
         return self._records.get(uid)
 
     def find(self, namespace: str, name: str) -> AgentDeploymentRecord | None:
-        """The record of a name."""
+        """Return the record with this namespace and name, or None."""
         return next((r for r in self._records.values() if r.name == name and r.namespace == namespace), None)
 
 
 def project(body: Mapping[str, Any], known: AgentDeploymentRecord | None = None) -> AgentDeploymentRecord:
-    """Keep of an object what we use.
+    """Convert an API object to a record.
 
     Args:
-        body: The AgentDeployment as the API server shows it.
-        known: An earlier record of it: its parsed spec is kept while the generation is the same.
+        body: The AgentDeployment from the API server.
+        known: Its previous record, whose parsed spec is reused if the generation is unchanged.
     """
     metadata = body["metadata"]
     generation = int(metadata.get("generation") or 0)
@@ -150,7 +150,7 @@ def project(body: Mapping[str, Any], known: AgentDeploymentRecord | None = None)
 
 
 def unix_seconds(timestamp: str | None) -> float | None:
-    """A timestamp of the API (`2026-11-21T07:44:00Z`) as Unix seconds."""
+    """Convert an API timestamp (`2026-11-21T07:44:00Z`) to Unix seconds."""
     return datetime.fromisoformat(timestamp).timestamp() if timestamp else None
 
 
