@@ -31,7 +31,7 @@ MERGE: Final = "application/merge-patch+json"
 
 _THREADS = 12
 _WRITES_AT_ONCE = 8  # leaves threads for reads
-_MOST_WAITING = 4 * _WRITES_AT_ONCE  # above this, writes that can wait are postponed
+_MAX_WAITING = 4 * _WRITES_AT_ONCE  # above this, writes that can wait are postponed
 _WRITE_ATTEMPTS = 3
 _READ_ATTEMPTS = 3
 _TIMED_OUT = frozenset({0, 504})
@@ -111,7 +111,7 @@ class KubeApi:
     @property
     def is_congested(self) -> bool:
         """Whether writes are queueing, so that those that can wait should be postponed."""
-        return self._bucket.is_empty or self._waiting >= _MOST_WAITING
+        return self._bucket.is_empty or self._waiting >= _MAX_WAITING
 
     async def get(self, path: str, **params: str | int) -> Body:
         """Read one object, or any path that returns a JSON object.

@@ -28,25 +28,25 @@ def checked(check: Callable[[], object] | None) -> Iterator[None]:
         _sending.check = None
 
 
-def _ask() -> None:
+def _run_check() -> None:
     check = getattr(_sending, "check", None)
     if check is not None:
         check()
 
 
-class _Asks:
+class _Checked:
     def send(self: Any, data: Any) -> None:
         if self.sock is None:
             self.connect()
-        _ask()
+        _run_check()
         super().send(data)  # type: ignore[misc]  # of the connection that this is mixed into
 
 
-class _Plain(_Asks, HTTPConnection):
+class _Plain(_Checked, HTTPConnection):
     pass
 
 
-class _Secure(_Asks, HTTPSConnection):
+class _Secure(_Checked, HTTPSConnection):
     pass
 
 

@@ -132,7 +132,7 @@ class Problem:
     """The problem lasts until the user acts."""
 
 
-_PASSING = (Conflict, Gone, NotFound, NotLeader, Throttled, Unauthorized, Unavailable)
+_TRANSIENT = (Conflict, Gone, NotFound, NotLeader, Throttled, Unauthorized, Unavailable)
 """Transient errors: the same request may succeed later."""
 _IMMUTABLE = "field is immutable when `immutable` is set"
 
@@ -141,7 +141,7 @@ def problem_of(error: KubeError) -> Problem:
     """Translate a failed request into a problem for the object's status."""
     if isinstance(error, Forbidden):
         return Problem(Reason.FORBIDDEN, sentence(str(error)), stalled=True)
-    if isinstance(error, _PASSING):
+    if isinstance(error, _TRANSIENT):
         kind = type(error).__name__
         return Problem(Reason.WRITE_FAILED, f"Failed to {error.access} ({kind}). The operator will retry.")
     message = sentence(str(error))

@@ -103,7 +103,7 @@ class Election:
         self._renewed_at = 0.0
         self._seen: Body = {}
         self._seen_at = 0.0
-        self._told = ""
+        self._logged_failure = ""
 
     async def run(self, stop: asyncio.Event, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Alternate between standby and leading until `stop` is set, then release the Lease.
@@ -177,10 +177,10 @@ class Election:
         except Conflict:
             return _Result.FAILED  # another replica wrote first; the next attempt shows which
         except KubeError as error:
-            self._tell(str(error))
+            self._log_failure(str(error))
             return _Result.FAILED
         self._renewed_at = began
-        self._told = ""
+        self._logged_failure = ""
         return _Result.HELD
 
     def _is_free(self, lease: Body | None) -> bool:
@@ -242,10 +242,10 @@ class Election:
             self._denied.add(replace(asked, name=""))
             raise
 
-    def _tell(self, error: str) -> None:
+    def _log_failure(self, error: str) -> None:
         """Log a failure once, until it changes or ends."""
-        if error != self._told:
-            self._told = error
+        if error != self._logged_failure:
+            self._logged_failure = error
             logger.warning("the Lease cannot be read or written; trying again", extra={"error": error})
 
 

@@ -17,9 +17,9 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 FOREIGN_WINDOW_SECONDS = 600.0
 """A write conflict ends after this long without a foreign write."""
-TRUCE_SECONDS = 15.0
+BACKOFF_SECONDS = 15.0
 """Scale-out backoff after the second foreign write. It doubles with each further one."""
-MOST_WRITES = 7
+MAX_COUNTED_WRITES = 7
 """The most foreign writes that count, which caps the backoff at eight minutes."""
 AUTOSCALERS_EVERY_SECONDS = 30.0
 _ABSENT_FOR_SECONDS = 300.0
@@ -46,7 +46,7 @@ class Autoscalers:
         self._kinds = {"HorizontalPodAutoscaler": HORIZONTAL_POD_AUTOSCALERS, "ScaledObject": SCALED_OBJECTS}
         self._due_at = dict.fromkeys(self._kinds, 0.0)
         self._found: dict[str, dict[ScaleTarget, str]] = {kind: {} for kind in self._kinds}
-        self._blind: dict[str, str] = {}
+        self._forbidden: dict[str, str] = {}
         self._unread = dict.fromkeys(self._kinds, "other autoscalers have not been listed yet")
 
     @property
@@ -58,9 +58,9 @@ class Autoscalers:
         return next(iter(self._unread.values()), "")
 
     @property
-    def blind(self) -> str:
+    def forbidden(self) -> str:
         """The RBAC errors that hide some autoscalers; empty if there are none."""
-        return " ".join(map(sentence, self._blind.values()))
+        return " ".join(map(sentence, self._forbidden.values()))
 
     async def refresh(self, now: float) -> None:
         """List the most overdue kind, or all due kinds until each was read once. A failure keeps the last result.
@@ -76,12 +76,12 @@ class Autoscalers:
         self._due_at[kind] = now + AUTOSCALERS_EVERY_SECONDS
         try:
             self._found[kind] = await self._read(kind, self._kinds[kind])
-            self._blind.pop(kind, None)
+            self._forbidden.pop(kind, None)
         except NotFound:
             self._found[kind] = {}
             self._due_at[kind] = now + _ABSENT_FOR_SECONDS
         except Forbidden as error:
-            self._blind[kind] = str(error)
+            self._forbidden[kind] = str(error)
         except KubeError as error:
             self._due_at[kind] = now
             if kind in self._unread:
@@ -154,20 +154,20 @@ class ForeignWriters:
         if facts.generation > known.generation:
             foreign = sorted(set(facts.scale_writers) - OUR_MANAGERS)
             if foreign and facts.replicas != known.replicas and facts.replicas and known.replicas:
-                writers = (*known.writers, " and ".join(foreign))[-MOST_WRITES:]
+                writers = (*known.writers, " and ".join(foreign))[-MAX_COUNTED_WRITES:]
                 known = replace(known, writers=writers, written_at=now)
             known = replace(known, generation=facts.generation, replicas=facts.replicas)
         self._seen[uid] = known
         if len(known.writers) < 2 or not facts.replicas:
             return None
-        truce = TRUCE_SECONDS * 2 ** (len(known.writers) - 2)
+        backoff = BACKOFF_SECONDS * 2 ** (len(known.writers) - 2)
         return ConflictFacts(
             Reason.FOREIGN_WRITER,
             f"{' and '.join(sorted(set(known.writers)))} keeps writing spec.replicas of Deployment "
             f"{facts.namespace}/{facts.name}. Until it has stopped for 10 minutes, the operator does not scale in, and "
             "scales out only after a backoff. Remove replicas from the manifest that it applies, or set "
             "tuning.replicas.mode to Off.",
-            may_grow=now - known.written_at >= truce,
+            may_grow=now - known.written_at >= backoff,
         )
 
     def forget_all_but(self, uids: Collection[str]) -> None:
@@ -214,7 +214,7 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Autoscalers)
     return None
 
 
-def told_conflict(record: AgentDeploymentRecord) -> ConflictFacts | None:
+def stored_conflict(record: AgentDeploymentRecord) -> ConflictFacts | None:
     """Return the autoscaler conflict stored in status, for use until autoscalers can be listed."""
     conflict = told(record.status.get("conditions") or (), ConditionType.CONFLICT, Reason.NO_CONFLICT)
     if conflict is None or not conflict.status or conflict.reason is not Reason.FOREIGN_AUTOSCALER:

@@ -64,7 +64,7 @@ class PodLimits:
         current = [pod for pod in alive if pod.current]
         if alive:
             template = deployment.template_fingerprint if current else ""
-            self._seen[deployment.uid] = _Seen(_least(current or alive), template, clock)
+            self._seen[deployment.uid] = _Seen(_smallest_limits(current or alive), template, clock)
 
     def of(self, deployment: DeploymentFacts) -> Mapping[str, Limits]:
         """Return the limits by container; empty if no pod has shown them, so that the template's are the best guess."""
@@ -83,7 +83,7 @@ class PodLimits:
             del self._seen[uid]
 
 
-def _least(pods: Sequence[PodFacts]) -> Mapping[str, Limits]:
+def _smallest_limits(pods: Sequence[PodFacts]) -> Mapping[str, Limits]:
     """Return the smallest limits, which are those of the worst pod while a resize is in progress."""
     names = {name for pod in pods for name in pod.limits}
     found = {name: [pod.limits[name] for pod in pods if name in pod.limits] for name in names}

@@ -24,7 +24,7 @@ def unreadable_pods(deployment: DeploymentFacts) -> Condition:
     return Condition(ConditionType.ABLE_TO_SCALE, None, Reason.TARGET_UNAVAILABLE, message)
 
 
-def blind(message: str) -> Condition:
+def autoscalers_forbidden(message: str) -> Condition:
     """Return the condition for autoscalers that cannot be listed, so that a conflict would go unnoticed."""
     return Condition(ConditionType.CONFLICT, None, Reason.FORBIDDEN, message)
 

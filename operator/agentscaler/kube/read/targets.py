@@ -18,12 +18,12 @@ from agentscaler.kube.client.errors import Forbidden, KubeError
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS, Resource
 from agentscaler.kube.manifests.owned_objects import MANAGED_BY, settings_name
 from agentscaler.kube.read.base_files import BaseFiles
-from agentscaler.kube.read.conflicts import Autoscalers, ForeignWriters, autoscaler_conflict, shared, told_conflict
+from agentscaler.kube.read.conflicts import Autoscalers, ForeignWriters, autoscaler_conflict, shared, stored_conflict
 from agentscaler.kube.read.live_state import ConfigMapFacts, ConflictFacts, DeploymentFacts, LiveState
 from agentscaler.kube.read.live_state_parser import config_map_facts, deployment_facts
 from agentscaler.kube.read.pod_limits import PodLimits
 from agentscaler.kube.read.pods import Pods
-from agentscaler.kube.read.target_problems import blind, problems, unreadable, unreadable_pods
+from agentscaler.kube.read.target_problems import autoscalers_forbidden, problems, unreadable, unreadable_pods
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 Key = tuple[str, str]
@@ -40,7 +40,7 @@ READ_SECONDS = 10.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _ListRequest:
     """One LIST."""
 
     resource: Resource
@@ -64,7 +64,7 @@ class _Found:
     deployments: dict[Key, DeploymentFacts] = field(default_factory=dict)
     adopted: dict[Key, DeploymentFacts] = field(default_factory=dict)
     config_maps: dict[Key, ConfigMapFacts] = field(default_factory=dict)
-    failures: dict[_Asked, KubeError] = field(default_factory=dict)
+    failures: dict[_ListRequest, KubeError] = field(default_factory=dict)
 
     def failed(self, record: AgentDeploymentRecord) -> list[KubeError]:
         """Return the errors of the LISTs that the object depends on."""
@@ -175,14 +175,14 @@ class Targets:
         keep_map = _keeper(self._last.config_maps, config_map_facts)
         keep_adopted = _keeper(self._last.adopted, deployment_facts, adopted)
 
-        async def read(asked: _Asked, keep: Any, into: dict[Key, Any], **how: Any) -> None:
+        async def read(asked: _ListRequest, keep: Any, into: dict[Key, Any], **how: Any) -> None:
             try:
                 into.update(await self._api.list(asked.resource.path(asked.namespace), keep=keep, **how))
             except KubeError as error:
                 found.failures[asked] = error
 
         reads = [
-            read(_Asked(resource, place), keep, into, label_selector=_OURS)
+            read(_ListRequest(resource, place), keep, into, label_selector=_OURS)
             for place in self._places(records, everyone)
             for resource, keep, into in (
                 (DEPLOYMENTS, keep_own, found.deployments),
@@ -190,7 +190,7 @@ class Targets:
             )
         ]
         for place, name in self._adopted_places(adopted):
-            asked = _Asked(DEPLOYMENTS, place, name, adopted=True)
+            asked = _ListRequest(DEPLOYMENTS, place, name, adopted=True)
             # Paginate unless one is read by name: a large cluster's Deployments are too many for one response.
             how = {"field_selector": named(name)} if name else {"resource_version": ""}
             reads.append(read(asked, keep_adopted, found.adopted, **how))
@@ -258,7 +258,7 @@ class Targets:
         config_map = self._last.config_maps.get((record.namespace, settings_name(record)))
         conflict = yielding.get(record.uid) or autoscaler_conflict(record, self._autoscalers)
         if conflict is None and self._autoscalers.unread:
-            conflict = told_conflict(record)
+            conflict = stored_conflict(record)
         container = choices.container(record.spec) or ""
         if deployment is not None:
             written = self._writers.conflict(record.uid, deployment, now)
@@ -266,7 +266,11 @@ class Targets:
             if not container or (not record.adopts and container not in deployment.containers):
                 # The template has just renamed the container; pods have the old name until the update.
                 container = deployment.agent(settings_name(record))
-        unseen = (blind(self._autoscalers.blind),) if self._autoscalers.blind and conflict is None else ()
+        unseen = (
+            (autoscalers_forbidden(self._autoscalers.forbidden),)
+            if self._autoscalers.forbidden and conflict is None
+            else ()
+        )
         return LiveState(
             deployment=deployment,
             configmap=config_map,

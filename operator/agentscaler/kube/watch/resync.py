@@ -48,7 +48,7 @@ class Resync:
         store: Store,
         namespaces: Collection[str] = (),
         every_seconds: float = 300,
-        done: Callable[[int], None] = lambda _ghosts: None,
+        done: Callable[[int], None] = lambda _stale: None,
     ) -> None:
         """Create the resync without starting it.
 
@@ -98,11 +98,11 @@ class Resync:
         finally:
             self.tried_at = time.monotonic()
         bodies = [body for listing in listings for body in listing]
-        ghosts = self._store.resync(bodies, min((listing.list_version for listing in listings), key=int))
+        stale = self._store.resync(bodies, min((listing.list_version for listing in listings), key=int))
         self.failure = ""
-        self._done(ghosts)
-        if ghosts:
-            logger.info("resync removed stale cache entries", extra={"ghosts": ghosts})
+        self._done(stale)
+        if stale:
+            logger.info("resync removed stale cache entries", extra={"ghosts": stale})
 
     async def first(self) -> None:
         """List until it succeeds, retrying transient errors.

@@ -95,14 +95,14 @@ class Store:
             seen.add(body["metadata"]["uid"])
             self.put(body)
         newest = _version(list_version) if list_version else None
-        ghosts = [
+        stale = [
             uid
             for uid, record in self._records.items()
             if uid not in seen and (newest is None or _version(record.resource_version) <= newest)
         ]
-        for uid in ghosts:
+        for uid in stale:
             self.delete(uid)
-        return len(ghosts)
+        return len(stale)
 
     def snapshot(self) -> tuple[AgentDeploymentRecord, ...]:
         """Return all records in the order in which they were first seen."""

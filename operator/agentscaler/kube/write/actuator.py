@@ -27,7 +27,7 @@ from agentscaler.kube.write.deployment_writer import DeploymentWriter
 from agentscaler.kube.write.events import Events
 from agentscaler.kube.write.gate_conditions import lacks_gate
 from agentscaler.kube.write.reconciliation import Delivered, Event, Inputs, Outcome
-from agentscaler.kube.write.scale import Scaled, Scaler, is_ordered
+from agentscaler.kube.write.scale import Scaled, Scaler, is_user_requested
 from agentscaler.kube.write.scale_in_holds import WORKERS_PENDING, decide_again, waits_for_workers
 from agentscaler.kube.write.settings_delivery import SettingsDelivery
 from agentscaler.kube.write.status_writer import StatusWriter
@@ -56,16 +56,16 @@ class Actuator:
         """
         problem = status_conditions.blocked(inputs)
         if problem is not None:
-            outcome = Outcome(_untold(inputs), inputs.before, problem=problem, replicas=_live_replicas(inputs))
+            outcome = Outcome(_stored_delivery(inputs), inputs.before, problem=problem, replicas=_live_replicas(inputs))
         elif inputs.decision is None:
-            outcome = Outcome(_untold(inputs), inputs.before, replicas=_live_replicas(inputs))
+            outcome = Outcome(_stored_delivery(inputs), inputs.before, replicas=_live_replicas(inputs))
         else:
-            outcome = await self._carry_out(inputs, inputs.decision, progress)
+            outcome = await self._apply(inputs, inputs.decision, progress)
         if lacks_gate(inputs.record, inputs.live):
             outcome = replace(outcome, gate_image=self._gate_image)
-        return await self._tell(outcome.revised or inputs, outcome, progress)
+        return await self._report(outcome.revised or inputs, outcome, progress)
 
-    async def _carry_out(self, inputs: Inputs, decision: Decision, progress: WriteProgress) -> Outcome:
+    async def _apply(self, inputs: Inputs, decision: Decision, progress: WriteProgress) -> Outcome:
         if inputs.fresh:
             progress.wanted = decision.settings
         wanted = progress.wanted or decision.settings
@@ -86,7 +86,7 @@ class Actuator:
             outcome = await self._build(inputs, wanted, outcome, progress)
         if status_conditions.nothing_done(inputs, outcome):
             return replace(outcome, memory=inputs.before)  # the first decision is still to come
-        outcome = await self._touched(inputs, outcome, progress)
+        outcome = await self._refresh_volumes(inputs, outcome, progress)
         outcome = await self._scale(inputs, decision, outcome, progress)
         if outcome.hold is not None:
             decision, outcome = await self._revise(inputs, outcome.hold, outcome, progress)
@@ -128,7 +128,7 @@ class Actuator:
             outcome = _with(outcome, Event(Reason.RESTORED, note, warning=True, action="Restore"))
         return outcome
 
-    async def _touched(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+    async def _refresh_volumes(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         try:
             touched = await self._volume_refresh.again(inputs, outcome.delivered, progress)
         except KubeError as error:
@@ -141,12 +141,12 @@ class Actuator:
             return outcome
         wanted = decision.settings.replicas
         if not inputs.fresh or wanted == facts.replicas:
-            return await self._settled(inputs, outcome, progress)
-        if outcome.problem is not None and not _goes_on(inputs, facts, wanted):
-            outcome = await self._settled(inputs, outcome, progress)
+            return await self._clear_deletion_costs(inputs, outcome, progress)
+        if outcome.problem is not None and not _scales_despite_problem(inputs, facts, wanted):
+            outcome = await self._clear_deletion_costs(inputs, outcome, progress)
             return _not_scaled(inputs, decision, outcome, Scaled(facts.replicas, problem=outcome.problem))
         if 0 < wanted < facts.replicas:
-            stays = await self._before_fewer(inputs, facts, wanted, outcome, progress)
+            stays = await self._prepare_scale_in(inputs, facts, wanted, outcome, progress)
             if isinstance(stays, Scaled):
                 return _not_scaled(inputs, decision, outcome, stays)
             outcome = stays
@@ -155,7 +155,7 @@ class Actuator:
             return _not_scaled(inputs, decision, outcome, scaled)
         return replace(outcome, replicas=wanted, writes=(*outcome.writes, "scale"))
 
-    async def _before_fewer(
+    async def _prepare_scale_in(
         self, inputs: Inputs, facts: DeploymentFacts, wanted: int, outcome: Outcome, progress: WriteProgress
     ) -> Scaled | Outcome:
         """Prepare a scale-in. Return `Scaled` with the cause if the pods must stay."""
@@ -165,14 +165,14 @@ class Actuator:
         if stays is not None:
             return stays
         # An ongoing problem stays in status until this scale-in has succeeded.
-        announced = _announced(inputs, replace(outcome, problem=outcome.problem or progress.trouble), wanted)
-        written, problem, told = await self._status.write(inputs, announced, progress, must=True)
+        announced = _announced(inputs, replace(outcome, problem=outcome.problem or progress.transient_problem), wanted)
+        written, problem, transitions = await self._status.write(inputs, announced, progress, must=True)
         if problem is not None:
             return Scaled(facts.replicas, problem=problem)
         writes = (*outcome.writes, "status") if written else outcome.writes
-        return replace(outcome, events=(*outcome.events, *told), writes=writes)
+        return replace(outcome, events=(*outcome.events, *transitions), writes=writes)
 
-    async def _settled(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+    async def _clear_deletion_costs(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Clear deletion costs once the scale-in has finished."""
         facts = inputs.live.deployment
         if facts is None or facts.replicas != facts.status_replicas:
@@ -180,11 +180,11 @@ class Actuator:
         cleared = await self._scaler.clear(inputs, facts, progress)
         return replace(outcome, writes=(*outcome.writes, "deletion-cost")) if cleared else outcome
 
-    async def _tell(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
-        written, problem, told = await self._status.write(inputs, outcome, progress)
+    async def _report(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+        written, problem, transitions = await self._status.write(inputs, outcome, progress)
         writes = (*outcome.writes, "status") if written else outcome.writes
-        for event in (*outcome.events, *told):
-            if await self._events.tell(inputs.record, event, inputs.now):
+        for event in (*outcome.events, *transitions):
+            if await self._events.emit(inputs.record, event, inputs.now):
                 writes = (*writes, "event")
         return replace(outcome, writes=writes, problem=outcome.problem or problem)
 
@@ -197,7 +197,7 @@ def _live_replicas(inputs: Inputs) -> int | None:
     return inputs.live.deployment.replicas if inputs.live.deployment is not None else None
 
 
-def _untold(inputs: Inputs) -> Delivered:
+def _stored_delivery(inputs: Inputs) -> Delivered:
     """Return the delivery state from status, for a pass that did not check it. Unknown does not mean undelivered."""
     kept = told(inputs.record.status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
     unknown = Condition(ConditionType.DELIVERED, None, Reason.WAITING_FOR_REPORT, "No settings have been written yet.")
@@ -211,12 +211,12 @@ def _as_before(inputs: Inputs, condition: Condition) -> Delivered:
     return Delivered(condition, generation, settings_file.text(settings, generation))
 
 
-def _goes_on(inputs: Inputs, facts: DeploymentFacts, wanted: int) -> bool:
+def _scales_despite_problem(inputs: Inputs, facts: DeploymentFacts, wanted: int) -> bool:
     """Return whether to scale although another write failed.
 
     A count that the user requests is applied, and so is scale-out. Automatic scale-in waits.
     """
-    return is_ordered(inputs, facts, wanted) or wanted == 0 or wanted > facts.replicas
+    return is_user_requested(inputs, facts, wanted) or wanted == 0 or wanted > facts.replicas
 
 
 def _announced(inputs: Inputs, outcome: Outcome, wanted: int) -> Outcome:

@@ -38,7 +38,7 @@ _ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Built:
+class DeploymentResult:
     """What was done to the Deployment."""
 
     problem: Problem | None = None
@@ -60,7 +60,9 @@ class DeploymentWriter:
         self._gate_image = gate_image
         self._version: Body | None = None
 
-    async def ensure(self, inputs: Inputs, delivered: Delivered, replicas: int, progress: WriteProgress) -> Built:
+    async def ensure(
+        self, inputs: Inputs, delivered: Delivered, replicas: int, progress: WriteProgress
+    ) -> DeploymentResult:
         """Create the Deployment, or update its pod template if that differs. Never raises a `KubeError`.
 
         Args:
@@ -78,7 +80,7 @@ class DeploymentWriter:
             and progress.refused_hash == wanted
             and 0 < progress.retry_at - now <= RETRY_SECONDS
         ):
-            return Built(progress.refused)
+            return DeploymentResult(progress.refused)
         progress.refused = None
         try:
             if inputs.record.spec is not None and inputs.record.spec.gate is not None:
@@ -87,9 +89,9 @@ class DeploymentWriter:
                 return await self._create(inputs, generation, replicas, progress, wanted)
             drifted = self._drifted(facts, progress, now)
             differs = facts.applied_hash != wanted
-            unowned = not facts.owned and progress.may_not_own(now)
+            unowned = not facts.owned and progress.is_owner_refused(now)
             if not differs and not drifted and (facts.owned or unowned):
-                return Built(unowned=unowned)
+                return DeploymentResult(unowned=unowned)
             if drifted:
                 progress.restored_at = now
             restarted_at = int(now) if delivered.restarts else _whole(facts.restarted_at)
@@ -98,16 +100,18 @@ class DeploymentWriter:
             body["metadata"]["uid"] = facts.uid
             await self._write(body, progress, now, template=differs or drifted)
             put_back = drifted and not differs and progress.fingerprint != facts.template_fingerprint
-            return Built(applied=True, restored=put_back, unowned=not facts.owned and progress.may_not_own(now))
+            return DeploymentResult(
+                applied=True, restored=put_back, unowned=not facts.owned and progress.is_owner_refused(now)
+            )
         except (Conflict, NotFound):
-            return Built(missed=True)
+            return DeploymentResult(missed=True)
         except (Invalid, GateError) as error:
             progress.refused_hash, progress.retry_at = wanted, now + RETRY_SECONDS
             message = _rejection(error) if isinstance(error, Invalid) else str(error)
             progress.refused = Problem(Reason.INVALID_TEMPLATE, message, stalled=True)
-            return Built(progress.refused)
+            return DeploymentResult(progress.refused)
         except KubeError as error:
-            return Built(problem_of(error))
+            return DeploymentResult(problem_of(error))
 
     async def _check_version(self) -> None:
         """Check the Kubernetes version, which is read once. If it cannot be read, it is assumed to be new enough."""
@@ -136,7 +140,7 @@ class DeploymentWriter:
 
     async def _create(
         self, inputs: Inputs, generation: int | None, replicas: int, progress: WriteProgress, wanted: str
-    ) -> Built:
+    ) -> DeploymentResult:
         """Create the Deployment. If one exists that the LIST did not show, take it over or report the name conflict."""
         record = inputs.record
         body = deployment(record, replicas=replicas, restart_generation=generation, gate_image=self._gate_image)
@@ -149,15 +153,15 @@ class DeploymentWriter:
             if not _may_take(found, inputs):
                 progress.refused_hash, progress.retry_at = wanted, inputs.now + NAME_AGAIN_SECONDS
                 progress.refused = Problem(Reason.NAME_TAKEN, deployment_taken(record.name), stalled=True)
-                return Built(progress.refused)
+                return DeploymentResult(progress.refused)
             # It is ours but has lost the label that the LIST selects, or it is an orphan of this name.
             differs = (found["metadata"].get("annotations") or {}).get(TEMPLATE_HASH) != wanted
             body["metadata"]["uid"] = found["metadata"]["uid"]
             await self._write(body, progress, inputs.now, template=differs)
-            return Built(applied=True)
+            return DeploymentResult(applied=True)
         progress.wrote_deployment(answer, inputs.now)
         progress.fingerprint = fingerprint(answer["spec"]["template"])
-        return Built(created=True)
+        return DeploymentResult(created=True)
 
     async def _write(self, body: Body, progress: WriteProgress, now: float, *, template: bool) -> None:
         """Update the Deployment to `body`, except for its replica count.
@@ -186,7 +190,7 @@ class DeploymentWriter:
     async def _change(self, live: Body, body: Body, progress: WriteProgress, now: float, *, template: bool) -> Body:
         """Patch the version that was read. Retry without the ownerReference or foreign fields if those are rejected."""
         path = DEPLOYMENTS.path(body["metadata"]["namespace"], body["metadata"]["name"])
-        own, others = not progress.may_not_own(now) and not _is_owned(live, body), template
+        own, others = not progress.is_owner_refused(now) and not _is_owned(live, body), template
         refused = False
         while True:
             changes = _changes(live, body, template=template, others=others, own=own)

@@ -20,8 +20,8 @@ from agentscaler.kube.write.reconciliation import Event
 QUIET_SECONDS: Final = 600.0
 """Minimum time between two events with the same object, reason and note."""
 _EVENTS: Final = Resource("events.k8s.io", "v1", "events")
-_MOST_REMEMBERED: Final = 10_000
-_LONGEST_NOTE: Final = 1000  # the API server's limit is 1024 bytes
+_MAX_REMEMBERED: Final = 10_000
+_MAX_NOTE_BYTES: Final = 1000  # the API server's limit is 1024 bytes
 
 log = logging.getLogger(__name__)
 
@@ -31,10 +31,10 @@ class Events:
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
-        self._told: OrderedDict[tuple[str, str, str], float] = OrderedDict()
+        self._emitted_at: OrderedDict[tuple[str, str, str], float] = OrderedDict()
         self._instance = f"{socket.gethostname()}-{os.getpid()}"[:128]
 
-    async def tell(self, record: AgentDeploymentRecord, event: Event, now: float) -> bool:
+    async def emit(self, record: AgentDeploymentRecord, event: Event, now: float) -> bool:
         """Emit the event unless it is a recent duplicate, and return whether it was written.
 
         Args:
@@ -43,12 +43,12 @@ class Events:
             now: Unix seconds.
         """
         key = (record.uid, str(event.reason), event.note)
-        if 0 <= now - self._told.get(key, -QUIET_SECONDS) < QUIET_SECONDS:
+        if 0 <= now - self._emitted_at.get(key, -QUIET_SECONDS) < QUIET_SECONDS:
             return False
-        self._told[key] = now
-        self._told.move_to_end(key)
-        while len(self._told) > _MOST_REMEMBERED:
-            self._told.popitem(last=False)
+        self._emitted_at[key] = now
+        self._emitted_at.move_to_end(key)
+        while len(self._emitted_at) > _MAX_REMEMBERED:
+            self._emitted_at.popitem(last=False)
         try:
             path = _EVENTS.path(record.namespace)
             await self._api.create(path, self._body(record, event, now), field_manager=MANAGER)
@@ -69,7 +69,7 @@ class Events:
             "reportingInstance": self._instance,
             "action": event.action,
             "reason": str(event.reason),
-            "note": event.note.encode()[:_LONGEST_NOTE].decode(errors="ignore"),
+            "note": event.note.encode()[:_MAX_NOTE_BYTES].decode(errors="ignore"),
             "type": "Warning" if event.warning else "Normal",
             "regarding": {
                 "apiVersion": "agentscaler.dev/v1alpha1",

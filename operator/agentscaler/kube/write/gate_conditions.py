@@ -23,12 +23,12 @@ NOT_SCRAPED: Final = (
 )
 LOOKS: Final = 20
 """The number of recent observations that count. A client that connects only at times appears in some of them."""
-ENOUGH: Final = 3
+MIN_AGREEING: Final = 3
 """The number of observations that must agree before a condition is set."""
-LEAST: Final = 10.0
+MIN_EVENTS: Final = 10.0
 """The fewest runs or calls, in ten minutes or since the egress proxy was enabled, that allow a conclusion."""
 _WINDOW_SECONDS: Final = 600.0
-_MOST: Final = 0.5
+_MAJORITY: Final = 0.5
 _RATES: Final = (
     (SignalName.REQUEST_RATE_60, 60),
     (SignalName.REQUEST_RATE_120, 120),
@@ -39,7 +39,7 @@ _RATES: Final = (
 _BYPASSED = ConditionType.BYPASSED
 _UNUSED = ConditionType.LINE_UNUSED
 _BACKGROUND = ConditionType.RUNS_IN_BACKGROUND
-_SO: Final = (
+_ABNORMAL: Final = (
     Condition(
         _BYPASSED,
         True,
@@ -65,7 +65,7 @@ _SO: Final = (
         "tuning.replicas.externalDemand.",
     ),
 )
-_NOT_SO: Final = (
+_NORMAL: Final = (
     Condition(_BYPASSED, False, Reason.THROUGH_GATE, "Clients connect through the gate."),
     Condition(_UNUSED, False, Reason.THROUGH_GATE, "Model provider calls pass through the gate."),
     Condition(_BACKGROUND, False, Reason.CALLS_WITHIN_RUNS, "The agent does its work before it responds."),
@@ -77,40 +77,44 @@ class GateHistory:
 
     def __init__(self) -> None:
         """Start with an empty history."""
-        self._looks: defaultdict[ConditionType, deque[bool]] = defaultdict(lambda: deque(maxlen=LOOKS))
-        self._line_since: float | None = None
+        self._evidence: defaultdict[ConditionType, deque[bool]] = defaultdict(lambda: deque(maxlen=LOOKS))
+        self._egress_since: float | None = None
 
     def look(self, gate: Gate, observation: Observation) -> None:
         """Record one observation."""
         if gate.providers is None:
-            self._line_since = None
-        elif self._line_since is None and observation.value(SignalName.PROVIDER_CALL_RATE) is not None:
-            self._line_since = observation.evaluated_at
-        for kind, seen in _seen(gate, observation, self._line_since):
-            self._looks[kind].append(seen)
+            self._egress_since = None
+        elif self._egress_since is None and observation.value(SignalName.PROVIDER_CALL_RATE) is not None:
+            self._egress_since = observation.evaluated_at
+        for kind, seen in _seen(gate, observation, self._egress_since):
+            self._evidence[kind].append(seen)
 
     def tell(self, live: LiveState) -> LiveState:
         """Add the conditions that have enough evidence to the live state. The others keep their stored values."""
-        found = [each for each in _SO if sum(self._looks[each.type]) >= ENOUGH]
-        found += [each for each in _NOT_SO if len(self._looks[each.type]) >= ENOUGH and not any(self._looks[each.type])]
+        found = [each for each in _ABNORMAL if sum(self._evidence[each.type]) >= MIN_AGREEING]
+        found += [
+            each
+            for each in _NORMAL
+            if len(self._evidence[each.type]) >= MIN_AGREEING and not any(self._evidence[each.type])
+        ]
         return replace(live, problems=(*live.problems, *found))
 
 
-def _seen(gate: Gate, observation: Observation, line_since: float | None) -> Iterator[tuple[ConditionType, bool]]:
+def _seen(gate: Gate, observation: Observation, egress_since: float | None) -> Iterator[tuple[ConditionType, bool]]:
     """Yield the evidence of one observation for or against each condition, if there is any."""
     bypassing = observation.value(SignalName.BYPASSING)
     if bypassing is not None:
         yield _BYPASSED, bypassing > 0
     calls = observation.value(SignalName.PROVIDER_CALL_RATE)
-    if gate.providers is None or calls is None or line_since is None:
+    if gate.providers is None or calls is None or egress_since is None:
         return
     # Calls rejected for their key or content are not counted, and their runs fail.
-    well = (observation.value(SignalName.ERROR_RATIO) or 0.0) < _MOST
-    if calls > 0 or (well and _runs_since(observation, line_since) >= LEAST):
+    healthy = (observation.value(SignalName.ERROR_RATIO) or 0.0) < _MAJORITY
+    if calls > 0 or (healthy and _runs_since(observation, egress_since) >= MIN_EVENTS):
         yield _UNUSED, calls == 0
     outside = observation.value(SignalName.OUTSIDE_CALL_RATE)
-    if outside is not None and calls * _WINDOW_SECONDS >= LEAST:
-        yield _BACKGROUND, outside > _MOST * calls
+    if outside is not None and calls * _WINDOW_SECONDS >= MIN_EVENTS:
+        yield _BACKGROUND, outside > _MAJORITY * calls
 
 
 def _runs_since(observation: Observation, since: float) -> float:

@@ -20,11 +20,11 @@ from agentscaler.kube.write.reconciliation import Inputs
 _FILES = {preset.adapter.file for preset in PRESETS.values() if preset.adapter is not None}
 
 
-def _told(status: bool | None, reason: Reason, message: str) -> Condition:
+def _condition(status: bool | None, reason: Reason, message: str) -> Condition:
     return Condition(ConditionType.NATIVE_SETTINGS, status, reason, message)
 
 
-NO_FILE: Final = _told(True, Reason.NOT_NEEDED, "The framework has no settings file of its own.")
+NO_FILE: Final = _condition(True, Reason.NOT_NEEDED, "The framework has no settings file of its own.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class NativeFile:
         """Return a merge patch that removes leftover files of other frameworks."""
         return {name: None for name in facts.data if name in _FILES - {self.file if self.text is not None else ""}}
 
-    def stands(self, facts: ConfigMapFacts) -> bool:
+    def is_current(self, facts: ConfigMapFacts) -> bool:
         """Return whether the ConfigMap is already up to date."""
         return not self.stale(facts) and facts.data.get(self.file) == self.text
 
@@ -75,9 +75,9 @@ def native(inputs: Inputs, settings: Settings, last_good: str | None, last_tunin
     settings = replace(settings, replicas=0)  # no file contains the replica count
     wrong: Condition | None = None
     if base is not None and base.text is None:
-        wrong = _told(False, Reason.BASE_NOT_FOUND, f"{base.missing} The last valid file stays in use.")
+        wrong = _condition(False, Reason.BASE_NOT_FOUND, f"{base.missing} The last valid file stays in use.")
         if base.unread:
-            wrong = _as_told(inputs) or wrong
+            wrong = _stored_condition(inputs) or wrong
     else:
         try:
             made = render(adapter, settings, (base.text or "") if base else "", entry_bytes, restart=restart)
@@ -101,10 +101,10 @@ def native(inputs: Inputs, settings: Settings, last_good: str | None, last_tunin
 
 def condition(inputs: Inputs) -> Condition:
     """Return the stored condition, or the default, for a pass that did not check the file."""
-    return _as_told(inputs) or NO_FILE
+    return _stored_condition(inputs) or NO_FILE
 
 
-def _as_told(inputs: Inputs) -> Condition | None:
+def _stored_condition(inputs: Inputs) -> Condition | None:
     return told(inputs.record.status.get("conditions") or (), ConditionType.NATIVE_SETTINGS, Reason.RENDERED)
 
 
@@ -126,14 +126,14 @@ def _rendered(inputs: Inputs, adapter: Adapter, made: Rendered, *, restart: bool
     if shadowed := _shadowed(inputs, adapter, restart=restart):
         remedy = f"Remove these variables from the env of container {inputs.live.container}."
         message = f"The pod template sets {', '.join(shadowed)}, which may override the settings file. {remedy}"
-        return _told(None, Reason.SHADOWED, message)
+        return _condition(None, Reason.SHADOWED, message)
     if made.withheld:
         names = ", ".join(adapter.name(each) for each in made.withheld)
         remedy = "Set delivery.mode: Restart, or set the values yourself."
-        return _told(False, Reason.RESTART_NEEDED, f"The agent reads {names} only at startup. {remedy}")
+        return _condition(False, Reason.RESTART_NEEDED, f"The agent reads {names} only at startup. {remedy}")
     if narrowed := (inputs.effective.get("delivery") or {}).get("limits"):
-        return _told(True, Reason.FRAMEWORK_LIMITS, "; ".join(narrowed))
-    return _told(True, Reason.RENDERED, f"{adapter.file} contains the current settings.")
+        return _condition(True, Reason.FRAMEWORK_LIMITS, "; ".join(narrowed))
+    return _condition(True, Reason.RENDERED, f"{adapter.file} contains the current settings.")
 
 
 def _adapter(inputs: Inputs) -> Adapter | None:
@@ -146,7 +146,7 @@ def _broken(base: BaseFacts, error: BrokenFile) -> Condition:
     line = f", line {error.line}" if error.line is not None else ""
     place = f"ConfigMap {base.name}, key {base.key}{line}"
     message = f"{place}: {str(error).rstrip('.')}. Correct the file. Until then the last valid file stays in use."
-    return _told(False, Reason.BASE_BROKEN, message)
+    return _condition(False, Reason.BASE_BROKEN, message)
 
 
 def _entry_bytes(

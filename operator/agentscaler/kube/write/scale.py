@@ -88,7 +88,7 @@ class Scaler:
             return None
         busy = await inputs.in_flight()
         unknown = [pod for pod in ready if pod.name not in busy]
-        if unknown and not is_ordered(inputs, facts, wanted):
+        if unknown and not is_user_requested(inputs, facts, wanted):
             return POD_RUNS_UNKNOWN
         # A pod that the user ranks below our range goes first and keeps its cost: 32 bits leave no room below it.
         leaving = max(0, leaving - sum(_goes_first(pod) for pod in ready))
@@ -151,7 +151,7 @@ def _goes_first(pod: PodFacts) -> bool:
     return pod.deletion_cost is not None and pod.deletion_cost < _OURS.start
 
 
-def is_ordered(inputs: Inputs, facts: DeploymentFacts, wanted: int) -> bool:
+def is_user_requested(inputs: Inputs, facts: DeploymentFacts, wanted: int) -> bool:
     """Return whether the user requested this count, as opposed to the autoscaler."""
     policy, decision = inputs.policy, inputs.decision
     if policy is None or decision is None or policy.replicas.mode is not Mode.AUTO:

@@ -39,7 +39,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.write.gate_conditions import lacks_gate
 from agentscaler.kube.write.native_settings import NativeFile, file_of, native
 from agentscaler.kube.write.reconciliation import Delivered, Inputs
-from agentscaler.kube.write.volume_refresh import MOST_TOUCHES
+from agentscaler.kube.write.volume_refresh import MAX_TOUCHES
 from agentscaler.kube.write.write_progress import NAME_AGAIN_SECONDS, WriteProgress
 
 SETTLE_SECONDS = 15.0
@@ -75,7 +75,9 @@ class SettingsDelivery:
         target = self._next_step(inputs, facts, wanted, progress)
         made = native(inputs, target, progress.last_native(file_of(inputs)), progress.tuning)
         delivered = await self._write(inputs, facts, target, made, progress)
-        unowned = facts is not None and facts.owner != self._owner(inputs)["uid"] and progress.may_not_own(inputs.now)
+        unowned = (
+            facts is not None and facts.owner != self._owner(inputs)["uid"] and progress.is_owner_refused(inputs.now)
+        )
         return replace(delivered, native=made.condition, unowned=unowned)
 
     async def _write(
@@ -84,18 +86,18 @@ class SettingsDelivery:
         if facts is None and not settings_file.has_any(target) and not made.based:
             return Delivered(_delivered(True, Reason.NOT_NEEDED, "The operator tunes none of the agent's settings."))
         if facts is None and inputs.now - progress.name_taken_at < NAME_AGAIN_SECONDS:
-            return self._without_a_name(inputs, progress)
+            return self._name_taken(inputs, progress)
         if (
             facts is not None
             and facts.tuning == settings_file.text(target, facts.generation or 0)
-            and made.stands(facts)
+            and made.is_current(facts)
         ):
             progress.tuning, progress.native, progress.native_file = facts.tuning, made.text, made.file
             return await self._owned(inputs, facts, progress)
         same = _holds(progress.tuning, target) and progress.last_native(made.file) == made.text
         if facts is not None and self._restart_pending(inputs) and not same:
             return replace(
-                self._judge(inputs, progress),
+                self._delivery_state(inputs, progress),
                 condition=_delivered(
                     False,
                     Reason.WAITING_FOR_REPORT,
@@ -119,7 +121,7 @@ class SettingsDelivery:
         if (
             progress.freed_at
             and inputs.now - progress.freed_at < SETTLE_SECONDS
-            and self._judge(inputs, progress).waiting
+            and self._delivery_state(inputs, progress).waiting
         ):
             return replace(live, calls=wanted.calls)
         progress.freed_at = 0.0
@@ -170,14 +172,14 @@ class SettingsDelivery:
                 answer = await self._patch(inputs, facts, {"data": {**data, **made.stale(facts)}}, progress)
         except Conflict as error:
             if not error.exists:
-                return replace(self._judge(inputs, progress), missed=True)
-            return await self._settle_name(inputs, owner, data, made, progress)
+                return replace(self._delivery_state(inputs, progress), missed=True)
+            return await self._resolve_name_conflict(inputs, owner, data, made, progress)
         except KubeError as error:
-            return replace(self._judge(inputs, progress), problem=problem_of(error))
+            return replace(self._delivery_state(inputs, progress), problem=problem_of(error))
         self._note(answer, data, made, inputs, progress)
-        return replace(self._judge(inputs, progress), written=True, restored=restored)
+        return replace(self._delivery_state(inputs, progress), written=True, restored=restored)
 
-    async def _settle_name(
+    async def _resolve_name_conflict(
         self, inputs: Inputs, owner: Body, data: dict[str, str], made: NativeFile, progress: WriteProgress
     ) -> Delivered:
         """Handle an existing ConfigMap that the LIST did not show: it is too new, has lost its label, or is foreign."""
@@ -187,23 +189,25 @@ class SettingsDelivery:
             found = await self._api.get(path)
             owners = {each["uid"] for each in found["metadata"].get("ownerReferences") or ()}
             if is_ours(found["metadata"]):
-                return replace(self._judge(inputs, progress), missed=True)
+                return replace(self._delivery_state(inputs, progress), missed=True)
             if owner["uid"] in owners:
                 body = config_map(inputs.record, owner, data)
                 body["metadata"] |= {key: found["metadata"][key] for key in ("uid", "resourceVersion")}
                 answer = await self._api.patch(path, body, content_type=MERGE, field_manager=MANAGER)
                 self._note(answer, data, made, inputs, progress)
-                return replace(self._judge(inputs, progress), written=True)
+                return replace(self._delivery_state(inputs, progress), written=True)
         except (Conflict, NotFound):
-            return replace(self._judge(inputs, progress), missed=True)
+            return replace(self._delivery_state(inputs, progress), missed=True)
         except KubeError as error:
-            return replace(self._judge(inputs, progress), problem=problem_of(error))
+            return replace(self._delivery_state(inputs, progress), problem=problem_of(error))
         progress.name_taken_at = inputs.now
-        return self._without_a_name(inputs, progress)
+        return self._name_taken(inputs, progress)
 
-    def _without_a_name(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
+    def _name_taken(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
         message = config_map_taken(inputs.record)
-        return replace(self._judge(inputs, progress), problem=Problem(Reason.NAME_TAKEN, message, stalled=True))
+        return replace(
+            self._delivery_state(inputs, progress), problem=Problem(Reason.NAME_TAKEN, message, stalled=True)
+        )
 
     @staticmethod
     def _note(answer: Body, data: dict[str, str], made: NativeFile, inputs: Inputs, progress: WriteProgress) -> None:
@@ -215,27 +219,27 @@ class SettingsDelivery:
             inputs.now,
         )
         # Pods that do not exist yet will start with the new file.
-        progress.touches = 0 if inputs.live.deployment is not None else MOST_TOUCHES
+        progress.touches = 0 if inputs.live.deployment is not None else MAX_TOUCHES
 
     async def _owned(self, inputs: Inputs, facts: ConfigMapFacts, progress: WriteProgress) -> Delivered:
         """Repair the ownerReference, which is outdated after the AgentDeployment or the Deployment was recreated."""
-        if facts.owner == self._owner(inputs)["uid"] or progress.may_not_own(inputs.now):
-            return self._judge(inputs, progress)
+        if facts.owner == self._owner(inputs)["uid"] or progress.is_owner_refused(inputs.now):
+            return self._delivery_state(inputs, progress)
         try:
             answer = await self._patch(inputs, facts, {}, progress)
         except Conflict:
-            return replace(self._judge(inputs, progress), missed=True)
+            return replace(self._delivery_state(inputs, progress), missed=True)
         except KubeError as error:
-            return replace(self._judge(inputs, progress), problem=problem_of(error))
+            return replace(self._delivery_state(inputs, progress), problem=problem_of(error))
         progress.wrote_config_map(answer, inputs.now)
-        return replace(self._judge(inputs, progress), written=True)
+        return replace(self._delivery_state(inputs, progress), written=True)
 
     async def _patch(self, inputs: Inputs, facts: ConfigMapFacts, body: Body, progress: WriteProgress) -> Body:
         """Patch the ConfigMap with its ownerReference, or without it if only that is refused."""
         owner, metadata = self._owner(inputs), {"uid": facts.uid, "resourceVersion": facts.resource_version}
         path = CONFIG_MAPS.path(inputs.record.namespace, settings_name(inputs.record))
         write = partial(self._api.patch, path, content_type=MERGE, field_manager=MANAGER)
-        if facts.owner != owner["uid"] and not progress.may_not_own(inputs.now):
+        if facts.owner != owner["uid"] and not progress.is_owner_refused(inputs.now):
             try:
                 return await write({**body, "metadata": {**metadata, "ownerReferences": [owner]}})
             except Refused:
@@ -250,7 +254,7 @@ class SettingsDelivery:
             return adopted_owner(deployment.name, deployment.uid)
         return owner_of(inputs.record)
 
-    def _judge(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
+    def _delivery_state(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
         """Compute the delivery state from what the pods report."""
         generation = _generation(progress.tuning) or None
         if generation is None:

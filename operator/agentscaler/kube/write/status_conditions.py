@@ -29,7 +29,7 @@ _BLOCKING = frozenset(
         Reason.TARGET_SHARED,
     }
 )
-_HOPELESS = frozenset(
+_NEEDS_USER_ACTION = frozenset(
     {
         Reason.INVALID_SPEC,
         Reason.INVALID_TEMPLATE,
@@ -69,7 +69,7 @@ def blocked(inputs: Inputs) -> Problem | None:
         return Problem(Reason.TARGET_SHARED, live.conflict.message, stalled=True)
     for condition in live.problems:
         if condition.reason in _BLOCKING and condition.type is not ConditionType.CONFLICT:
-            return Problem(condition.reason, condition.message, stalled=condition.reason in _HOPELESS)
+            return Problem(condition.reason, condition.message, stalled=condition.reason in _NEEDS_USER_ACTION)
     if not live.known:
         return Problem(Reason.TARGET_UNAVAILABLE, "The Deployment cannot be read, so nothing is changed.")
     return None
@@ -83,7 +83,7 @@ def unread(inputs: Inputs) -> Problem | None:
     return Problem(Reason.TARGET_UNAVAILABLE, why)
 
 
-def metrics_as_told(inputs: Inputs) -> Condition | None:
+def stored_metrics_condition(inputs: Inputs) -> Condition | None:
     """Return the stored MetricsAvailable condition, or None if there is none yet."""
     return told(inputs.record.status.get("conditions") or (), ConditionType.METRICS_AVAILABLE, Reason.SIGNALS_FRESH)
 
@@ -192,7 +192,7 @@ def _able(inputs: Inputs, outcome: Outcome) -> Condition:
     kind = ConditionType.ABLE_TO_SCALE
     for problem in (outcome.problem, outcome.hold):
         if problem is not None:
-            return _held_up(kind, problem)
+            return _condition_for(kind, problem)
     if inputs.live.conflict is not None:
         return Condition(kind, False, Reason.HOLDING_CONFLICT, "Scaling is restricted. See the Conflict condition.")
     if outcome.unowned:
@@ -200,7 +200,7 @@ def _able(inputs: Inputs, outcome: Outcome) -> Condition:
     return Condition(kind, True, Reason.READY_TO_SCALE, "The Deployment can be scaled.")
 
 
-def _held_up(kind: ConditionType, problem: Problem) -> Condition:
+def _condition_for(kind: ConditionType, problem: Problem) -> Condition:
     """Return a False condition for the problem, or an Unknown one if the target cannot be read."""
     status = None if problem.reason is Reason.TARGET_UNAVAILABLE else False
     return Condition(kind, status, problem.reason, problem.message)
@@ -239,14 +239,14 @@ def _overdue_pods(inputs: Inputs) -> str:
 def _ready(inputs: Inputs, outcome: Outcome, found: Mapping[ConditionType, Condition]) -> Condition:
     kind, deployment, delivered = ConditionType.READY, inputs.live.deployment, outcome.delivered
     if outcome.problem is not None:
-        return _held_up(kind, outcome.problem)
+        return _condition_for(kind, outcome.problem)
     if deployment is None:
         return Condition(kind, False, Reason.TARGET_UNAVAILABLE, "The Deployment does not exist yet.")
     if deployment.replicas == 0:
         return Condition(kind, True, Reason.SCALED_TO_ZERO, "The Deployment is scaled to zero.")
     if inputs.live.ready_replicas == 0 and deployment.available == 0:
         return Condition(kind, False, Reason.TARGET_UNAVAILABLE, _no_pod_ready(inputs, deployment))
-    metrics = found.get(ConditionType.METRICS_AVAILABLE) or metrics_as_told(inputs)
+    metrics = found.get(ConditionType.METRICS_AVAILABLE) or stored_metrics_condition(inputs)
     if metrics is None or not metrics.status:
         reason = metrics.reason if metrics is not None else Reason.SIGNALS_EMPTY
         return Condition(

@@ -49,11 +49,12 @@ class StatusWriter:
         record = self._store.get(inputs.record.uid)
         if record is None or record.generation != inputs.record.generation:
             return False, None, ()  # deleted or edited: the next pass reports on the new spec
-        told = progress.to_tell(outcome.problem or status_conditions.unread(inputs), inputs.now)
-        if told is None and not inputs.live.known:
+        problem = progress.problem_to_report(outcome.problem or status_conditions.unread(inputs), inputs.now)
+        if problem is None and not inputs.live.known:
             return False, None, ()  # a short read failure is not reported
-        outcome = replace(outcome, problem=told)
-        if progress.has_just_gone_blind(outcome.memory.blind_observations, inputs.now) and _stands(inputs, outcome):
+        outcome = replace(outcome, problem=problem)
+        brief_outage = progress.is_metrics_outage_brief(outcome.memory.blind_observations, inputs.now)
+        if brief_outage and _may_keep_metrics_available(inputs, outcome):
             inputs = replace(inputs, decision=None)  # it changed nothing, and the outage may be brief
         old = dict(record.status)
         shown = status_document.shown(inputs, outcome, progress.fingerprint)
@@ -81,9 +82,9 @@ class StatusWriter:
         return True, None, tuple(_transitions(new, old))
 
 
-def _stands(inputs: Inputs, outcome: Outcome) -> bool:
+def _may_keep_metrics_available(inputs: Inputs, outcome: Outcome) -> bool:
     """Return whether status may keep reporting that metrics are available."""
-    metrics = status_conditions.metrics_as_told(inputs)
+    metrics = status_conditions.stored_metrics_condition(inputs)
     moved = inputs.decision is not None and outcome.moved(inputs.decision)
     ordered = stored_memory.orders(outcome.memory) != stored_memory.stored_orders(inputs.record.status)
     return metrics is not None and bool(metrics.status) and not (moved or ordered) and outcome.problem is None

@@ -64,10 +64,10 @@ class WriteProgress:
     """Why the last decision could not scale in."""
     marked: set[str] = field(default_factory=set)
     """Pods on which the operator has set a deletion cost."""
-    trouble: Problem | None = None
+    transient_problem: Problem | None = None
     """The ongoing transient problem, as it was first seen."""
-    trouble_since: float = 0.0
-    blind_since: float | None = None
+    transient_problem_since: float = 0.0
+    metrics_missing_since: float | None = None
     """Since when the required metrics have been unavailable; None while they are available."""
     _replicas: int | None = None
     """The replica count of the last write to the Deployment, if that write went to `/scale`."""
@@ -78,7 +78,7 @@ class WriteProgress:
         """Return the last written content of the framework's file, or None if it had another name."""
         return self.native if self.native_file == file else None
 
-    def may_not_own(self, now: float) -> bool:
+    def is_owner_refused(self, now: float) -> bool:
         """Return whether an ownerReference was refused recently. Writes omit it during that time."""
         return 0 <= now - self.owner_refused_at < _OWN_AGAIN_SECONDS
 
@@ -102,22 +102,22 @@ class WriteProgress:
             config_map = self._config_map
         return replace(live, deployment=deployment, configmap=config_map)
 
-    def to_tell(self, problem: Problem | None, now: float) -> Problem | None:
+    def problem_to_report(self, problem: Problem | None, now: float) -> Problem | None:
         """Return the problem to report: at once if the user must act, else with a stable message once it has lasted."""
         if problem is None or problem.stalled:
-            self.trouble = None
+            self.transient_problem = None
             return problem
-        if self.trouble is None or now < self.trouble_since:
-            self.trouble, self.trouble_since = problem, now
-        return self.trouble if now - self.trouble_since >= PATIENCE_SECONDS else None
+        if self.transient_problem is None or now < self.transient_problem_since:
+            self.transient_problem, self.transient_problem_since = problem, now
+        return self.transient_problem if now - self.transient_problem_since >= PATIENCE_SECONDS else None
 
-    def has_just_gone_blind(self, observations: int, now: float) -> bool:
+    def is_metrics_outage_brief(self, observations: int, now: float) -> bool:
         """Return whether metrics are unavailable, but not yet for long enough to report it in status."""
         if not observations:
-            self.blind_since = None
-        elif self.blind_since is None or now < self.blind_since:
-            self.blind_since = now
-        return self.blind_since is not None and now - self.blind_since < PATIENCE_SECONDS
+            self.metrics_missing_since = None
+        elif self.metrics_missing_since is None or now < self.metrics_missing_since:
+            self.metrics_missing_since = now
+        return self.metrics_missing_since is not None and now - self.metrics_missing_since < PATIENCE_SECONDS
 
     def is_ahead_of(self, live: LiveState, now: float) -> bool:
         """Return whether the live state predates the operator's last write, and so must not be acted on."""
