@@ -1,4 +1,4 @@
-"""From decisions to a real API server: workloads, settings, replicas, status."""
+"""Applying decisions to a real API server: workloads, settings, replicas and status."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def test_a_template_edited_at_17_replicas_keeps_17(stage: Stage) -> None:
     assert made["spec"]["replicas"] == 17
 
 
-async def test_what_the_user_takes_out_of_the_template_goes(stage: Stage) -> None:
+async def test_fields_removed_from_the_template_are_removed(stage: Stage) -> None:
     container = TEMPLATE["spec"]["containers"][0]
     env = [{"name": "A", "value": "1"}, {"name": "B", "value": "2"}]
     stage.apply(template={"spec": {"containers": [{**container, "env": env}]}})
@@ -53,7 +53,7 @@ async def test_what_the_user_takes_out_of_the_template_goes(stage: Stage) -> Non
     assert stage.deployment()["spec"]["template"]["spec"]["containers"][0]["env"] == env[:1]
 
 
-async def test_a_hand_edited_template_is_put_back_once(stage: Stage) -> None:
+async def test_manually_edited_template_is_restored_once(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     path = DEPLOYMENTS.path(stage.namespace, "one")

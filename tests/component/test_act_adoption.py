@@ -1,4 +1,4 @@
-"""Deployments that are not ours: adopted, left, adopted again."""
+"""Adopting, releasing and readopting the user's Deployments."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def test_a_pod_that_only_looks_like_one_of_the_target_is_left_alone(stage:
     await stage.until(lambda: stage.deployment("theirs")["spec"]["replicas"] == 1, "one replica, by a saving")
 
 
-async def test_an_adopted_target_without_the_mount_is_told_what_to_add(stage: Stage) -> None:
+async def test_missing_mount_is_reported_with_instructions(stage: Stage) -> None:
     stage.foreign_deployment("theirs")
     stage.apply(scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"})
     await stage.tick(2)
@@ -58,7 +58,7 @@ async def test_an_adopted_target_without_the_mount_is_told_what_to_add(stage: St
     assert "/etc/agentscaler" in delivered["message"]
 
 
-async def test_a_missing_target_is_a_condition_that_goes_when_it_comes(stage: Stage) -> None:
+async def test_target_not_found_clears_when_the_deployment_appears(stage: Stage) -> None:
     stage.apply(scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"})
     await stage.tick()
     assert stage.condition("Stalled")["reason"] == "TargetNotFound"
@@ -66,7 +66,7 @@ async def test_a_missing_target_is_a_condition_that_goes_when_it_comes(stage: St
     await stage.until(lambda: stage.conditions()["Stalled"] == "False", "Stalled gone")
 
 
-async def test_a_second_adoption_goes_on_from_the_settings_of_the_first(stage: Stage) -> None:
+async def test_second_adoption_continues_from_the_existing_settings(stage: Stage) -> None:
     volumes = [{"name": "s", "configMap": {"name": "one-settings", "optional": True}}]
     mounted = {**TEMPLATE["spec"]["containers"][0], "volumeMounts": [{"name": "s", "mountPath": "/etc/agentscaler"}]}
     stage.foreign_deployment("theirs", containers=[mounted], volumes=volumes)

@@ -1,4 +1,4 @@
-"""Objects that are kept from their work: told why, held, and taken up again."""
+"""Blocked objects: the cause is reported, nothing changes, and reconciling resumes after the fix."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def test_a_name_that_is_taken_is_never_touched(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("interval_seconds", [5, 300])
-async def test_a_name_that_becomes_free_is_used_at_the_next_look(stage: Stage, interval_seconds: int) -> None:
+async def test_freed_name_is_used_in_the_next_pass(stage: Stage, interval_seconds: int) -> None:
     stage.foreign_deployment("one")
     foreign = CONFIG_MAPS.path(stage.namespace, "two-settings")
     metadata = {"name": "two-settings", "namespace": stage.namespace}
@@ -54,7 +54,7 @@ async def test_a_name_that_becomes_free_is_used_at_the_next_look(stage: Stage, i
     assert {stage.condition("Stalled", name)["status"] for name in ("one", "two")} == {"False"}
 
 
-async def test_settings_that_somebody_made_immutable_are_told_once_with_the_mend(stage: Stage) -> None:
+async def test_immutable_config_map_is_reported_once_with_the_remedy(stage: Stage) -> None:
     stage.apply(tuning={"workers": {"mode": "Off", "initial": 5}})
     await stage.settle()
     path = CONFIG_MAPS.path(stage.namespace, "one-settings")
@@ -72,7 +72,7 @@ async def test_settings_that_somebody_made_immutable_are_told_once_with_the_mend
     assert stage.tuning()["workers"]["maxConcurrent"] == 6
 
 
-async def test_a_template_that_the_api_server_refuses_is_a_condition_with_its_words(stage: Stage) -> None:
+async def test_rejected_template_is_reported_with_the_server_message(stage: Stage) -> None:
     broken = {"spec": {"containers": [{"name": "agent", "image": "agent:1", "ports": [{"containerPort": 99999}]}]}}
     stage.apply(template=broken)
     await stage.tick(2)
@@ -84,7 +84,7 @@ async def test_a_template_that_the_api_server_refuses_is_a_condition_with_its_wo
     assert "imagee" in stage.condition("Stalled")["message"]
 
 
-async def test_status_tells_of_no_decision_before_one_could_be_carried_out(stage: Stage) -> None:
+async def test_status_has_no_decision_before_one_is_applied(stage: Stage) -> None:
     broken = {"spec": {"containers": [{"name": "agent", "image": "agent:1", "imagee": "typo"}]}}
     stage.apply(template=broken)
     await stage.tick(6)
@@ -150,7 +150,7 @@ async def test_one_object_that_fails_does_not_disturb_the_others(stage: Stage, m
     assert stage.status("bad") == {}
 
 
-async def test_an_api_server_that_goes_away_only_delays(cluster: ControlPlane, stage: Stage) -> None:
+async def test_api_server_outage_only_causes_a_delay(cluster: ControlPlane, stage: Stage) -> None:
     stage.apply(tuning=AT_LEAST_TWO)
     await stage.settle()
     record = stage.store.find(stage.namespace, "one")

@@ -1,4 +1,4 @@
-"""Agents without a gauge of running work: the whole way from Prometheus to the pods that leave."""
+"""Agents without an in-flight gauge, from Prometheus to the choice of pods to remove."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LATER = -3600.0
 """Series go on for an hour after now: the stage's time runs ahead of the clock."""
 
 
-async def test_a_service_that_tells_durations_alone_shrinks_and_who_has_ended_no_run_stays_longest(
+async def test_service_with_only_durations_scales_in_and_keeps_pods_without_completed_runs(
     stage: Stage, prometheus: Prometheus
 ) -> None:
     stage.apply(framework="opentelemetry", replicas=3, tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})

@@ -1,4 +1,4 @@
-"""A gate beside the agent: made, kept through an upgrade of the operator, and taken away again."""
+"""The gate sidecar: added, kept through an operator upgrade, and removed."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def images(stage: Stage) -> list[str]:
     return [each["image"] for each in stage.deployment()["spec"]["template"]["spec"].get("initContainers", ())]
 
 
-async def test_its_image_moves_with_the_template_and_not_with_the_operator(stage: Stage) -> None:
+async def test_gate_image_changes_with_the_template_and_not_with_the_operator(stage: Stage) -> None:
     stage.apply(template=with_a_port(), gate={})
     await stage.settle()
     assert images(stage) == ["gate:1"]
@@ -49,7 +49,7 @@ async def test_its_image_moves_with_the_template_and_not_with_the_operator(stage
     await stage.until(lambda: stage.status()["gate"] == {"image": "gate:2"}, "the same in status")
 
 
-async def test_without_it_the_pods_are_as_they_would_have_been(stage: Stage) -> None:
+async def test_removing_the_gate_restores_the_original_pods(stage: Stage) -> None:
     stage.apply("plain", template=with_a_port())
     stage.apply(template=with_a_port(), gate={})
     await stage.settle()
@@ -63,7 +63,7 @@ async def test_without_it_the_pods_are_as_they_would_have_been(stage: Stage) -> 
     await stage.until(lambda: "gate" not in stage.status(), "nothing of it in status")
 
 
-async def test_a_pod_that_cannot_have_one_is_told_why(stage: Stage) -> None:
+async def test_pod_that_cannot_have_a_gate_is_reported(stage: Stage) -> None:
     stage.apply(template=with_a_port(hostNetwork=True), gate={})
     await stage.until(lambda: stage.conditions().get("Stalled") == "True", "Stalled")
     found = stage.condition("Stalled")
@@ -76,7 +76,7 @@ def agent_of(stage: Stage, name: str = "one") -> dict[str, Any]:
     return dict(stage.deployment(name)["spec"]["template"]["spec"]["containers"][0])
 
 
-async def test_the_line_stands_where_the_clients_look_and_leaves_no_trace(stage: Stage) -> None:
+async def test_egress_proxy_sets_base_urls_and_is_removed_cleanly(stage: Stage) -> None:
     template = with_a_port()
     template["spec"]["containers"][0]["env"] = [{"name": "OPENAI_BASE_URL", "value": "http://litellm:4000/v1"}]
     stage.apply(template=template, gate={"line": ["openai", "anthropic"]})
@@ -96,7 +96,7 @@ async def test_the_line_stands_where_the_clients_look_and_leaves_no_trace(stage:
     await stage.until(lambda: agent_of(stage)["env"] == gate["env"], "the variables of before")
 
 
-async def test_an_address_that_may_come_from_elsewhere_is_asked_for(stage: Stage) -> None:
+async def test_ambiguous_provider_url_is_reported(stage: Stage) -> None:
     template = with_a_port()
     template["spec"]["containers"][0]["envFrom"] = [{"secretRef": {"name": "keys"}}]
     stage.apply(template=template, gate={"line": ["openai"]})
@@ -129,7 +129,7 @@ async def test_the_calls_of_a_service_are_divided_over_its_pods(stage: Stage) ->
     assert calls() == (1, 13)
 
 
-async def test_knobs_that_a_gate_does_not_have_are_told_to_nobody(stage: Stage) -> None:
+async def test_settings_that_a_gate_lacks_are_not_delivered(stage: Stage) -> None:
     stage.apply(template=with_a_port())
     await stage.settle()
     assert {"cache", "circuitBreaker"} <= stage.tuning().keys()
@@ -145,7 +145,7 @@ async def test_knobs_that_a_gate_does_not_have_are_told_to_nobody(stage: Stage) 
             assert told.keys() & {"cache", "circuitBreaker"} == knobs
 
 
-async def test_callers_that_go_past_it_are_told_and_forgotten_with_it(stage: Stage) -> None:
+async def test_bypassed_is_reported_and_removed_with_the_gate(stage: Stage) -> None:
     stage.agents.values[SignalName.BYPASSING] = 2.0
     stage.apply(template=with_a_port(), gate={}, tuning={"intervalSeconds": 5})
     await stage.until(lambda: stage.conditions().get("Bypassed") == "True", "Bypassed")
@@ -156,7 +156,7 @@ async def test_callers_that_go_past_it_are_told_and_forgotten_with_it(stage: Sta
     await stage.until(lambda: "Bypassed" not in stage.conditions(), "no word of it")
 
 
-async def test_gates_that_nobody_scrapes_are_told_with_the_mend(stage: Stage, prometheus: Prometheus) -> None:
+async def test_unscraped_gates_are_reported_with_the_remedy(stage: Stage, prometheus: Prometheus) -> None:
     signals = Collector({"default": signals_stage.server(prometheus.url, name="default")}, PRESETS)
     stage.agents = cast("Any", signals)
     stage.start()
@@ -212,7 +212,7 @@ async def test_an_adopted_deployment_gets_its_gate_by_the_command_that_its_condi
     assert "has a gate" in run(command)
 
 
-async def test_a_kubernetes_without_native_sidecars_is_told_and_gets_no_pods(
+async def test_cluster_without_native_sidecars_is_reported_and_gets_no_pods(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     get = stage.api.get

@@ -1,4 +1,4 @@
-"""The operator is killed after any one of its writes and started again: the end is the same."""
+"""The operator reaches the same state if it is killed after any write and restarted."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ async def test_a_kill_after_any_write_of_a_change_ends_in_the_same_state(stage: 
     pytest.fail(f"more than {MOST_WRITES} writes for one change")
 
 
-async def test_a_kill_after_any_write_loses_no_size_that_a_person_named(stage: Stage) -> None:
+async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stage) -> None:
     tuning = {"replicas": {"min": 1, "max": 20}}
     stage.apply(tuning=tuning, replicas=5)
     at_any_write = {1: False, 5: False}
@@ -161,7 +161,7 @@ async def test_a_kill_after_any_write_of_a_creation_ends_in_the_same_state(stage
 
 
 @pytest.mark.parametrize("signals", ["known", "just gone"])
-async def test_a_size_that_was_heeded_is_in_status_at_once_so_that_the_one_before_can_be_named_again(
+async def test_applied_spec_replicas_is_stored_at_once_so_that_the_previous_value_works_again(
     stage: Stage, signals: str
 ) -> None:
     """An order is a `spec.replicas` other than the one that status remembers."""

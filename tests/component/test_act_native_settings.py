@@ -1,4 +1,4 @@
-"""The framework's own settings file: beside `tuning.json`, on top of the user's, put back, and never broken."""
+"""The framework's own settings file: written with `tuning.json`, based on the user's, restored, and always valid."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ async def test_a_base_that_is_broken_from_the_start_gets_no_file_and_the_pods_co
     assert "TOOL_EXECUTOR_MAX_WORKERS must be a whole number" in stage.condition("NativeSettings")["message"]
 
 
-async def test_a_base_that_is_missing_or_without_its_key_is_told_with_the_mend(stage: Stage) -> None:
+async def test_missing_base_or_key_is_reported_with_the_remedy(stage: Stage) -> None:
     stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
     await stage.settle()
     assert stage.condition("NativeSettings")["reason"] == "BaseNotFound"
@@ -147,7 +147,7 @@ async def test_a_base_that_is_missing_or_without_its_key_is_told_with_the_mend(s
     await stage.until(lambda: "OPENAI_API_KEY=secret" in native(stage), "the file of the other key")
 
 
-async def test_a_hand_edited_native_file_is_put_back(stage: Stage) -> None:
+async def test_manually_edited_native_file_is_restored(stage: Stage) -> None:
     put_base(stage, BASE)
     stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
     await stage.settle()
@@ -171,7 +171,7 @@ async def test_a_restart_setting_is_reported_and_not_written_to_running_pods(sta
     assert stage.tuning()["workers"] == {"maxConcurrent": 7}, "what an agent reads live"
 
 
-async def test_a_variable_of_the_template_that_goes_before_the_file_is_told(stage: Stage) -> None:
+async def test_variable_that_overrides_the_file_is_reported(stage: Stage) -> None:
     (container,) = TEMPLATE["spec"]["containers"]
     given = {**container, "env": [{"name": "TOOL_EXECUTOR_MAX_WORKERS", "value": "4"}, {"name": "OTHER", "value": "x"}]}
     template = {"spec": {"containers": [given]}}
@@ -214,7 +214,7 @@ async def test_a_restart_rolls_once_for_both_files(stage: Stage) -> None:
     assert annotations["agentscaler.dev/settings-generation"] == str(generation)
 
 
-async def test_the_file_of_another_framework_goes_with_it(stage: Stage) -> None:
+async def test_file_is_removed_when_the_framework_changes(stage: Stage) -> None:
     stage.apply(framework="agentflow", tuning=KNOBS)
     await stage.settle()
     assert "worker_pool_size = 7" in native(stage, "agentflow.toml")
@@ -226,7 +226,7 @@ async def test_the_file_of_another_framework_goes_with_it(stage: Stage) -> None:
     assert stage.condition("NativeSettings")["reason"] == "NotNeeded"
 
 
-async def test_the_entries_of_a_cache_follow_from_what_an_entry_was_seen_to_weigh(stage: Stage) -> None:
+async def test_cache_entry_limit_follows_the_observed_entry_size(stage: Stage) -> None:
 
     stage.agents.values |= {SignalName.CACHE_BYTES: 40.0 * 2**20, SignalName.CACHE_ENTRIES: 400.0}
     stage.apply(framework="agentflow", tuning=KNOBS)

@@ -96,7 +96,7 @@ async def withstands(
     assert (told(stage), knobs(stage, target)) == (before, set_to), part
 
 
-async def test_reads_of_what_is_ours(stage: Stage, recorder: Recorder, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reads_of_owned_objects(stage: Stage, recorder: Recorder, monkeypatch: pytest.MonkeyPatch) -> None:
     put_base(stage, BASE)
     stage.apply(framework="aiecs", delivery={"baseConfigMap": {"name": "mine"}}, tuning=EACH_TICK)
     await stage.settle()
@@ -115,7 +115,7 @@ async def test_reads_of_an_adopted_deployment(
     await withstands(stage, recorder, monkeypatch, ADOPTED, "theirs")
 
 
-async def test_reads_while_a_rollout_does_not_get_on(stage: Stage, recorder: Recorder) -> None:
+async def test_reads_during_a_stuck_rollout(stage: Stage, recorder: Recorder) -> None:
     stage.apply()
     await stage.settle()
     nowhere = {"spec": {**TEMPLATE["spec"], "nodeSelector": {"is": "nowhere"}}}
@@ -171,7 +171,7 @@ async def test_signals_that_cannot_be_read(stage: Stage) -> None:
     assert (told(stage), knobs(stage, "one")) == (before, set_to)
 
 
-async def test_a_service_grows_on_what_was_last_known_and_shrinks_on_what_is_known(
+async def test_scale_out_uses_the_last_known_state_but_scale_in_needs_a_current_one(
     stage: Stage, recorder: Recorder
 ) -> None:
     quick = {"replicas": {"min": 1, "max": 9, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}}

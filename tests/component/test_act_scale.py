@@ -1,4 +1,4 @@
-"""Sizes that a decision moves."""
+"""Changes of the replica count."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from e2e.harness.process import PATIENCE_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, RATES, Stage
 
 
-async def test_a_metrics_outage_takes_nothing_back(stage: Stage) -> None:
+async def test_metrics_outage_reduces_nothing(stage: Stage) -> None:
     stage.apply(tuning=AT_LEAST_TWO)
     await stage.settle()
     settings, values = stage.tuning(), dict(stage.agents.values)
@@ -113,7 +113,7 @@ async def test_lower_maximum_is_applied_during_a_hold(stage: Stage) -> None:
     assert_held_by(stage, "unknown-pod-runs", 2)
 
 
-async def test_scale_in_is_held_while_it_is_not_known_what_pods_do(stage: Stage) -> None:
+async def test_scale_in_is_held_while_runs_per_pod_are_unknown(stage: Stage) -> None:
     await quiet(stage, 3)
     size = stage.deployment()["spec"]["replicas"]
     await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
@@ -129,7 +129,7 @@ async def test_scale_in_is_held_while_it_is_not_known_what_pods_do(stage: Stage)
     assert watched.memory.cut_tokens >= tokens, "nor is it paid for"
 
 
-async def test_a_size_that_a_person_names_waits_for_no_other_write(
+async def test_spec_replicas_is_applied_although_another_write_fails(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
@@ -151,7 +151,7 @@ async def test_a_size_that_a_person_names_waits_for_no_other_write(
     assert stage.condition("AbleToScale")["reason"] == "WriteFailed"
 
 
-async def test_a_size_that_has_to_wait_is_told_in_every_tick_and_outlives_a_restart(stage: Stage) -> None:
+async def test_held_spec_replicas_is_reported_on_every_pass_and_survives_a_restart(stage: Stage) -> None:
     slow = {"intervalSeconds": 15, "replicas": {"min": 1, "max": 20}}
     stage.apply(tuning=slow | {"workers": {"min": 4, "max": 4}}, replicas=3)
     await stage.settle()
@@ -192,7 +192,7 @@ async def test_scale_in_takes_the_idle_pods(stage: Stage) -> None:
     assert "controller.kubernetes.io/pod-deletion-cost" not in left
 
 
-async def test_the_cost_that_a_user_gives_a_pod_goes_before_ours(stage: Stage) -> None:
+async def test_users_deletion_cost_takes_precedence(stage: Stage) -> None:
     await quiet(stage, 3)
     names = sorted(pod["metadata"]["name"] for pod in stage.pods())
     first = PODS.path(stage.namespace, names[0])
@@ -213,9 +213,7 @@ async def test_zero_means_zero_whatever_is_known(stage: Stage) -> None:
     assert stage.condition("ScalingActive")["reason"] == "ScaledToZero"
 
 
-async def test_a_size_that_moved_meanwhile_is_observed_and_not_overwritten(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_concurrent_replica_change_is_not_overwritten(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
     await stage.settle()
     patch = stage.api.patch
@@ -233,7 +231,7 @@ async def test_a_size_that_moved_meanwhile_is_observed_and_not_overwritten(
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 4, "the size that the user asked for")
 
 
-async def test_a_version_that_moved_meanwhile_does_not_cost_a_tick(
+async def test_resource_version_conflict_is_retried_in_the_same_pass(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})

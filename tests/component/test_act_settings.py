@@ -1,4 +1,4 @@
-"""Settings on their way: the ConfigMap, the touch, the restart, and what pods report."""
+"""Settings delivery: the ConfigMap, the volume refresh, restarts, and what pods report."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agentscaler.kube.client.paths import CONFIG_MAPS
 from tests.component.act_stage import Stage
 
 
-async def test_a_hand_edited_tuning_file_is_put_back(stage: Stage) -> None:
+async def test_manually_edited_tuning_file_is_restored(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     was = stage.tuning()
@@ -23,7 +23,7 @@ async def test_a_hand_edited_tuning_file_is_put_back(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("broken", ["{not json", "[" * 100_000], ids=["no JSON", "nested too deeply"])
-async def test_a_broken_tuning_file_is_put_back_by_an_operator_that_was_down(stage: Stage, broken: str) -> None:
+async def test_invalid_tuning_file_is_restored_after_operator_downtime(stage: Stage, broken: str) -> None:
     stage.apply()
     await stage.settle()
     was = stage.tuning()
@@ -65,7 +65,7 @@ async def test_settings_are_delivered_only_when_every_pod_reports_them(stage: St
     assert stage.status()["appliedGeneration"] == old + 1
 
 
-async def test_touches_end_when_no_agent_ever_reports(stage: Stage) -> None:
+async def test_volume_refreshes_stop_if_no_agent_reports(stage: Stage) -> None:
     stage.apply(tuning={"workers": {"initial": 4}})
     await stage.until(lambda: stage.status().get("readyReplicas") == 1, "a ready pod")
     await stage.tick(40)

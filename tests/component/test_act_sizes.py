@@ -1,4 +1,4 @@
-"""What takes no pod away, and forbids none: a switched mode, a deploy, a broken rollout, a pause."""
+"""Events that neither remove pods nor block scale-out: a mode switch, a deploy, a failed rollout, a pause."""
 
 from __future__ import annotations
 
@@ -27,9 +27,7 @@ def size(stage: Stage, name: str = "theirs") -> int:
 
 
 @pytest.mark.parametrize("mode", ["Off", "Recommend"])
-async def test_a_mode_that_is_switched_in_a_load_keeps_the_pods_until_somebody_writes_a_size(
-    stage: Stage, mode: str
-) -> None:
+async def test_mode_switch_under_load_keeps_the_pods_until_spec_replicas_changes(stage: Stage, mode: str) -> None:
     stage.apply(tuning=TUNING)
     load(stage, 28.0)
     await stage.until(lambda: size(stage, "one") >= 8, "pods for the load")
@@ -48,7 +46,7 @@ async def test_a_mode_that_is_switched_in_a_load_keeps_the_pods_until_somebody_w
     assert size(stage, "one") == 3
 
 
-async def test_a_deployment_that_is_applied_again_and_again_has_its_pods_back_soon(stage: Stage) -> None:
+async def test_repeatedly_applied_deployment_regains_its_pods_quickly(stage: Stage) -> None:
     def deploy(build: int, replicas: int | None) -> None:
         """With kubectl's own way to apply, by which a field that is taken out gets the API server's default."""
         labels = {"app": "theirs"}
@@ -71,7 +69,7 @@ async def test_a_deployment_that_is_applied_again_and_again_has_its_pods_back_so
     assert stage.condition("Conflict")["reason"] == "ForeignWriter"
 
 
-async def test_a_version_that_does_not_come_leaves_growth_to_the_old_one(stage: Stage) -> None:
+async def test_old_version_scales_out_during_a_failed_rollout(stage: Stage) -> None:
     stage.foreign_deployment("theirs", replicas=3)
     stage.apply(scaleTargetRef=THEIRS, tuning=TUNING)
     load(stage, 6.0)
@@ -91,7 +89,7 @@ async def test_a_version_that_does_not_come_leaves_growth_to_the_old_one(stage: 
         stage.cluster.kwok.start()
 
 
-async def test_a_paused_deployment_is_told_and_may_shrink(stage: Stage) -> None:
+async def test_paused_deployment_is_reported_and_may_scale_in(stage: Stage) -> None:
     stage.foreign_deployment("theirs", replicas=6)
     stage.apply(scaleTargetRef=THEIRS, tuning=TUNING, signals={"windowSeconds": 60})
     load(stage, 20.0)

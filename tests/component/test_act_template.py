@@ -1,4 +1,4 @@
-"""A template says what a Deployment says: after every change the live one is what a fresh one would be."""
+"""After every change of `spec.template`, the live Deployment equals a newly created one."""
 
 from __future__ import annotations
 
@@ -190,7 +190,7 @@ def bench(cluster: ControlPlane, api: KubeApi, namespace: str) -> Bench:
     return Bench(cluster, api, namespace, found["metadata"]["uid"])
 
 
-async def test_what_is_taken_out_of_a_template_leaves_nothing_behind(bench: Bench) -> None:
+async def test_removed_template_fields_leave_nothing_behind(bench: Bench) -> None:
     assert await bench.put(WHOLE) == ""
     tried, different = 0, {}
     for place, value in [*((place, None) for place in places(WHOLE)), *SWAPS]:
@@ -216,7 +216,7 @@ async def test_the_default_account_is_back_when_the_template_names_none(stage: S
     assert not {"serviceAccount", "serviceAccountName"} & pod.keys()
 
 
-async def test_what_runs_as_a_deployment_with_doubled_keys_runs_here(stage: Stage) -> None:
+async def test_template_with_duplicate_keys_is_accepted_as_in_a_deployment(stage: Stage) -> None:
     ports = [{"name": name, "containerPort": 8080, "protocol": "TCP"} for name in ("http", "metrics")]
     env = [{"name": "LOG_LEVEL", "value": value} for value in ("info", "debug")]
     agent = TEMPLATE["spec"]["containers"][0]
@@ -235,7 +235,7 @@ async def test_what_runs_as_a_deployment_with_doubled_keys_runs_here(stage: Stag
     await stage.settle()
 
 
-async def test_what_somebody_changed_so_that_it_does_not_fit_gives_way(stage: Stage) -> None:
+async def test_incompatible_foreign_change_is_dropped(stage: Stage) -> None:
     agent = TEMPLATE["spec"]["containers"][0]
     stage.apply(template={"spec": {"containers": [{**agent, "env": [{"name": "A", "value": "1"}]}]}})
     await stage.settle()
@@ -251,7 +251,7 @@ async def test_what_somebody_changed_so_that_it_does_not_fit_gives_way(stage: St
     assert stage.deployment()["spec"]["template"]["spec"]["containers"][0]["env"] == [{"name": "A", "value": "1"}]
 
 
-async def test_only_what_was_put_back_is_told(stage: Stage) -> None:
+async def test_event_is_emitted_only_for_an_actual_restore(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     stage.cluster.kubectl("rollout", "restart", "deployment/one", "-n", stage.namespace)
@@ -266,7 +266,7 @@ async def test_only_what_was_put_back_is_told(stage: Stage) -> None:
     assert [note for reason, note in stage.events() if reason == "Restored"] == []
 
 
-async def test_a_deployment_of_the_first_version_is_mended_with_its_next_change(stage: Stage) -> None:
+async def test_deployment_from_the_first_release_is_repaired_with_its_next_change(stage: Stage) -> None:
     """It was made by server-side apply, which left behind what the API server had filled in."""
     old = {"spec": {**TEMPLATE["spec"], "serviceAccountName": "admin-bot"}}
     stage.apply(template=old)

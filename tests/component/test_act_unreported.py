@@ -1,4 +1,4 @@
-"""Frameworks whose agents do not say which settings they have, and one whose agents take none at all."""
+"""Agents that do not report their settings, or accept none."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def silent(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> Stage:
     return stage
 
 
-async def test_what_nothing_takes_is_not_written_and_nobody_waits_for_it(silent: Stage) -> None:
+async def test_unused_settings_are_neither_written_nor_awaited(silent: Stage) -> None:
     silent.agents.values.pop(SignalName.WORKER_LIMIT)
     work = {SignalName.IN_FLIGHT: 50.0, SignalName.IN_FLIGHT_MAX: 50.0, SignalName.SERVICE_TIME: 50.0}
     silent.agents.values |= work | dict.fromkeys(RATES, 1.0)
@@ -32,7 +32,7 @@ async def test_what_nothing_takes_is_not_written_and_nobody_waits_for_it(silent:
     assert (silent.condition("Delivered")["status"], silent.condition("Delivered")["reason"]) == ("True", "NotNeeded")
 
 
-async def test_langgraphs_server_gets_its_workers_by_a_restart_and_owes_no_report(silent: Stage) -> None:
+async def test_langgraph_gets_workers_by_restart_and_needs_no_report(silent: Stage) -> None:
     silent.apply(framework="langgraph", delivery={"mode": "Restart"}, tuning={"workers": {"mode": "Off", "initial": 7}})
     await silent.settle()
     assert silent.config_map()["data"]["langgraph.env"] == "N_JOBS_PER_WORKER=7\n"

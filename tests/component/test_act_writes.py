@@ -40,7 +40,7 @@ async def test_a_restarted_operator_writes_nothing_and_rolls_nothing(stage: Stag
     assert stage.status() == status
 
 
-async def test_a_new_version_that_injects_otherwise_rolls_nothing(
+async def test_operator_upgrade_with_different_injection_causes_no_rollout(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stage.apply()
@@ -65,7 +65,7 @@ async def test_transition_times_move_only_when_a_status_flips(stage: Stage) -> N
     assert after["Ready"]["observedGeneration"] == stage.object()["metadata"]["generation"]
 
 
-async def test_the_loop_ticks_and_stops_when_told(stage: Stage) -> None:
+async def test_loop_runs_until_it_is_stopped(stage: Stage) -> None:
     stage.apply()
     stage.store.resync(await stage.api.list(AGENT_DEPLOYMENTS.path(stage.namespace), resource_version=""))
     stage.loop._tick_seconds = 0.2
@@ -80,7 +80,7 @@ async def test_the_loop_ticks_and_stops_when_told(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize(("congested", "most"), [(False, 10), (True, 6)])
-async def test_a_creation_costs_few_writes_and_tells_no_tales(
+async def test_creation_takes_few_writes_and_emits_no_false_events(
     stage: Stage, monkeypatch: pytest.MonkeyPatch, congested: bool, most: int
 ) -> None:
     monkeypatch.setattr(TokenBucket, "is_empty", congested)

@@ -1,4 +1,4 @@
-"""Several operators, of which one acts: processes on a real API server."""
+"""Leader election among operator processes, on a real API server."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def pair(cluster: ControlPlane, namespace: str, tmp_path: Path) -> Iterator[Pair
         yield Pair(cluster, namespace, tmp_path, stack)
 
 
-def test_a_standby_keeps_still_and_takes_over_from_a_leader_that_was_killed(
+def test_standby_writes_nothing_and_takes_over_from_a_killed_leader(
     cluster: ControlPlane, namespace: str, pair: Pair
 ) -> None:
     first = pair.start("first")
@@ -120,7 +120,7 @@ def test_a_standby_keeps_still_and_takes_over_from_a_leader_that_was_killed(
     wait_until(lambda: exists(cluster, DEPLOYMENTS.path(namespace, "two")), SLOW_SECONDS, "the new leader's Deployment")
 
 
-def test_a_leader_that_is_told_to_go_hands_over_at_once(pair: Pair) -> None:
+def test_terminated_leader_hands_over_at_once(pair: Pair) -> None:
     first = pair.start("first")
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
     second = pair.start("second")
@@ -134,7 +134,7 @@ def test_a_leader_that_is_told_to_go_hands_over_at_once(pair: Pair) -> None:
     assert pair.holder == ""
 
 
-def test_a_standby_that_is_told_to_go_leaves_the_lease_alone(pair: Pair) -> None:
+def test_terminated_standby_leaves_the_lease_alone(pair: Pair) -> None:
     first = pair.start("first")
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
     second = pair.start("second")
@@ -223,7 +223,7 @@ def test_a_leader_without_an_api_server_stands_by_and_leads_again_without_a_rest
         wait_until(lambda: exists(cluster, DEPLOYMENTS.path(namespace, "late")), SLOW_SECONDS, "the Deployment")
 
 
-def test_a_missing_right_on_the_lease_ends_it_with_the_rule_to_add(
+def test_missing_lease_permission_exits_with_the_rule_to_add(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     # That each of its rights is missed is seen in test_chart_rbac.
@@ -255,9 +255,7 @@ def test_the_written_rules_are_enough_for_a_leader_and_their_loss_is_named(
         wait_until(lambda: leads(operator) and operator.get("/readyz").ok, SLOW_SECONDS, "its next term")
 
 
-def test_outside_of_a_cluster_the_namespace_of_the_lease_has_to_be_said(
-    cluster: ControlPlane, namespace: str, tmp_path: Path
-) -> None:
+def test_lease_namespace_is_required_outside_a_cluster(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     environ = {"AGENTSCALER_LEADER_ELECTION": "true"}
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, environ=environ) as operator:
         assert operator.exit_code() == 1

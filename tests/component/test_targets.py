@@ -1,4 +1,4 @@
-"""What is live, read from a real API server."""
+"""The live state, read from a real API server."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def is_at_rest(live: LiveState, replicas: int) -> bool:
     return facts is not None and not facts.changing and live.ready_replicas == replicas and known
 
 
-async def test_what_we_own_is_read_with_its_facts(world: World) -> None:
+async def test_owned_objects_are_read(world: World) -> None:
     world.agent("one")
     assert (await world.live())["one"].deployment is None
     await world.make("one", replicas=2)
@@ -46,7 +46,7 @@ async def test_what_we_own_is_read_with_its_facts(world: World) -> None:
     assert live.problems == ()
 
 
-async def test_the_grace_of_running_work_is_that_of_the_live_pod_template(world: World) -> None:
+async def test_grace_period_comes_from_the_live_pod_template(world: World) -> None:
     patient = {"spec": {**TEMPLATE["spec"], "terminationGracePeriodSeconds": 120}}
     for name, template in (("short", TEMPLATE), ("long", patient)):
         world.deployment(name, template)
@@ -166,7 +166,7 @@ async def test_an_adopted_deployment_is_checked(world: World) -> None:
     assert not live.settings_mounted
 
 
-async def test_what_has_lost_its_owner_is_free_and_under_another_one_it_is_taken(world: World) -> None:
+async def test_orphan_is_free_and_an_object_with_another_owner_is_taken(world: World) -> None:
     world.agent("one")
     world.agent("two")
     record = await world.make("one")
@@ -183,7 +183,7 @@ async def test_what_has_lost_its_owner_is_free_and_under_another_one_it_is_taken
     assert record.uid
 
 
-async def test_what_rbac_forbids_is_named_and_nothing_is_concluded(world: World, cluster: ControlPlane) -> None:
+async def test_rbac_denial_is_reported_and_the_state_is_unknown(world: World, cluster: ControlPlane) -> None:
     world.agent("one")
     await world.make("one")
     cluster.kubectl("-n", world.namespace, "create", "serviceaccount", "weak")
@@ -204,7 +204,7 @@ async def test_what_rbac_forbids_is_named_and_nothing_is_concluded(world: World,
     assert 'resources ["deployments"], verbs ["list"]' in problem.message
 
 
-async def test_an_api_server_that_is_away_leaves_everything_unknown_and_comes_back(world: World) -> None:
+async def test_state_is_unknown_during_an_api_server_outage_and_recovers(world: World) -> None:
     world.agent("one")
     await world.make("one")
     records = tuple((await world.records()).values())

@@ -1,4 +1,4 @@
-"""Who else drives a target."""
+"""Conflicts with other controllers of a target."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ async def test_a_kind_that_is_not_installed_is_not_asked_for_again(world: World)
     assert world.targets._autoscalers.of(ScaleTarget(world.namespace, "apps", "Deployment", "one")) == ""
 
 
-async def test_one_foreign_write_is_a_size_and_two_are_a_conflict(world: World) -> None:
+async def test_one_foreign_write_is_accepted_and_two_are_a_conflict(world: World) -> None:
     world.agent("one")
     await world.make("one")
     await eventually(world.live, lambda seen: seen["one"].deployment is not None, "the Deployment")

@@ -204,7 +204,7 @@ def forget_history(cluster: ControlPlane) -> None:
     cluster.wait_ready()
 
 
-async def test_the_first_resync_waits_for_an_api_server_that_is_away(
+async def test_first_resync_waits_for_an_unavailable_api_server(
     cluster: ControlPlane, api: KubeApi, namespace: str
 ) -> None:
     cluster.apply(agent(namespace, "one"))

@@ -1,4 +1,4 @@
-"""What is told of a write that fails again and again."""
+"""Status during a write that fails repeatedly."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Api:
         return self.stored
 
 
-async def test_fewer_pods_that_cannot_be_ordered_are_told_after_a_minute_and_steadily() -> None:
+async def test_failing_scale_in_is_reported_after_a_minute_without_flapping() -> None:
     reference = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "one"}
     api, store, progress = Api(body(template=None, scaleTargetRef=reference)), Store(), WriteProgress()
     store.put(api.stored)

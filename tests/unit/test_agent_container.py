@@ -31,7 +31,7 @@ MEBIBYTE = 2**20
         ([], None, [], ""),
     ],
 )
-def test_the_agent_is_found_by_its_settings_its_annotation_or_for_want_of_another(
+def test_agent_is_found_by_its_mount_its_annotation_or_by_default(
     names: list[str], named: str | None, reading: list[str], found: str
 ) -> None:
     assert agent(names, {} if named is None else {DEFAULT_CONTAINER: named}, reading) == found
@@ -129,7 +129,7 @@ def test_a_template_with_a_limit_for_the_whole_pod_has_one() -> None:
     assert facts.container_limits["agent"].memory_bytes == 2048 * MEBIBYTE
 
 
-def test_restarts_of_others_tell_when_a_pod_was_ready_and_not_that_its_agent_began() -> None:
+def test_sidecar_restarts_reset_the_ready_time_but_do_not_mean_the_agent_started() -> None:
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": "1970-01-01T00:01:30Z"}
     again = [{"name": "proxy", "restartCount": 2}]
     assert pod(None, initContainerStatuses=again, conditions=[ready]).pod("agent").restarted
@@ -178,7 +178,7 @@ def test_adopted_deployments_at_rest_are_read_a_few_at_a_time_the_oldest_first()
     assert pod_limits.due(several, AGAIN_SECONDS) == several[:4:-1]
 
 
-def test_a_pod_without_a_limit_is_believed_before_the_template() -> None:
+def test_pod_without_a_limit_takes_precedence_over_the_template() -> None:
     pod_limits, facts = PodLimits(), deployment()
     pod_limits.learn(facts, [pod(None)], 0.0)
     assert pod_limits.of(facts)["agent"] == Limits()

@@ -1,4 +1,4 @@
-"""When the settings files of users are read, and how fresh."""
+"""When the users' base settings files are read, and how fresh they are."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def based_on(name: str) -> AgentDeploymentRecord:
     return project({"metadata": metadata, "spec": owned(framework="aiecs", delivery={"baseConfigMap": {"name": name}})})
 
 
-async def test_a_base_that_nobody_has_asked_for_is_read_past_the_servers_cache() -> None:
+async def test_new_base_is_read_bypassing_the_server_cache() -> None:
     api = Api()
     base_files = BaseFiles(api)  # type: ignore[arg-type]  # it only lists
     first, second = based_on("first"), based_on("second")
@@ -57,7 +57,7 @@ async def test_a_base_that_nobody_has_asked_for_is_read_past_the_servers_cache()
     assert found.text == "second"
 
 
-async def test_of_very_many_some_are_read_again_in_each_tick_and_all_come_round() -> None:
+async def test_many_bases_are_refreshed_in_rotation() -> None:
     api = Api()
     base_files = BaseFiles(api)  # type: ignore[arg-type]  # it only lists
     records = [based_on(f"b{number:02}") for number in range(2 * MOST_AT_ONCE)]
@@ -69,7 +69,7 @@ async def test_of_very_many_some_are_read_again_in_each_tick_and_all_come_round(
     assert (len(first), len({*first, *api.names()})) == (MOST_AT_ONCE, 2 * MOST_AT_ONCE)
 
 
-async def test_a_failed_look_keeps_what_was_known_and_one_that_never_came_says_why() -> None:
+async def test_failed_read_keeps_the_last_content_or_reports_the_error() -> None:
     api = Api()
     base_files = BaseFiles(api)  # type: ignore[arg-type]  # it only lists
     known, new, gone = based_on("known"), based_on("new"), based_on("gone")
@@ -86,7 +86,7 @@ async def test_a_failed_look_keeps_what_was_known_and_one_that_never_came_says_w
     assert unseen.missing == "ConfigMap new cannot be read: try later."
 
 
-async def test_a_file_in_another_encoding_is_told_as_such() -> None:
+async def test_file_that_is_not_utf8_is_reported() -> None:
     """kubectl puts what an editor on Windows may have saved as UTF-16 into binaryData."""
     base_files = BaseFiles(Api())  # type: ignore[arg-type]  # it only lists
     record = based_on("utf-16")

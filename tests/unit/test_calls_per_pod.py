@@ -1,4 +1,4 @@
-"""The calls of one pod, of those that a provider takes of the whole service."""
+"""Dividing a service's limit on provider calls among its pods."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_all_pods_together_stay_within_the_limit(
     assert share(live, wanted, reporting) == calls
 
 
-def test_more_pods_than_calls_are_told() -> None:
+def test_more_pods_than_calls_is_reported() -> None:
     inputs = case_of(ONE, LiveState())
     assert too_many_pods(inputs, 40) is None
     told = too_many_pods(inputs, 41)

@@ -1,4 +1,4 @@
-"""What others have added to a pod template, told by the API server's account of who wrote what."""
+"""Fields that others added to a pod template, as recorded in managedFields."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def env(**values: str) -> list[dict[str, str]]:
     return [{"name": name, "value": value} for name, value in values.items()]
 
 
-def test_a_variable_of_somebody_else_stays_where_it_stood() -> None:
+def test_foreign_variable_keeps_its_position() -> None:
     theirs = of_agent(**{"f:env": {".": {}, key(name="X"): {".": {}, "f:name": {}, "f:value": {}}}})
     found = live(template(env=env(A="1", X="2", GONE="3", B="4")), theirs)
     merged = with_others(template(env=env(A="5", B="4", C="6")), found, OURS)
@@ -52,12 +52,12 @@ def test_a_variable_of_somebody_else_stays_where_it_stood() -> None:
         {"f:spec": {"f:containers": {key(name="gone"): {".": {}, "f:name": {}}}}},
     ],
 )
-def test_what_the_template_says_or_what_is_gone_is_nobody_elses(written: dict[str, Any]) -> None:
+def test_template_values_win_and_removed_fields_stay_removed(written: dict[str, Any]) -> None:
     found = live(template(image="evil:1", terminationMessagePath="/dev/termination-log"), written)
     assert with_others(template(), found, OURS) == template()
 
 
-def test_what_only_we_or_the_api_server_wrote_goes() -> None:
+def test_own_and_defaulted_fields_are_dropped() -> None:
     found = live(
         template(workingDir="/x", imagePullPolicy="Always"), of_agent(**{"f:workingDir": {}}), manager="agentscaler"
     )
@@ -90,7 +90,7 @@ def test_one_port_under_two_names_is_left_as_it_is() -> None:
     assert with_others(template(ports=ports), found, OURS) == template(ports=ports)
 
 
-def test_who_brought_a_copy_of_the_whole_has_added_nothing() -> None:
+def test_manager_that_copied_the_whole_template_is_ignored() -> None:
     copied = {"f:metadata": {"f:labels": {"f:agentscaler.dev/name": {}}}, **of_agent(**{"f:env": {key(name="A"): {}}})}
     found = live(template(env=env(A="1")), copied, manager="velero-server")
     assert with_others(template(), found, OURS) == template()

@@ -1,4 +1,4 @@
-"""What gates tell of the agents behind them."""
+"""Conditions derived from what gates report about their agents."""
 
 from __future__ import annotations
 
@@ -36,7 +36,9 @@ def told(
         ),
     ],
 )
-def test_a_condition_turns_after_some_looks(kind: str, so: dict[str, float], not_so: dict[str, float]) -> None:
+def test_condition_changes_after_several_observations(
+    kind: str, so: dict[str, float], not_so: dict[str, float]
+) -> None:
     history = GateHistory()
     told(history, 1, {"providerCallRate": 0.0})  # the line is there
     assert kind not in told(history, 2, so, at=600.0)
@@ -46,7 +48,7 @@ def test_a_condition_turns_after_some_looks(kind: str, so: dict[str, float], not
     assert told(history, 1, not_so)[kind] is False
 
 
-def test_runs_from_before_the_line_do_not_tell_that_it_is_unused() -> None:
+def test_runs_before_the_egress_proxy_was_enabled_do_not_count() -> None:
     history = GateHistory()
     before = {"requestRate600": 1.0, "requestRate60": 0.0, "providerCallRate": 0.0}
     assert told(history, LOOKS, before, at=1000.0) == {}
@@ -64,13 +66,13 @@ def test_runs_from_before_the_line_do_not_tell_that_it_is_unused() -> None:
         (Gate(), {"requestRate600": 1.0, "providerCallRate": 0.0}),
     ],
 )
-def test_what_is_not_known_is_not_told(gate: Gate, values: dict[str, float]) -> None:
+def test_unknown_signals_set_no_condition(gate: Gate, values: dict[str, float]) -> None:
     history = GateHistory()
     told(history, 1, {"providerCallRate": 0.0}, gate)
     assert told(history, LOOKS, values, gate, at=600.0) == {}
 
 
-def test_conditions_go_with_what_they_are_about() -> None:
+def test_conditions_are_removed_with_the_gate_or_egress_proxy() -> None:
     kinds = ["Ready", "Bypassed", "LineUnused", "RunsInBackground"]
     status: list[Any] = [{"type": kind} for kind in kinds]
     assert [each["type"] for each in still_meant(status, WITH_LINE)] == kinds

@@ -42,7 +42,7 @@ def test_only_what_changes_is_in_it() -> None:
     assert (gate["name"], gate["image"], gate["restartPolicy"]) == ("agentscaler-gate", "gate:1", "Always")
 
 
-def test_what_cannot_be_patched_is_told() -> None:
+def test_deployment_that_cannot_be_patched_is_reported() -> None:
     with pytest.raises(GateError, match="has no container other"):
         gate_patch(adopting(container="other"), deployment(), "gate:1")
     with pytest.raises(GateError, match="has a gate"):

@@ -1,4 +1,4 @@
-"""The face of the API server against a server that can be made to answer anything."""
+"""The API client, against a server with scripted responses."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ def failing(*answers: Answer) -> Answer:
     return answer
 
 
-async def test_a_read_waits_for_as_long_as_the_server_asks_and_is_repeated_twice() -> None:
+async def test_read_honors_retry_after_and_is_retried_twice() -> None:
     async with serving() as (server, api):
         server.answer = failing(status(429, headers={"Retry-After": "1"}), lambda _: web.Response(text='{"items": [{'))
         began = time.monotonic()
@@ -121,7 +121,7 @@ async def test_a_read_waits_for_as_long_as_the_server_asks_and_is_repeated_twice
         assert (time.monotonic() - began >= 1, len(server.asked)) == (True, 3)
 
 
-async def test_reads_share_their_time_and_do_not_outlast_it() -> None:
+async def test_reads_share_one_deadline() -> None:
     async with serving() as (server, api):
         began = time.monotonic()
         with reads_within(0.5):
@@ -141,7 +141,7 @@ async def test_reads_share_their_time_and_do_not_outlast_it() -> None:
         assert await api.list(PODS.path("a")) == [{"n": 1}], "outside of it they have time of their own"
 
 
-async def test_what_time_does_not_mend_waits_for_a_person_and_says_what_to_do() -> None:
+async def test_permanent_api_errors_set_stalled() -> None:
     async with serving() as (server, api):
         path = CONFIG_MAPS.path("a", "one-settings")
         told = {}
@@ -189,7 +189,7 @@ async def test_forbidden_names_the_missing_rule() -> None:
         ('events "x" is forbidden: unable to create new content because namespace a is being terminated', Refused),
     ],
 )
-async def test_a_quota_and_a_namespace_that_ends_are_no_missing_permission(message: str, kind: type[KubeError]) -> None:
+async def test_quota_and_terminating_namespace_are_not_rbac_errors(message: str, kind: type[KubeError]) -> None:
     async with serving() as (server, api):
         server.answer = status(403, message, "Forbidden")
         with pytest.raises(KubeError) as raised:
@@ -217,7 +217,7 @@ async def test_a_malformed_apply_is_invalid_and_not_an_outage() -> None:
         assert len(server.asked) == 1
 
 
-async def test_a_taken_name_is_told_from_a_changed_object() -> None:
+async def test_already_exists_differs_from_a_version_conflict() -> None:
     async with serving() as (server, api):
         for reason, exists in (("AlreadyExists", True), ("Conflict", False)):
             server.answer = status(409, reason=reason)
@@ -226,7 +226,7 @@ async def test_a_taken_name_is_told_from_a_changed_object() -> None:
             assert raised.value.exists is exists
 
 
-async def test_a_slow_answer_is_given_up_and_a_write_of_unknown_fate_is_not_repeated() -> None:
+async def test_slow_response_times_out_and_the_write_is_not_retried() -> None:
     async with serving(timeout_seconds=(0.2, 0.2)) as (server, api):
         server.delay_seconds = 0.6
         with pytest.raises(Unavailable, match="timed out") as raised:
@@ -234,7 +234,7 @@ async def test_a_slow_answer_is_given_up_and_a_write_of_unknown_fate_is_not_repe
         assert (raised.value.status, len(server.asked)) == (0, 1)
 
 
-async def test_a_write_that_the_server_gave_up_waiting_for_is_not_repeated() -> None:
+async def test_write_is_not_retried_after_a_server_timeout() -> None:
     async with serving() as (server, api):
         server.answer = status(504, "Timeout: request did not complete within the allotted timeout")
         with pytest.raises(Unavailable):
@@ -242,7 +242,7 @@ async def test_a_write_that_the_server_gave_up_waiting_for_is_not_repeated() -> 
         assert len(server.asked) == 1
 
 
-async def test_no_connection_is_unavailable_and_says_so_in_constant_words() -> None:
+async def test_connection_failure_is_unavailable_with_a_stable_message() -> None:
     api = KubeApi(client.Configuration(host="http://127.0.0.1:9"))
     messages = set()
     for _ in range(2):
@@ -261,7 +261,7 @@ async def test_garbage_is_unavailable(text: str) -> None:
             await api.get("/version")
 
 
-async def test_writes_are_repeated_while_the_server_asks_for_patience() -> None:
+async def test_throttled_writes_are_retried() -> None:
     async with serving() as (server, api):
         answers = iter((status(429, headers={"Retry-After": "0"}), status(503)))
 
@@ -274,7 +274,7 @@ async def test_writes_are_repeated_while_the_server_asks_for_patience() -> None:
         assert [asked[4] for asked in server.asked] == [{"x": 1}] * 3
 
 
-async def test_patience_ends() -> None:
+async def test_write_retries_are_limited() -> None:
     async with serving() as (server, api):
         server.answer = status(429, headers={"Retry-After": "0"})
         with pytest.raises(Throttled):
@@ -286,7 +286,7 @@ async def test_patience_ends() -> None:
         assert (raised.value.retry_after_seconds, len(server.asked)) == (3600, 4)
 
 
-async def test_a_list_is_read_page_by_page_and_begun_anew_when_it_expires() -> None:
+async def test_list_is_paginated_and_restarted_when_it_expires() -> None:
     pages = {
         "": {"items": [{"n": 1}, {"n": 2}], "metadata": {"resourceVersion": "7", "continue": "next"}},
         "next": {"items": [{"n": 3}], "metadata": {"resourceVersion": "7"}},
@@ -311,7 +311,7 @@ async def test_a_list_is_read_page_by_page_and_begun_anew_when_it_expires() -> N
         assert await api.list(PODS.path("a")) == [{"n": 9}]
 
 
-async def test_a_write_says_what_it_means() -> None:
+async def test_write_sends_its_options() -> None:
     async with serving() as (server, api):
         path = DEPLOYMENTS.path("a", "b")
         await api.patch(path, {"kind": "Deployment"}, field_manager="m", content_type=APPLY, force=True, strict=True)
@@ -331,7 +331,7 @@ async def test_a_write_says_what_it_means() -> None:
         }
 
 
-def test_the_bucket_lets_a_burst_through_and_then_keeps_the_pace() -> None:
+def test_token_bucket_allows_a_burst_and_then_limits_the_rate() -> None:
     now = 0.0
     bucket = TokenBucket(10, 5, clock=lambda: now)
     assert [bucket.wait_seconds() for _ in range(7)] == pytest.approx([0, 0, 0, 0, 0, 0.1, 0.2])

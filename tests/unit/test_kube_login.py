@@ -1,4 +1,4 @@
-"""How long kopf uses what it was given to log in with."""
+"""How long kopf keeps using its credentials."""
 
 from __future__ import annotations
 

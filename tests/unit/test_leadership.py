@@ -1,4 +1,4 @@
-"""The gate that every write passes: without enough of the Lease left nothing leaves this process."""
+"""The leadership check on writes: none is sent unless enough of the Lease is left."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The election, by a clock that the test moves."""
+"""Leader election, with a clock that the test controls."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
         yield made
 
 
-async def test_a_lease_that_never_was_is_made_and_held(world: World) -> None:
+async def test_missing_lease_is_created_and_held(world: World) -> None:
     async with world.running():
         await world.until(1)
         assert world.server.spec is not None
@@ -33,7 +33,7 @@ async def test_a_lease_that_never_was_is_made_and_held(world: World) -> None:
 
 
 @pytest.mark.parametrize("renewed", ["2001-01-01T00:00:00.000000Z", "2999-01-01T00:00:00.000000Z"])
-async def test_skewed_timestamps_of_another_holder_count_for_nothing(world: World, renewed: str) -> None:
+async def test_skewed_timestamps_of_another_holder_are_ignored(world: World, renewed: str) -> None:
     world.server.spec = {**OTHER, "renewTime": renewed}
     async with world.running():
         await world.reads()
@@ -46,7 +46,7 @@ async def test_skewed_timestamps_of_another_holder_count_for_nothing(world: Worl
         assert world.server.spec["leaseTransitions"] == 4
 
 
-async def test_a_sign_of_life_makes_a_candidate_wait_anew(world: World) -> None:
+async def test_renewal_restarts_the_candidates_wait(world: World) -> None:
     world.server.spec = dict(OTHER)
     async with world.running():
         await world.reads()
@@ -58,7 +58,7 @@ async def test_a_sign_of_life_makes_a_candidate_wait_anew(world: World) -> None:
         assert world.terms == 0
 
 
-async def test_a_holder_that_asked_for_longer_is_waited_for_so_long(world: World) -> None:
+async def test_holders_longer_lease_duration_is_honored(world: World) -> None:
     world.server.spec = {**OTHER, "leaseDurationSeconds": 15}
     async with world.running():
         await world.reads()
@@ -69,7 +69,7 @@ async def test_a_holder_that_asked_for_longer_is_waited_for_so_long(world: World
         await world.until(1)
 
 
-async def test_a_lease_deleted_under_its_holder_is_not_taken_before_its_time(world: World) -> None:
+async def test_deleted_lease_is_not_taken_before_it_expires(world: World) -> None:
     world.server.spec = dict(OTHER)
     async with world.running():
         await world.reads()
@@ -125,7 +125,7 @@ async def test_a_renewal_that_fails_once_costs_nothing(world: World) -> None:
         assert world.terms == 1
 
 
-async def test_what_a_term_was_doing_has_ended_before_the_next_one_begins(world: World) -> None:
+async def test_work_of_a_term_ends_before_the_next_term_begins(world: World) -> None:
     alive: set[int] = set()
     together: list[int] = []
 

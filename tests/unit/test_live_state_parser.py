@@ -91,7 +91,7 @@ def test_limits_are_bytes_and_cores(given: dict[str, str], memory: int | None, c
 
 
 @pytest.mark.parametrize(("stated", "seconds"), [({}, 30.0), (None, 30.0), (0, 0.0), (600, 600.0), ("soon", 30.0)])
-def test_without_a_grace_period_kubernetes_has_half_a_minute(stated: Any, seconds: float) -> None:
+def test_grace_period_defaults_to_30_seconds(stated: Any, seconds: float) -> None:
     spec = {} if stated == {} else {"terminationGracePeriodSeconds": stated}
     assert grace_seconds(spec) == seconds
 
@@ -140,7 +140,7 @@ def test_without_its_pods_a_rollout_counts_no_more_than_its_updated_pods_as_read
     assert LiveState(deployment=facts(replicas=3, status=status)).ready_replicas == 1
 
 
-def test_a_quota_that_keeps_pods_away_is_named() -> None:
+def test_quota_failure_is_reported() -> None:
     failure = {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "exceeded quota: q"}
     late = {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded", "message": "timed out"}
     well = {"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"}
@@ -176,13 +176,13 @@ def test_a_quota_that_keeps_pods_away_is_named() -> None:
         ({"conditions": [{"type": "Ready", "status": "False"}]}, ""),
     ],
 )
-def test_what_keeps_a_pod_from_coming_is_named(status: dict[str, Any], problem: str) -> None:
+def test_cause_of_a_stuck_pod_is_reported(status: dict[str, Any], problem: str) -> None:
     found = pod_facts(pod(**status))
     assert (found.pod("a").problem, found.ready, found.ready_at) == (problem, False, None)
     assert found.pod("a").problem_kind == problem.partition(":")[0]
 
 
-def test_a_pod_is_ready_since_its_condition_says_so() -> None:
+def test_ready_time_comes_from_the_ready_condition() -> None:
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": "1970-01-01T00:01:30Z"}
     found = pod_facts(pod(conditions=[ready]))
     assert (found.created_at, found.ready_at) == (60.0, 90.0)
@@ -207,7 +207,7 @@ def test_a_pod_is_ready_since_its_condition_says_so() -> None:
     ],
     ids=["runs_again", "not_yet_again", "another_end", "another_end_since", "no_time", "never"],
 )
-def test_a_kill_for_memory_is_told_for_the_container_that_died(ends: dict[str, Any], killed_at: float | None) -> None:
+def test_oom_kill_is_attributed_to_its_container(ends: dict[str, Any], killed_at: float | None) -> None:
     states = {name: {"terminated": end} for name, end in ends.items()}
     found = pod_facts(pod(containerStatuses=[{"name": "sidecar"}, {"name": "agent", **states}]))
     assert found.pod("agent").killed_at == killed_at
@@ -219,7 +219,7 @@ def test_a_kill_for_memory_is_told_for_the_container_that_died(ends: dict[str, A
     [("False", "01:10", False), ("False", "01:11", False), ("False", "09:00", True), ("True", "01:30", False)],
     ids=["never", "never_over_the_second", "restarts", "is"],
 )
-def test_a_pod_that_has_been_ready_is_known_from_one_that_never_was(status: str, flipped: str, was_ready: bool) -> None:
+def test_formerly_ready_pod_differs_from_a_never_ready_one(status: str, flipped: str, was_ready: bool) -> None:
     ready = {"type": "Ready", "status": status, "lastTransitionTime": f"1970-01-01T00:{flipped}Z"}
     assert pod_facts(pod(startTime="1970-01-01T00:01:10Z", conditions=[ready])).was_ready is was_ready
 
@@ -234,12 +234,12 @@ def test_a_paused_deployment_is_no_rollout() -> None:
 
 
 @pytest.mark.parametrize(("manager", "ours"), [("agentscaler-scale", True), ("kubectl", False)])
-def test_it_is_told_whether_the_size_is_ours(manager: str, ours: bool) -> None:
+def test_writer_of_the_replica_count_is_identified(manager: str, ours: bool) -> None:
     target = LiveState(facts(replicas=0, manager=manager)).target(restart_delivery=False)
     assert (target.replicas, target.sized_by_us) == (0, ours)
 
 
-def test_evicted_pods_count_for_nothing() -> None:
+def test_evicted_pods_are_ignored() -> None:
     assert is_finished(pod(phase="Failed"))
     assert is_finished(pod(phase="Succeeded"))
     assert not is_finished(pod(phase="Running"))
@@ -265,7 +265,7 @@ def test_mounts_are_found_in_volumes_and_projections() -> None:
 
 
 @pytest.mark.parametrize(("answered", "drives"), [("True", True), ("False", False)])
-def test_an_hpa_that_keda_left_drives_as_long_as_somebody_answers_for_its_metrics(answered: str, drives: bool) -> None:
+def test_keda_hpa_is_active_only_while_its_metrics_are_served(answered: str, drives: bool) -> None:
     labels = {"app.kubernetes.io/managed-by": "keda-operator"}
     hpa = {
         "metadata": {"namespace": "agents", "name": "keda-hpa-x", "labels": labels},
@@ -278,7 +278,7 @@ def test_an_hpa_that_keda_left_drives_as_long_as_somebody_answers_for_its_metric
 
 
 @pytest.mark.parametrize(("size", "drives"), [("4", False), ("0", True)])
-def test_a_service_that_keda_has_paused_at_zero_is_not_ours_to_start(size: str, drives: bool) -> None:
+def test_scaled_object_paused_at_zero_remains_a_conflict(size: str, drives: bool) -> None:
     paused = {
         "metadata": {
             "namespace": "agents",
@@ -294,12 +294,12 @@ def test_a_service_that_keda_has_paused_at_zero_is_not_ours_to_start(size: str, 
 class TestForeignWriters:
     """Two foreign writes within ten minutes are a conflict until those stop; our own and old ones are none."""
 
-    def test_what_stood_at_first_sight_counts_for_nothing(self) -> None:
+    def test_replica_count_at_the_first_read_is_not_a_foreign_write(self) -> None:
         writers = ForeignWriters()
         assert writers.conflict("a", facts(generation=3, replicas=5, manager="kubectl"), 0) is None
         assert writers.conflict("a", facts(generation=4, replicas=6, manager="kubectl"), 10) is None
 
-    def test_two_within_the_window_are_a_conflict_until_nobody_writes_for_as_long(self) -> None:
+    def test_two_foreign_writes_are_a_conflict_until_the_window_passes(self) -> None:
         writers = ForeignWriters()
         writers.conflict("a", facts(generation=1, replicas=1), 0)
         assert writers.conflict("a", facts(generation=2, replicas=5, manager="argocd"), 10) is None
@@ -309,7 +309,7 @@ class TestForeignWriters:
         assert writers.conflict("a", facts(generation=3, replicas=4, manager="kubectl"), 1199) is not None
         assert writers.conflict("a", facts(generation=3, replicas=4, manager="kubectl"), 1200) is None
 
-    def test_growth_comes_back_soon_and_is_not_fought_for_all_the_time(self) -> None:
+    def test_scale_out_resumes_after_a_growing_backoff(self) -> None:
         """A controller puts its own size back within a second of each of our orders."""
         writers, orders = ForeignWriters(), []
         writers.conflict("a", facts(generation=1, replicas=2), 0)
@@ -325,13 +325,13 @@ class TestForeignWriters:
         assert waits[-1] == 481
         assert waits == sorted(waits)
 
-    def test_to_stop_a_service_and_to_start_it_again_is_no_conflict(self) -> None:
+    def test_scaling_to_zero_and_back_is_not_a_conflict(self) -> None:
         writers = ForeignWriters()
         for generation, replicas in enumerate((2, 0, 3, 0, 2), 1):
             seen = facts(generation=generation, replicas=replicas, manager="kubectl")
             assert writers.conflict("a", seen, generation) is None
 
-    def test_a_stop_ends_a_quarrel_until_somebody_starts_the_service_again(self) -> None:
+    def test_scaling_to_zero_suspends_a_conflict(self) -> None:
         """Else the growth that a quarrel allows after a while would start it."""
         writers, conflicts = ForeignWriters(), []
         for generation, replicas in enumerate((2, 5, 8, 0, 0, 3), 1):
@@ -339,7 +339,7 @@ class TestForeignWriters:
             conflicts.append(writers.conflict("a", seen, 20.0 * generation) is not None)
         assert conflicts == [False, False, True, False, False, True]
 
-    def test_a_size_that_is_put_back_at_once_is_noticed(self) -> None:
+    def test_immediately_reverted_replica_count_is_detected(self) -> None:
         writers = ForeignWriters()
         writers.conflict("a", facts(generation=1, replicas=3, manager="argocd"), 0)
         conflict = None
@@ -356,12 +356,12 @@ class TestForeignWriters:
             assert writers.conflict("a", facts(generation=1, replicas=3, manager="argocd"), moment) is None
         assert writers.conflict("a", facts(generation=2, replicas=7), 9) is None
 
-    def test_a_foreign_change_of_the_template_is_not_one_of_the_size(self) -> None:
+    def test_foreign_template_change_is_not_a_replica_write(self) -> None:
         writers = ForeignWriters()
         for generation in range(1, 6):
             assert writers.conflict("a", facts(generation=generation, replicas=3, manager="helm"), generation) is None
 
-    def test_a_deployment_made_anew_starts_anew(self) -> None:
+    def test_recreated_deployment_has_no_conflict_history(self) -> None:
         writers = ForeignWriters()
         writers.conflict("a", facts(generation=1, replicas=1), 0)
         writers.conflict("a", facts(generation=2, replicas=2, manager="x"), 1)

@@ -1,4 +1,4 @@
-"""The objects that are made of a resource."""
+"""The manifests that are built from an AgentDeployment."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_the_users_template_is_left_as_it_is() -> None:
     assert made["metadata"]["annotations"] == {"a": "b"}
 
 
-def test_a_mount_of_the_users_own_is_not_doubled() -> None:
+def test_users_own_mount_is_not_duplicated() -> None:
     mounted = {"name": "mine", "mountPath": "/etc/agentscaler/"}
     template = {"spec": {"containers": [{"name": "agent", "image": "a:1", "volumeMounts": [mounted]}]}}
     pod = pod_of(owned_objects.deployment(record(template)))
@@ -65,7 +65,7 @@ def test_it_is_controlled_by_the_object() -> None:
     assert (owner["kind"], owner["name"], owner["uid"], owner["controller"]) == ("AgentDeployment", "one", "u1", True)
 
 
-def test_settings_of_an_adopted_target_hang_on_it_without_being_controlled() -> None:
+def test_adopted_deployment_owns_the_settings_without_controlling_them() -> None:
     made = owned_objects.config_map(
         record(), owned_objects.adopted_owner("theirs", "d1"), {"tuning.json": '{"generation":1}'}
     )
@@ -77,7 +77,7 @@ def test_settings_of_an_adopted_target_hang_on_it_without_being_controlled() -> 
 
 
 @pytest.mark.parametrize("spec", [{"replicas": 7}, {"tuning": {"replicas": {"max": 9}}}, {"paused": True}])
-def test_what_is_not_of_the_template_does_not_change_its_hash(spec: dict[str, Any]) -> None:
+def test_fields_outside_the_template_do_not_change_its_hash(spec: dict[str, Any]) -> None:
     assert owned_objects.template_hash(record(**spec), None) == owned_objects.template_hash(record(), None)
 
 
@@ -93,7 +93,7 @@ def test_template_container_and_restarts_change_its_hash() -> None:
     assert len(hashes) == 4
 
 
-def test_a_gate_is_in_the_hash_and_what_it_learns_from_its_settings_is_not() -> None:
+def test_gate_is_in_the_hash_but_its_runtime_settings_are_not() -> None:
     gates = [{}, {"line": ["openai"]}, *({"line": ["openai"], "maxConcurrentCalls": most} for most in (4, 5))]
     hashes = [owned_objects.template_hash(record(gate=gate), None) for gate in gates]
     assert owned_objects.template_hash(record(), None) not in hashes
@@ -105,7 +105,7 @@ def test_the_hash_does_not_depend_on_the_order_of_keys() -> None:
     assert owned_objects.template_hash(record(turned), None) == owned_objects.template_hash(record(), None)
 
 
-def test_what_we_inject_is_not_in_the_hash(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_injected_fields_are_not_in_the_hash(monkeypatch: pytest.MonkeyPatch) -> None:
     before = owned_objects.template_hash(record(), None)
     monkeypatch.setattr(owned_objects, "SETTINGS_VOLUME", "other")
     assert owned_objects.template_hash(record(), None) == before

@@ -1,4 +1,4 @@
-"""What a LIST of AgentDeployments that fails does: nothing, until it has lasted."""
+"""A failed LIST of AgentDeployments has no effect until the failure has lasted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The status of an object: what it says, when it is written, how large it gets."""
+"""The status of an object: its content, when it is written, and its size limit."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def held(built: dict[str, Any]) -> dict[str, tuple[str, str]]:
     return {each["type"]: (each["status"], each["reason"]) for each in built["conditions"]}
 
 
-def test_a_service_that_runs_well_is_ready() -> None:
+def test_healthy_service_is_ready() -> None:
     built = build(inputs())
     assert held(built)["Ready"] == ("True", "Available")
     assert held(built)["Reconciling"] == ("False", "Stable")
@@ -164,7 +164,7 @@ def test_condition_of_the_core_stays_while_there_is_no_decision() -> None:
     assert held(build(inputs(old, decided=False)))["ObjectiveUnreachable"][0] == "True"
 
 
-def test_numbers_that_drift_are_no_reason_to_write() -> None:
+def test_drifting_numbers_cause_no_write() -> None:
     old = build(inputs())
     later = inputs(
         old,
@@ -179,7 +179,7 @@ def test_numbers_that_drift_are_no_reason_to_write() -> None:
 
 
 @pytest.mark.parametrize("health", [Health.EMPTY, Health.INVALID, Health.STALE, Health.ERROR])
-def test_a_signal_is_news_when_somebody_has_to_mend_it(health: Health) -> None:
+def test_only_lasting_signal_problems_cause_a_write(health: Health) -> None:
     old = build(inputs())
     new = build(inputs(old, observe(START + 15, memory_max_bytes=health), now=START + 15))
     assert status_document.is_worth_a_write(new, old) == (health in {Health.EMPTY, Health.INVALID})
@@ -188,7 +188,7 @@ def test_a_signal_is_news_when_somebody_has_to_mend_it(health: Health) -> None:
 @pytest.mark.parametrize(
     "order", [{"manual_replicas": 0}, {"manual_is_law": True}, {"open_order": 1}, {"stopped": True}]
 )
-def test_what_a_person_ordered_is_written_once_and_is_not_put_off(order: dict[str, Any]) -> None:
+def test_user_request_is_written_once_and_urgently(order: dict[str, Any]) -> None:
     old = build(inputs())
     later = inputs(old, now=START + 15)
     done = outcome(later, memory=replace(outcome(later).memory, **order))
@@ -223,7 +223,7 @@ def test_a_transition_time_moves_only_when_the_status_flips() -> None:
     ]
 
 
-def test_what_only_a_decision_knows_stays_while_nothing_can_be_decided() -> None:
+def test_decision_fields_are_kept_without_a_decision() -> None:
     old = build(inputs())
     problem = Problem(Reason.TARGET_UNAVAILABLE, "the target cannot be read now: everything is held")
     new = build(inputs(old, decided=False, now=START + 15), problem=problem)
@@ -234,7 +234,7 @@ def test_what_only_a_decision_knows_stays_while_nothing_can_be_decided() -> None
 
 
 @pytest.mark.parametrize("reason", [Reason.TARGET_UNAVAILABLE, Reason.FORBIDDEN, Reason.INVALID_SPEC])
-def test_pods_that_nobody_could_count_are_as_many_as_before(reason: Reason) -> None:
+def test_pod_counts_are_kept_when_the_read_fails(reason: Reason) -> None:
     conflict = ConflictFacts(Reason.FOREIGN_AUTOSCALER, "HorizontalPodAutoscaler ns/x scales the target as well")
     old = build(inputs(seen=live(conflict=conflict)))
     unseen = inputs(old, decided=False, now=START + 90, seen=LiveState(known=False))
@@ -245,7 +245,7 @@ def test_pods_that_nobody_could_count_are_as_many_as_before(reason: Reason) -> N
     assert held(new)["Ready"][1] == reason
 
 
-def test_a_service_of_which_nothing_is_known_is_not_ready() -> None:
+def test_service_without_data_is_not_ready() -> None:
     blind = build(inputs(build(inputs()), Observation(START + 15), now=START + 15))
     assert held(blind)["MetricsAvailable"][0] == "False"
     assert held(blind)["Ready"] == ("False", "SignalsEmpty")
@@ -274,14 +274,14 @@ def test_unknown_signals_are_not_ready() -> None:
     assert held(built)["MetricsAvailable"][0] == "False"
 
 
-def test_a_conflict_is_named_and_keeps_replicas_out_of_our_hands() -> None:
+def test_conflict_is_reported_and_blocks_scaling() -> None:
     conflict = ConflictFacts(Reason.FOREIGN_AUTOSCALER, "HorizontalPodAutoscaler ns/x scales the target as well")
     built = build(inputs(seen=live(conflict=conflict)))
     assert held(built)["Conflict"] == ("True", "ForeignAutoscaler")
     assert held(built)["AbleToScale"] == ("False", "HoldingConflict")
 
 
-def test_being_blind_for_autoscalers_blocks_nothing() -> None:
+def test_forbidden_autoscaler_list_blocks_nothing() -> None:
     blind = Condition(ConditionType.CONFLICT, None, Reason.FORBIDDEN, "may not list horizontalpodautoscalers")
     made = inputs(seen=live(problems=(blind,)))
     assert status_conditions.blocked(made) is None
@@ -322,7 +322,7 @@ def test_status_is_at_most_eight_kibibytes_and_keeps_what_matters() -> None:
     assert built["memory"]["core"]
 
 
-def test_a_flip_or_a_move_is_urgent_and_a_count_is_not() -> None:
+def test_condition_flips_and_scaling_are_urgent_but_pod_counts_are_not() -> None:
     old = build(inputs())
     assert not status_document.is_urgent(build(inputs(old, seen=live(3, 2))), old)
     problem = Problem(Reason.FORBIDDEN, "may not", stalled=True)
@@ -330,7 +330,7 @@ def test_a_flip_or_a_move_is_urgent_and_a_count_is_not() -> None:
     assert status_document.is_urgent({**old, "lastDecision": {"at": "later"}}, old)
 
 
-def test_signals_are_rounded_for_people() -> None:
+def test_signal_values_are_rounded() -> None:
     built = build(inputs(observation=observe(START, in_flight=2.123456, memory_max_bytes=123456789.0)))
     shown = {each["name"]: each for each in built["signals"]}
     assert shown[str(SignalName.IN_FLIGHT)]["value"] == "2.12"

@@ -48,7 +48,7 @@ def test_versions_are_compared_as_numbers() -> None:
     assert versions(store) == {"a": "100"}
 
 
-def test_the_answer_to_our_own_write_is_ahead_of_the_watch() -> None:
+def test_write_response_is_stored_ahead_of_the_watch() -> None:
     store = Store()
     store.put(body("a", 1))
     store.patched("a", body("a", 5, observed=5))
@@ -58,7 +58,7 @@ def test_the_answer_to_our_own_write_is_ahead_of_the_watch() -> None:
     assert record.status == {"observed": 5}
 
 
-def test_an_answer_for_another_object_or_one_that_is_gone_is_dropped() -> None:
+def test_response_for_another_or_a_deleted_object_is_dropped() -> None:
     store = Store()
     store.put(body("a", 1))
     store.patched("a", body("b", 5))
@@ -67,7 +67,7 @@ def test_an_answer_for_another_object_or_one_that_is_gone_is_dropped() -> None:
     assert versions(store) == {}
 
 
-def test_what_was_deleted_stays_deleted_whatever_comes_late() -> None:
+def test_late_events_do_not_restore_a_deleted_object() -> None:
     store = Store()
     store.put(body("a", 1))
     store.delete("a")
@@ -76,7 +76,7 @@ def test_what_was_deleted_stays_deleted_whatever_comes_late() -> None:
     assert versions(store) == {}
 
 
-def test_a_resync_adds_replaces_and_drops_ghosts() -> None:
+def test_resync_adds_replaces_and_removes_stale_entries() -> None:
     store = Store()
     store.put(body("ghost", 1))
     store.put(body("stale", 2))
@@ -84,7 +84,7 @@ def test_a_resync_adds_replaces_and_drops_ghosts() -> None:
     assert versions(store) == {"stale": "4", "new": "5"}
 
 
-def test_a_resync_keeps_what_came_after_its_list_was_read() -> None:
+def test_resync_keeps_objects_newer_than_its_list() -> None:
     store = Store()
     store.put(body("late", 9))
     store.put(body("a", 8, observed=8))
@@ -92,7 +92,7 @@ def test_a_resync_keeps_what_came_after_its_list_was_read() -> None:
     assert versions(store) == {"a": "8", "late": "9"}
 
 
-def test_a_spec_that_does_not_parse_keeps_its_place() -> None:
+def test_object_with_an_invalid_spec_is_stored() -> None:
     store = Store()
     store.put(body("a", 1, spec={"replicas": "many"}))
     record = store.get("a")
@@ -131,7 +131,7 @@ def test_a_record_knows_its_target() -> None:
 
 
 @given(st.data())
-def test_whatever_events_are_lost_doubled_or_late_a_resync_makes_the_store_equal_to_the_list(
+def test_resync_repairs_lost_duplicate_and_late_events(
     data: st.DataObject,
 ) -> None:
     """A world of objects that come, change and go; the watch shows any part of it in any order, some of it too late."""

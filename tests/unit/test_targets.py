@@ -1,4 +1,4 @@
-"""What is taken for live when some of the LISTs fail, and how users' Deployments are asked for."""
+"""The live state when some LISTs fail, and how adopted Deployments are read."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class World:
 
 
 @pytest.mark.parametrize("kind", [DEPLOYMENTS, CONFIG_MAPS])
-async def test_an_object_is_as_it_was_last_seen_while_a_read_fails(kind: Resource) -> None:
+async def test_last_known_state_is_used_while_a_read_fails(kind: Resource) -> None:
     world = World()
     world.api.refuse(kind)
     first = await world.look()
@@ -87,7 +87,7 @@ async def test_an_object_is_as_it_was_last_seen_while_a_read_fails(kind: Resourc
     assert not (await world.look()).known, "a missing right is told at once"
 
 
-async def test_what_had_gone_does_not_come_back_with_a_failure() -> None:
+async def test_deleted_objects_do_not_reappear_when_a_read_fails() -> None:
     world = World()
     await world.look()
     world.api.bodies.clear()
@@ -96,7 +96,7 @@ async def test_what_had_gone_does_not_come_back_with_a_failure() -> None:
     assert not (await world.look()).known
 
 
-async def test_after_a_start_a_conflict_stands_until_autoscalers_were_read() -> None:
+async def test_stored_conflict_is_kept_until_autoscalers_are_listed() -> None:
     told = {"type": ConditionType.CONFLICT, "status": "True", "reason": "ForeignAutoscaler", "message": "HPA x"}
     world, conflicting = World(), record(status={"conditions": [told]})
     world.api.refuse(HPAS)
@@ -110,7 +110,7 @@ async def test_after_a_start_a_conflict_stands_until_autoscalers_were_read() -> 
     assert (live.conflict, live.unread) == (None, "")
 
 
-async def test_the_first_look_after_a_start_knows_what_keda_has_scaled_to_zero() -> None:
+async def test_first_read_detects_a_target_that_keda_scaled_to_zero() -> None:
     """The HPA of KEDA's says of a target without pods that its scaling is not active: the ScaledObject tells."""
     world = World()
     scaled = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "one"}}
@@ -141,7 +141,7 @@ async def test_a_template_may_rename_its_container() -> None:
 
 
 @pytest.mark.parametrize(("count", "lists"), [(20, 20), (21, 1)])
-async def test_adopted_deployments_are_asked_for_by_name_while_they_are_few(count: int, lists: int) -> None:
+async def test_few_adopted_deployments_are_read_by_name(count: int, lists: int) -> None:
     world = World()
     await world.look(*(adopting(f"a{number}") for number in range(count)))
     asked = [how for kind, how in world.api.asked if kind == DEPLOYMENTS.plural and "label_selector" not in how]
