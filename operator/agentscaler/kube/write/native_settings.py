@@ -132,7 +132,7 @@ def _rendered(inputs: Inputs, adapter: Adapter, made: Rendered, *, restart: bool
         remedy = "Set delivery.mode: Restart, or set the values yourself."
         return _condition(False, Reason.RESTART_NEEDED, f"The agent reads {names} only at startup. {remedy}")
     if narrowed := (inputs.effective.get("delivery") or {}).get("limits"):
-        return _condition(True, Reason.FRAMEWORK_LIMITS, "; ".join(narrowed))
+        return _condition(True, Reason.FRAMEWORK_LIMITS, " ".join(narrowed))
     return _condition(True, Reason.RENDERED, f"{adapter.file} contains the current settings.")
 
 
