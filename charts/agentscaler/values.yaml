@@ -171,7 +171,7 @@ agents:
   podMonitor:
     # Create the PodMonitor. Requires the Prometheus Operator's API, monitoring.coreos.com/v1.
     enabled: false
-    # Scrape interval. It must match `prometheus.<name>.scrapeIntervalSeconds`.
+    # Scrape interval. If you set `prometheus.<name>.scrapeIntervalSeconds`, the two must match.
     interval: "15s"
     # Labels that your Prometheus uses to select PodMonitors.
     labels: {}

@@ -113,7 +113,9 @@ async def observe(signals: Collector, workload: str, at: float = AT, **fields: o
 def window(observation: Observation) -> int:
     """Return the window of the shortest rate, which its detail names if it is not 60 s."""
     detail = observation.signal(SignalName.REQUEST_RATE_60).detail
-    return int(detail.split()[1]) if detail else 60
+    seconds = int(detail.split()[1]) if detail else 60
+    assert observation.rate_seconds == seconds
+    return seconds
 
 
 def is_detection(form: Mapping[str, str]) -> bool:
@@ -163,7 +165,7 @@ async def test_history_and_pod_load_use_the_detected_interval(url: str) -> None:
     async with detecting(url) as signals:
         past = (await signals.history([asked("every-60")], AT))["agents/every-60"]
         pods = await signals.pods_in_flight("main", "generic", "agents", "every-60", AT)
-    assert {each.value(SignalName.IN_FLIGHT) for each in past} == {6}
+    assert {(each.value(SignalName.IN_FLIGHT), each.rate_seconds) for each in past} == {(6, 300)}
     assert all(each.value(SignalName.REQUEST_RATE_60) == pytest.approx(2) for each in past)
     assert pods == {pod_name("every-60"): 6}
 

@@ -185,8 +185,8 @@ class Reason(StrEnum):
     """On `MetricsAvailable` and `ScalingActive` (True). The required metrics are up to date. No action is needed."""
     SIGNALS_STALE = "SignalsStale"
     """On `MetricsAvailable` and `Ready`. The newest samples of a required metric are too old. Check that Prometheus
-    still scrapes the pods, and that the Helm value `prometheus.<name>.scrapeIntervalSeconds` matches its scrape
-    interval."""
+    still scrapes the pods, and that the scrape interval in the message is correct. The operator detects the interval
+    unless the Helm value `prometheus.<name>.scrapeIntervalSeconds` is set."""
     SIGNALS_EMPTY = "SignalsEmpty"
     """On `MetricsAvailable` and `Ready`. Prometheus has no series for a required metric. This is normal until new pods
     have been scraped. If it persists, check that Prometheus scrapes the pods with `namespace` and `pod` labels, and
@@ -249,8 +249,10 @@ class Reason(StrEnum):
     """On `RunsInBackground` (False). The agent calls model providers while its clients wait for a response. No action
     is needed."""
     DUPLICATE_SCRAPE = "DuplicateScrape"
-    """On `MetricsAvailable`. More than one Prometheus job scrapes the same pods. The operator counts each pod once, so
-    scaling is not affected. Remove the extra jobs."""
+    """On `MetricsAvailable`. Prometheus has more than one copy of a pod's series. If several jobs scrape the same
+    pods, the operator counts each pod once and you can remove the extra jobs. If the copies differ in a label that the
+    operator does not know, such as the replica label of an HA Prometheus, the load is overestimated. Add that label to
+    the Helm value `prometheus.<name>.targetLabels`."""
     HISTOGRAM_SATURATED = "HistogramSaturated"
     """On `MetricsAvailable`. A latency or queue-wait quantile is above the highest histogram bucket, so its real value
     is unknown. Add higher buckets to the agent's histogram."""

@@ -148,6 +148,7 @@ def observe(
     *,
     unavailable: Mapping[str, str],
     interval_advice: str,
+    rate_seconds: float,
 ) -> Observation:
     """Build the observation of one object, including every problem that makes a signal untrustworthy."""
     signals, problems = read(view, readings)
@@ -190,7 +191,8 @@ def observe(
         hint = sampled and health in {Health.EMPTY, Health.STALE}
         problems.append((reason, f"{message} {interval_advice}" if hint else message))
     problems += _duplicates(view, server)  # Last, because the first problem becomes the reason of the condition.
-    return Observation(view.now, signals, buckets, tuple(dict.fromkeys((str(r), text) for r, text in problems)))
+    distinct = tuple(dict.fromkeys((str(reason), text) for reason, text in problems))
+    return Observation(view.now, signals, buckets, distinct, rate_seconds=rate_seconds)
 
 
 def _duplicates(view: View, server: str) -> list[tuple[str, str]]:

@@ -91,6 +91,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
 
     def _observations(self, series: Mapping[SignalName, array[float]]) -> Iterator[Observation]:
         in_flight, begun = series.get(SignalName.IN_FLIGHT), False
+        rate_seconds = self._plan.rate_seconds
         for step in range(self._steps):
             at = self._start + step * self._step
             # A rate outlives its series by its window, so it counts only while the gauge was fresh.
@@ -103,7 +104,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
             if SignalName.IN_FLIGHT not in values and (work := running_work(values)) is not None:
                 values[SignalName.IN_FLIGHT] = work
             if begun := begun or bool(values):  # Gaps are included: the rates after a gap are too low.
-                yield Observation(at, values)
+                yield Observation(at, values, rate_seconds=rate_seconds)
 
     def _points(self, values: Sequence[tuple[float, str]]) -> array[float]:
         points = array("d", [nan]) * self._steps

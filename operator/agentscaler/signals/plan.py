@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from agentscaler.api.signals import KINDS
 from agentscaler.core.observation import SignalName as S
+from agentscaler.frameworks.catalogue import CATALOGUE
 from agentscaler.frameworks.preset import OF_CONTAINERS, OF_GATES, Metrics
 from agentscaler.signals import containers, templates
 from agentscaler.signals.abilities import ALL, Abilities
@@ -77,6 +78,11 @@ class Plan:
     """Pairs of overrides and row for the quantiles that exceed `MAX_QUANTILES`."""
     demand_templates: tuple[str, ...] = ()
     """The templates that fit into the budget. Their queries are built in each pass for the objects that are due."""
+
+    @property
+    def rate_seconds(self) -> float:
+        """The actual window of the shortest rates. It is longer than their nominal one if scrapes are infrequent."""
+        return float(self.dialect.server.window(CATALOGUE[S.REQUEST_RATE_60].window))
 
     @property
     def slow_slots(self) -> int:

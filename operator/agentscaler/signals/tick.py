@@ -109,6 +109,7 @@ class Tick:
         server = self.plan.dialect.server
         limits = health.Limits(server.stale_after_seconds, self.plan.dialect.memory_stale_after_seconds)
         asked = frozenset(row for query in self.plan.quick if query.scope == 0 for row in query.rows)
+        rate_seconds = self.plan.rate_seconds
         shared: dict[Any, tuple[Reading, ...]] = {}
         result: dict[str, Observation] = {}
         for request in self.requests:
@@ -153,6 +154,7 @@ class Tick:
                 server.name,
                 unavailable=self.plan.preset.unavailable,
                 interval_advice=interval_advice(request),
+                rate_seconds=rate_seconds,
             )
         return result
 
