@@ -230,7 +230,7 @@ def test_missing_namespace_fails_before_creating_resources(
     helm4: Helm, bare: ControlPlane, space: Callable[[], str]
 ) -> None:
     namespace, agents = space(), space()
-    with pytest.raises(HelmError, match="there is no namespace nowhere: create it, or take it out of the list"):
+    with pytest.raises(HelmError, match="there is no namespace nowhere: create it, or remove it from the list"):
         helm4.install(namespace=namespace, values={"namespaces": [agents, "nowhere"]})
     assert made_in(bare, namespace) + made_in(bare, agents) == []
     assert bare.request("GET", CRD).status_code == 404
