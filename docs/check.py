@@ -40,9 +40,7 @@ RETIRED_TERMS: Final = {
 """Nonstandard terms, and what to write instead. They may appear as API names, in code or in quotation marks."""
 TERMS_NOT_CHECKED: Final = {
     "docs/development/constants.md",
-    "docs/reference/cli.md",
     "docs/reference/conditions.md",
-    "docs/reference/metrics.md",
 }
 """Pages that still contain retired terms. Remove a page from this set when you rewrite it."""
 _LINK: Final = re.compile(r"\]\(([^)\s]+)\)")

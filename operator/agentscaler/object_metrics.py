@@ -44,7 +44,7 @@ class ObjectGauges(Collector):
         """Yield a gauge for each setting, and the older combined gauge that dashboards and alerts may still use."""
         every = GaugeMetricFamily(
             "agentscaler_object_knob",
-            "Current value of each tuned setting of an AgentDeployment. The unit depends on the knob label.",
+            "Current value of each tuned setting of an AgentDeployment. The unit depends on the `knob` label.",
             labels=["namespace", "name", "knob"],
         )
         for field, gauge in _GAUGES.items():
