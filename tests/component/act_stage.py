@@ -72,7 +72,7 @@ class Agents:
         self.queries = 0
         self.failures = 0
 
-    async def collect(self, requests: Sequence[SignalRequest], now: float) -> dict[str, Observation]:
+    async def collect(self, requests: Sequence[SignalRequest], now: float, *_: Any) -> dict[str, Observation]:
         def signal(value: float | Health) -> Signal:
             return Signal(None, value) if isinstance(value, Health) else Signal(value, Health.FRESH, now - 1)
 
