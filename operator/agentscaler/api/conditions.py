@@ -118,8 +118,9 @@ class Reason(StrEnum):
     look for Pending pods with `kubectl get pods`."""
     PODS_NOT_COMING = "PodsNotComing"
     """On `Stalled` and `ScalingLimited`, and on decisions. Requested pods do not become ready, for example because they
-    are unschedulable, cannot pull their image, crash or exceed a quota. The operator stops adding replicas. Find the
-    cause with `kubectl describe` on the pods and the Deployment."""
+    are unschedulable, cannot pull their image, crash or exceed a quota. The operator stops adding replicas. On
+    `Reconciling`, only a few pods are affected and scaling continues. Find the cause with `kubectl describe` on the
+    pods and the Deployment."""
     STABLE = "Stable"
     """On `Reconciling` (False). The Deployment has the desired replicas, template and settings. No action is needed."""
     PROGRESSING = "Progressing"
@@ -141,8 +142,9 @@ class Reason(StrEnum):
     """On `Delivered` and `Ready` (False). The adopted Deployment does not mount the settings ConfigMap, so only its
     replica count can be tuned. Add the volume and the mount that the message describes."""
     NOT_NEEDED = "NotNeeded"
-    """On `Delivered` (True), no report is expected: there are no settings or no pods, or the framework does not read or
-    report settings. On `NativeSettings` (True), the framework has no settings file of its own. No action is needed."""
+    """On `Delivered` (True), no report is expected: there are no settings or no pods, the framework does not read or
+    report settings, or workers are not tuned and the pods export no metrics about settings. On `NativeSettings` (True),
+    the framework has no settings file of its own. No action is needed."""
     RESTORED = "Restored"
     """Warning event. Another client changed the pod template or the settings ConfigMap that the operator manages, and
     the operator reverted the change. Make the change in the AgentDeployment instead."""
