@@ -13,7 +13,7 @@ namespace Agentscaler
         private readonly Dictionary<string, string> values = new Dictionary<string, string>(StringComparer.OrdinalIgnoreCase);
 
         /// <summary>Reads a file's text.</summary>
-        /// <exception cref="FormatException">It is no JSON object, or has one key in two spellings.</exception>
+        /// <exception cref="FormatException">It is not a JSON object, or two keys differ only in case.</exception>
         public static AppSettings Parse(string text)
         {
             var read = new AppSettings();
@@ -23,7 +23,7 @@ namespace Agentscaler
             return read;
         }
 
-        /// <summary>Puts environment variables over it: Performance__MaxConcurrentAgents. Null: those of the process.</summary>
+        /// <summary>Overrides values with variables such as Performance__MaxConcurrentAgents. Null uses the process's environment.</summary>
         public AppSettings AddEnvironment(IDictionary variables = null)
         {
             foreach (DictionaryEntry each in variables ?? Environment.GetEnvironmentVariables())
@@ -31,18 +31,18 @@ namespace Agentscaler
             return this;
         }
 
-        /// <summary>What stands at a path; null: nothing.</summary>
+        /// <summary>The value at a path, or null if it is absent.</summary>
         public string Text(string path) => values.TryGetValue(path, out var value) ? value : null;
 
-        /// <summary>A whole number of at least so much; null: nothing stands there.</summary>
-        /// <exception cref="FormatException">It is none.</exception>
+        /// <summary>An integer of at least the given minimum, or null if it is absent.</summary>
+        /// <exception cref="FormatException">The value is not such an integer.</exception>
         public int? Count(string path, int minimum) =>
             Text(path) == null ? (int?)null
             : int.TryParse(Text(path), NumberStyles.Integer, CultureInfo.InvariantCulture, out var count) && count >= minimum ? count
             : throw new FormatException(FormattableString.Invariant($"{path} must be a whole number, at least {minimum}, not \"{Text(path)}\""));
 
-        /// <summary>A TimeSpan such as 00:15:00; null: nothing stands there.</summary>
-        /// <exception cref="FormatException">It is none, or below 0. A bare number, and 25:00:00, would be days.</exception>
+        /// <summary>A TimeSpan such as 00:15:00, or null if it is absent.</summary>
+        /// <exception cref="FormatException">The value is invalid or negative. .NET would read a bare number or 25:00:00 as days.</exception>
         public TimeSpan? Span(string path) =>
             Text(path) == null ? (TimeSpan?)null
             : Text(path).Contains(":") && TimeSpan.TryParseExact(Text(path), Forms, CultureInfo.InvariantCulture, out var span)

@@ -4,7 +4,7 @@ using System.Linq;
 
 namespace Agentscaler
 {
-    /// <summary>The values of tuning.json over the agent's own defaults. They never change; all are whole numbers.</summary>
+    /// <summary>The values of tuning.json merged over the agent's defaults. Instances are immutable.</summary>
     public sealed class Settings
     {
         internal readonly long[] Values; // in the order of Tuning.Keys
@@ -24,36 +24,36 @@ namespace Agentscaler
 
         internal Settings(long[] values) => Values = values;
 
-        /// <summary>Runs carried out at a time.</summary>
+        /// <summary>Maximum number of concurrent runs.</summary>
         public long MaxConcurrent => Values[0];
 
-        /// <summary>Bytes that the cache holds at most; 0 stores nothing.</summary>
+        /// <summary>Maximum cache size in bytes. 0 disables the cache.</summary>
         public long CacheMaxBytes => Values[1];
 
-        /// <summary>Age in seconds at which an entry is no longer used.</summary>
+        /// <summary>Time to live of a cache entry.</summary>
         public long CacheTtlSeconds => Values[2];
 
         /// <summary>Share of failed calls in the window at which the breaker opens.</summary>
         public long FailureRateThresholdPercent => Values[3];
 
-        /// <summary>How long an open breaker refuses before it tries again.</summary>
+        /// <summary>How long the breaker stays open before it allows trial calls.</summary>
         public long WaitDurationInOpenStateSeconds => Values[4];
 
-        /// <summary>Age in seconds up to which finished calls count.</summary>
+        /// <summary>Maximum age of the calls in the window.</summary>
         public long SlidingWindowSeconds => Values[5];
 
-        /// <summary>Fewer calls than this in the window never open the breaker.</summary>
+        /// <summary>Minimum number of calls in the window before the breaker can open.</summary>
         public long MinimumNumberOfCalls => Values[6];
 
-        /// <summary>Trial calls after the wait.</summary>
+        /// <summary>Number of trial calls.</summary>
         public long PermittedCallsInHalfOpenState => Values[7];
     }
 
     /// <summary>One valid tuning.json.</summary>
     public sealed class Tuning
     {
-        private const int LengthMax = 64 * 1024; // a file of the operator has less than 1 KiB
-        private const long GenerationMax = (1L << 53) - 1; // what every language's JSON numbers hold exactly
+        private const int LengthMax = 64 * 1024; // the operator writes less than 1 KiB
+        private const long GenerationMax = (1L << 53) - 1; // the largest integer that every JSON parser represents exactly
 
         /// <summary>The keys with the bounds of docs/tuning.schema.json.</summary>
         internal static readonly (string Path, long Minimum, long Maximum)[] Keys =
@@ -71,16 +71,16 @@ namespace Agentscaler
             Unknown = unknown;
         }
 
-        /// <summary>The writer's number of this file.</summary>
+        /// <summary>The version number that the writer gave this file.</summary>
         public long Generation { get; }
 
-        /// <summary>The file's values over the agent's defaults.</summary>
+        /// <summary>The file's values merged over the agent's defaults.</summary>
         public Settings Settings { get; }
 
-        /// <summary>Keys that this reader does not know, as paths with dots; they have no effect.</summary>
+        /// <summary>Dotted paths of the keys that this version ignores.</summary>
         public IReadOnlyList<string> Unknown { get; }
 
-        /// <summary>Reads a tuning.json; an absent key leaves the default.</summary>
+        /// <summary>Reads a tuning.json. Absent keys keep their defaults.</summary>
         /// <exception cref="FormatException">It is not JSON, or breaks the schema.</exception>
         public static Tuning Parse(string text, Settings defaults)
         {
@@ -105,7 +105,7 @@ namespace Agentscaler
         private static Dictionary<string, object> Members(string name, object value) =>
             value as Dictionary<string, object> ?? throw new FormatException(name + " must be an object");
 
-        // JSON knows one kind of number: 12.0 is 12. What is quoted, true or null is none.
+        // JSON has one number type, so 12.0 is 12. Strings, booleans and null are rejected.
         private static long Whole(string path, object value, long minimum, long maximum) =>
             value is double number && number == Math.Floor(number) && number >= minimum && number <= maximum
                 ? (long)number

@@ -8,9 +8,9 @@ using System.Threading.Tasks;
 namespace Agentscaler
 {
     /// <summary>Applies the settings of a directory whenever they change: tuning.json, and the framework's own file beside
-    /// it. It opens the files by their paths four times a second and compares contents: cheap, and not fooled by the swap of
+    /// it. It opens the files by path four times a second and compares contents. This is cheap and detects the swap of
     /// the symlink ..data in a ConfigMap volume, which FileSystemWatcher misses.</summary>
-    /// <typeparam name="T">What the agent makes of the two.</typeparam>
+    /// <typeparam name="T">The agent's settings type, bound from both files.</typeparam>
     public sealed class SettingsWatcher<T>
     {
         private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(0.25);
@@ -24,10 +24,10 @@ namespace Agentscaler
         private long generation, errors;
 
         /// <param name="directory">Null: AGENTSCALER_SETTINGS_DIR, else /etc/agentscaler.</param>
-        /// <param name="defaults">The agent's own.</param>
-        /// <param name="native">Name of the framework's own file; null: there is none.</param>
-        /// <param name="bind">Makes the agent's settings of both files; a FormatException says that a value is wrong.</param>
-        /// <param name="apply">Returns when they are in force.</param>
+        /// <param name="defaults">The agent's default settings.</param>
+        /// <param name="native">Name of the framework's own file, or null if there is none.</param>
+        /// <param name="bind">Builds the agent's settings from both files. It throws FormatException for an invalid value.</param>
+        /// <param name="apply">Returns after the settings have been applied.</param>
         public SettingsWatcher(
             string directory, Settings defaults, string native, Func<Settings, AppSettings, T> bind, Action<T> apply)
         {
@@ -38,7 +38,7 @@ namespace Agentscaler
             names = new[] { "tuning.json", native };
         }
 
-        /// <summary>Where a line goes when settings came into force or are broken; standard error at first.</summary>
+        /// <summary>Receives a line when settings are applied or invalid. The default is standard error.</summary>
         public Action<string> Log { get; set; } = Console.Error.WriteLine;
 
         /// <summary>The watcher's own two metrics in the Prometheus text format.</summary>
@@ -58,8 +58,8 @@ agent_tuning_errors_total {Interlocked.Read(ref errors)}
                 Poll();
         }
 
-        /// <summary>Applies what is new; call it once before the agent serves, and not beside Run. What is missing or has
-        /// not changed changes nothing. If one of the two files is broken, neither is applied: they belong together.</summary>
+        /// <summary>Applies changed settings. Call it once before the agent serves, and never concurrently with Run.
+        /// Missing and unchanged files have no effect. If either file is invalid, neither is applied.</summary>
         public void Poll()
         {
             var contents = Read();
@@ -82,7 +82,7 @@ agent_tuning_errors_total {Interlocked.Read(ref errors)}
                 return;
             }
             apply(settings);
-            Interlocked.Exchange(ref generation, tuning.Generation); // last: it says that all of the above is in force
+            Interlocked.Exchange(ref generation, tuning.Generation); // set last, because it reports that everything was applied
             var unknown = tuning.Unknown.Count == 0 ? "" : " Ignoring unknown keys: " + string.Join(", ", tuning.Unknown);
             Log($"Applied settings generation {generation}.{unknown}");
         }
@@ -97,11 +97,11 @@ agent_tuning_errors_total {Interlocked.Read(ref errors)}
             }
             catch (Exception error) when (error is FileNotFoundException || error is DirectoryNotFoundException)
             {
-                return last; // the mount is optional, and a file that goes away changes nothing
+                return last; // the mount is optional, so a missing file keeps its last content
             }
             catch (Exception error) when (error is IOException || error is UnauthorizedAccessException || error is ArgumentException)
             {
-                return error.Message; // which is no JSON
+                return error.Message; // not valid JSON, so the file counts as invalid
             }
         }
     }

@@ -1,6 +1,6 @@
 // Package tuning reads the settings that Agentscaler delivers to an agent, while the agent runs.
 //
-// The contract that it keeps is docs/reference/agent-contract.md of the Agentscaler repository.
+// It implements the agent contract in docs/reference/agent-contract.md of the Agentscaler repository.
 package tuning
 
 import (
@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	maxFileBytes  = 64 * 1024 // a file of the operator has less than 1 KiB
-	generationMax = 1<<53 - 1 // what every language's JSON numbers hold exactly
+	maxFileBytes  = 64 * 1024 // the operator writes less than 1 KiB
+	generationMax = 1<<53 - 1 // the largest integer that every JSON parser represents exactly
 )
 
-// Settings are the values of tuning.json over the agent's own defaults. All are whole numbers.
+// Settings are the values of tuning.json merged over the agent's defaults. All are whole numbers.
 type Settings struct {
 	Workers        Workers
 	Cache          Cache
@@ -28,29 +28,29 @@ type Settings struct {
 
 // Workers bounds concurrent runs.
 type Workers struct {
-	MaxConcurrent int64 // runs carried out at a time
+	MaxConcurrent int64 // maximum number of concurrent runs
 }
 
-// Cache bounds what is kept.
+// Cache holds the cache limits.
 type Cache struct {
-	MaxBytes   int64 // bytes held at most; 0 stores nothing
-	TTLSeconds int64 // age at which an entry is no longer used
+	MaxBytes   int64 // maximum size in bytes. 0 disables the cache
+	TTLSeconds int64 // time to live of an entry
 }
 
-// CircuitBreaker says when upstream calls stop and how they resume; words as in resilience4j.
+// CircuitBreaker says when upstream calls stop and resume. The names follow resilience4j.
 type CircuitBreaker struct {
 	FailureRateThresholdPercent    int64 // share of failed calls in the window at which the breaker opens
-	WaitDurationInOpenStateSeconds int64 // how long an open breaker refuses before it tries again
-	SlidingWindowSeconds           int64 // age up to which finished calls count
-	MinimumNumberOfCalls           int64 // fewer calls than this in the window never open the breaker
-	PermittedCallsInHalfOpenState  int64 // trial calls after the wait
+	WaitDurationInOpenStateSeconds int64 // how long the breaker stays open before it allows trial calls
+	SlidingWindowSeconds           int64 // maximum age of the calls in the window
+	MinimumNumberOfCalls           int64 // minimum number of calls in the window before the breaker can open
+	PermittedCallsInHalfOpenState  int64 // number of trial calls
 }
 
 // Tuning is one valid tuning.json.
 type Tuning struct {
-	Generation int64    // the writer's number of this file
-	Settings   Settings // the file's values over the agent's defaults
-	Unknown    []string // keys that this reader does not know, as paths with dots; they have no effect
+	Generation int64    // the version number that the writer gave this file
+	Settings   Settings // the file's values merged over the agent's defaults
+	Unknown    []string // dotted paths of the keys that this version ignores
 }
 
 type leaf struct {
@@ -76,7 +76,7 @@ func (t *Tuning) leaves() map[[2]string]leaf {
 	}
 }
 
-// Parse reads a tuning.json; an absent key leaves the default. What is not JSON or breaks the schema is an error.
+// Parse reads a tuning.json. Absent keys keep their defaults. Invalid JSON and schema violations are errors.
 func Parse(content []byte, defaults Settings) (Tuning, error) {
 	if len(content) > maxFileBytes || !utf8.Valid(content) {
 		return Tuning{}, fmt.Errorf("tuning.json must be valid UTF-8 of at most %d bytes", maxFileBytes)
@@ -113,7 +113,7 @@ func (t *Tuning) read(section string, raw []byte, leaves map[[2]string]leaf) err
 }
 
 func set(key string, raw json.RawMessage, target leaf) error {
-	// As a float, since JSON knows one kind of number: 12.0 is 12. What is quoted, true or null is none.
+	// JSON has one number type, so 12.0 is 12. Strings, booleans and null are rejected.
 	number, err := strconv.ParseFloat(string(raw), 64)
 	if err != nil || number != math.Trunc(number) {
 		return fmt.Errorf("%s must be a whole number, not %.40q", key, raw)

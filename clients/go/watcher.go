@@ -17,16 +17,16 @@ import (
 
 const pollInterval = 250 * time.Millisecond
 
-// Native is the settings file of the agent's own framework, which stands beside tuning.json; N is what it says.
+// Native is the settings file of the agent's own framework, in the directory of tuning.json. N is its parsed form.
 type Native[N any] struct {
-	Name  string                  // of the file; empty: there is none
-	Parse func([]byte) (N, error) // an error leaves the last good settings in force
+	Name  string                  // file name, or empty if there is no such file
+	Parse func([]byte) (N, error) // on an error, the previous settings are kept
 }
 
 // Watcher applies the settings of a directory whenever they change.
 //
-// It opens the files by their paths four times a second and compares contents: cheap, in need of no inotify, and not
-// fooled by the swap of the symlink ..data in a ConfigMap volume, which silences a watch on a file.
+// It opens the files by path four times a second and compares contents. This is cheap, needs no inotify, and detects
+// the swap of the ..data symlink in a ConfigMap volume, which a watch on a file would miss.
 type Watcher[N any] struct {
 	directory  string
 	defaults   Settings
@@ -34,13 +34,13 @@ type Watcher[N any] struct {
 	apply      func(Settings, N)
 	generation atomic.Int64
 	errors     prometheus.Counter
-	seen       [2][]byte // of tuning.json and the native file: the last content, or why it could not be read
+	seen       [2][]byte // the last content or read error of tuning.json and of the native file
 }
 
 // New prepares a watcher and registers agent_tuning_applied_generation and agent_tuning_errors_total.
 //
 // An empty directory means AGENTSCALER_SETTINGS_DIR, else /etc/agentscaler. Apply gets the settings of both files
-// together and returns when all of them are in force. The native value is N's zero value while there is no such file.
+// together and returns after applying them. The native value is N's zero value while there is no such file.
 func New[N any](
 	directory string, defaults Settings, native Native[N], registry prometheus.Registerer, apply func(Settings, N),
 ) *Watcher[N] {
@@ -68,8 +68,8 @@ func (w *Watcher[N]) Run(ctx context.Context) {
 	}
 }
 
-// Poll applies what is new; call it once before the agent serves, and not beside Run. What is missing or has not
-// changed changes nothing. If one of the two files is broken, neither is applied: they belong together.
+// Poll applies changed settings. Call it once before the agent serves, and never concurrently with Run. Missing and
+// unchanged files have no effect. If either file is invalid, neither is applied.
 func (w *Watcher[N]) Poll() {
 	contents, err := w.read()
 	if reflect.DeepEqual(contents, w.seen) {
@@ -93,11 +93,11 @@ func (w *Watcher[N]) Poll() {
 		slog.Warn("Ignoring unknown keys in tuning.json", "keys", tuning.Unknown)
 	}
 	w.apply(tuning.Settings, native)
-	w.generation.Store(tuning.Generation) // last: it says that all of the above is in force
+	w.generation.Store(tuning.Generation) // set last, because it reports that everything was applied
 	slog.Info("Applied the settings", "generation", tuning.Generation)
 }
 
-// read gives the contents of one moment: where ..data is swapped between the two files, it begins again.
+// read returns a consistent pair of contents. It retries if ..data is swapped between the two reads.
 func (w *Watcher[N]) read() (contents [2][]byte, err error) {
 	data := filepath.Join(w.directory, "..data")
 	for range 3 {
@@ -106,7 +106,7 @@ func (w *Watcher[N]) read() (contents [2][]byte, err error) {
 		for position, name := range []string{"tuning.json", w.native.Name} {
 			content, failure := os.ReadFile(filepath.Join(w.directory, name))
 			if name == "" || errors.Is(failure, fs.ErrNotExist) {
-				content = w.seen[position] // the mount is optional, and a file that goes away changes nothing
+				content = w.seen[position] // the mount is optional, so a missing file keeps its last content
 			} else if failure != nil {
 				content, err = []byte(failure.Error()), failure
 			}

@@ -1,6 +1,6 @@
 //! Reads the settings that Agentscaler delivers to an agent, while the agent runs.
 //!
-//! The contract that it keeps is `docs/reference/agent-contract.md` of the Agentscaler repository.
+//! It implements the agent contract in `docs/reference/agent-contract.md` of the Agentscaler repository.
 
 mod settings;
 mod watcher;

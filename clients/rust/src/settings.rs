@@ -2,15 +2,15 @@ use std::error::Error;
 
 use serde_json::{Map, Value};
 
-const MAX_FILE_BYTES: usize = 64 * 1024; // a file of the operator has less than 1 KiB
-const GENERATION_MAX: u64 = (1 << 53) - 1; // what every language's JSON numbers hold exactly
+const MAX_FILE_BYTES: usize = 64 * 1024; // the operator writes less than 1 KiB
+const GENERATION_MAX: u64 = (1 << 53) - 1; // the largest integer that every JSON parser represents exactly
 
-/// The values of `tuning.json` over the agent's own defaults.
+/// The values of `tuning.json` merged over the agent's defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Settings {
-    /// How many runs at a time.
+    /// The concurrency limit.
     pub workers: Workers,
-    /// What is kept.
+    /// Cache limits.
     pub cache: Cache,
     /// When upstream calls stop, and how they resume.
     pub circuit_breaker: CircuitBreaker,
@@ -19,49 +19,49 @@ pub struct Settings {
 /// Bounds concurrent runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Workers {
-    /// Runs carried out at a time.
+    /// Maximum number of concurrent runs.
     pub max_concurrent: u64,
 }
 
-/// Bounds what is kept.
+/// Cache limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Cache {
-    /// Bytes held at most; 0 stores nothing.
+    /// Maximum size in bytes. 0 disables the cache.
     pub max_bytes: u64,
-    /// Age at which an entry is no longer used.
+    /// Time to live of an entry.
     pub ttl_seconds: u64,
 }
 
-/// Says when upstream calls stop and how they resume; words as in resilience4j.
+/// Says when upstream calls stop and resume. The names follow resilience4j.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CircuitBreaker {
     /// Share of failed calls in the window at which the breaker opens.
     pub failure_rate_threshold_percent: u64,
-    /// How long an open breaker refuses before it tries again.
+    /// How long the breaker stays open before it allows trial calls.
     pub wait_duration_in_open_state_seconds: u64,
-    /// Age up to which finished calls count.
+    /// Maximum age of the calls in the window.
     pub sliding_window_seconds: u64,
-    /// Fewer calls than this in the window never open the breaker.
+    /// Minimum number of calls in the window before the breaker can open.
     pub minimum_number_of_calls: u64,
-    /// Trial calls after the wait.
+    /// Number of trial calls.
     pub permitted_calls_in_half_open_state: u64,
 }
 
 /// One valid `tuning.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tuning {
-    /// The writer's number of this file.
+    /// The version number that the writer gave this file.
     pub generation: u64,
-    /// The file's values over the agent's defaults.
+    /// The file's values merged over the agent's defaults.
     pub settings: Settings,
-    /// Keys that this reader does not know, as paths with dots; they have no effect.
+    /// Dotted paths of the keys that this version ignores.
     pub unknown: Vec<String>,
 }
 
 /// Why a settings file cannot be used.
 pub type Broken = Box<dyn Error + Send + Sync>;
 
-/// Reads a `tuning.json`; an absent key leaves the default.
+/// Reads a `tuning.json`. Absent keys keep their defaults.
 ///
 /// # Errors
 /// The content is not JSON or breaks the schema.
@@ -92,7 +92,7 @@ impl Tuning {
         Ok(())
     }
 
-    /// What a key sets, and the bounds of docs/tuning.schema.json.
+    /// Returns the field for a key, with its range from docs/tuning.schema.json.
     fn leaf(&mut self, section: &str, key: &str) -> Option<(&mut u64, u64, u64)> {
         let Settings { workers, cache, circuit_breaker: breaker } = &mut self.settings;
         Some(match (section, key) {
@@ -118,7 +118,7 @@ fn object<'a>(name: &str, value: &'a Value) -> Result<&'a Map<String, Value>, Br
 }
 
 fn whole(key: &str, value: &Value, minimum: u64, maximum: u64) -> Result<u64, Broken> {
-    // As a float, since JSON knows one kind of number: 12.0 is 12. What is quoted, true or null is none.
+    // JSON has one number type, so 12.0 is 12. Strings, booleans and null are rejected.
     let within = |number: &f64| number.fract() == 0.0 && (minimum as f64..=maximum as f64).contains(number);
     let why = || format!("tuning.json: {key} must be a whole number from {minimum} to {maximum}, not {value}");
     value.as_f64().filter(within).map(|number| number as u64).ok_or_else(|| why().into())

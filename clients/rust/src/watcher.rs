@@ -8,31 +8,31 @@ use crate::settings::{Broken, Settings, Tuning, parse};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Of `tuning.json` and the native file: the content, or why it could not be read.
+/// The content or the read error of `tuning.json` and of the native file.
 type Contents = [Option<Vec<u8>>; 2];
 type Apply<N> = dyn FnMut(&Settings, Option<&N>) -> InForce + Send;
 
-/// The settings file of the agent's own framework, which stands beside `tuning.json`; `N` is what it says.
+/// The settings file of the agent's own framework, in the directory of `tuning.json`. `N` is its parsed form.
 pub struct Native<N> {
     /// Name of the file.
     pub name: &'static str,
-    /// How to read it; an error leaves the last good settings in force.
+    /// Its parser; on an error, the previous settings are kept.
     pub parse: fn(&[u8]) -> Result<N, Broken>,
 }
 
-/// What became of settings that an agent was given.
+/// Whether the agent applied the settings that it was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InForce {
-    /// All of them are in force: their generation is reported.
+    /// All settings were applied, so their generation is reported.
     All,
-    /// Some of them only a start reads. Their generation is not reported until a new process has read them.
+    /// Some settings are read only at startup. Their generation is not reported until a new process has read them.
     AfterRestart,
 }
 
 /// Applies the settings of a directory whenever they change.
 ///
-/// It opens the files by their paths four times a second and compares contents: cheap, in need of no inotify, and not
-/// fooled by the swap of the symlink `..data` in a ConfigMap volume, which silences a watch on a file.
+/// It opens the files by path four times a second and compares contents. This is cheap, needs no inotify, and detects
+/// the swap of the `..data` symlink in a ConfigMap volume, which a watch on a file would miss.
 pub struct Watcher<N> {
     directory: PathBuf,
     defaults: Settings,
@@ -47,7 +47,7 @@ impl<N> Watcher<N> {
     /// Prepares a watcher and registers `agent_tuning_applied_generation` and `agent_tuning_errors_total`.
     ///
     /// Without a directory it looks where `AGENTSCALER_SETTINGS_DIR` points, else in `/etc/agentscaler`. `apply` gets
-    /// the settings of both files together and returns when they are in force; `None`: there is no native file.
+    /// the settings of both files together and returns after applying them. It gets `None` if there is no native file.
     ///
     /// # Errors
     /// The registry has one of the two metrics already.
@@ -69,7 +69,7 @@ impl<N> Watcher<N> {
         Ok(Self { directory, defaults, native, apply: Box::new(apply), generation, errors, seen: [None, None] })
     }
 
-    /// Polls for as long as the process lives: give it a thread.
+    /// Polls until the process exits. Run it in its own thread.
     pub fn run(mut self) -> ! {
         loop {
             self.poll();
@@ -77,8 +77,8 @@ impl<N> Watcher<N> {
         }
     }
 
-    /// Applies what is new; call it once before the agent serves. What is missing or has not changed changes nothing.
-    /// If one of the two files is broken, neither is applied: they belong together.
+    /// Applies changed settings. Call it once before the agent serves. Missing and unchanged files have no effect.
+    /// If either file is invalid, neither is applied.
     pub fn poll(&mut self) {
         let (contents, readable) = self.read();
         if contents == self.seen {
@@ -110,21 +110,21 @@ impl<N> Watcher<N> {
         }
         match (self.apply)(&tuning.settings, native) {
             InForce::All => {
-                self.generation.set(tuning.generation as i64); // below 2^53. Last: it says that all of them are in force
+                self.generation.set(tuning.generation as i64); // below 2^53, so the cast is exact
                 log::info!("Applied settings generation {}.", tuning.generation);
             }
             InForce::AfterRestart => log::warn!("Settings generation {} requires a restart.", tuning.generation),
         }
     }
 
-    /// The contents of one moment: where `..data` is swapped between the two files, it begins again.
+    /// Returns a consistent pair of contents. It retries if `..data` is swapped between the two reads.
     fn read(&self) -> (Contents, Result<(), Broken>) {
         let data = self.directory.join("..data");
         let names = [Some("tuning.json"), self.native.as_ref().map(|native| native.name)];
         let mut attempt = 1;
         loop {
             let before = fs::read_link(&data).ok();
-            let mut contents = self.seen.clone(); // the mount is optional, and a file that goes away changes nothing
+            let mut contents = self.seen.clone(); // the mount is optional, so a missing file keeps its last content
             let mut readable = Ok(());
             for (content, name) in contents.iter_mut().zip(names) {
                 match name.map(|name| fs::read(self.directory.join(name))) {
