@@ -20,7 +20,7 @@ async def test_a_wrong_framework_is_told_with_the_likely_one(stage: Stage) -> No
     message = stage.condition("MetricsAvailable")["message"]
     assert stage.condition("MetricsAvailable")["status"] == "False"
     assert "none exports a metric of the framework agentflow (agent_requests_total, " in message
-    assert "they export execute_latency_seconds_count, execute_success_total, some_other_total" in message
+    assert "They export execute_latency_seconds_count, execute_success_total, some_other_total" in message
     assert "Set spec.framework: aiecs" in message
     asked = stage.agents.names_asked
     await stage.tick(6)
