@@ -52,6 +52,8 @@ class Agent:
     """The working set of a pod, if it is not `base + per_run * runs`."""
     grace: float = 600
     timeout: float = 120
+    error_ratio: float = 0.0
+    """Share of the runs that fail for reasons of their own, which only the metrics show."""
     image: str = "agent:1"
 
 
@@ -134,6 +136,7 @@ class Service:
         self._load, self._chance = random.Random(seed), random.Random(seed + 1000)
         self.route = route or self._chance.choice
         self.pods = [Replica(f"pod-{number}", -HOUR, 30 - HOUR) for number in range(pods)]
+        self.epoch = EPOCH
         self.now, self.workers, self.memory = 0.0, 8, Memory()
         self.ended: list[Ended] = []
         self.decisions: list[tuple[float, Decision]] = []
@@ -245,7 +248,7 @@ class Service:
             bucket = bisect_left(BUCKETS, end - run.arrived)
             counted = {
                 "ended": 1,
-                "failed": not ok,
+                "failed": agent.error_ratio if ok else 1,
                 "seconds": end - run.started,
                 ("all", bucket): 1,
                 ("ok", bucket): ok,
@@ -305,7 +308,7 @@ class Service:
             pods=listed,
             image=agent.image,
         )
-        decision = decide(self.policy, target, self._observe(), self.memory, EPOCH + now)
+        decision = decide(self.policy, target, self._observe(), self.memory, self.epoch + now)
         self.memory, size = decision.memory, decision.settings.replicas
         self.workers = decision.settings.workers or self.workers
         for number in range(len(staying), size):
@@ -320,11 +323,11 @@ class Service:
     def _describe(self, pod: Replica) -> Pod:
         return Pod(
             pod.name,
-            EPOCH + pod.created,
-            EPOCH + pod.ready if pod.ready <= self.now else None,
+            self.epoch + pod.created,
+            self.epoch + pod.ready if pod.ready <= self.now else None,
             problem="Unschedulable" if pod.ready == inf else "",
             restarted=pod.killed is not None,
-            killed_at=pod.killed and EPOCH + pod.killed,
+            killed_at=pod.killed and self.epoch + pod.killed,
             was_ready=pod.was_ready and pod.ready > self.now,
         )
 
@@ -344,14 +347,16 @@ class Service:
         }
         if objectives.latency:
             values["latency"] = _quantile(self._histogram("ok", window), objectives.latency)
-        nothing = Signal(None, Health.EMPTY if gauges["inFlight"] else Health.IDLE, EPOCH + at)
+        nothing = Signal(None, Health.EMPTY if gauges["inFlight"] else Health.IDLE, self.epoch + at)
         signals = {
-            SignalName(name): nothing if value is None else Signal(float(value), Health.FRESH, EPOCH + at)
+            SignalName(name): nothing if value is None else Signal(float(value), Health.FRESH, self.epoch + at)
             for name, value in values.items()
         }
         total = sum(durations)
         shares = zip(BUCKETS, accumulate(durations[:-1]), strict=True) if total else ()
-        return Observation(EPOCH + self.now, signals, tuple((float(bound), count / total) for bound, count in shares))
+        return Observation(
+            self.epoch + self.now, signals, tuple((float(bound), count / total) for bound, count in shares)
+        )
 
     def _rate(self, name: Any, window: float) -> float:
         first, last = self._scrapes[max(len(self._scrapes) - ceil(window / SCRAPE_SECONDS), 0)], self._scrapes[-1]

@@ -247,7 +247,8 @@ def test_a_restart_under_a_rising_load_orders_no_fewer(
         recalled = restore(policy, target, past, kept, in_force=before.settings)
         again = decide(policy, target, seen, recalled, seen.evaluated_at)
         assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
-        starts_trial = without.memory.capacity.trial is not None and before.capacity.trial is None
+        trial = without.memory.capacity.trial
+        starts_trial = trial is not None and trial.started_at == seen.evaluated_at
         if not status_lost and not starts_trial:  # a trial is no order for load, and waits for a new measurement
             assert again.settings.replicas >= without.settings.replicas
 

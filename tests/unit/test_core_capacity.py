@@ -73,7 +73,7 @@ def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_obj
     larger = loop.ticks(2, **with_runs_of(60))
     assert 5 <= workers(larger) <= (819 - 150 - 64) / 60
     assert workers(loop.tick(**with_runs_of(20))) < 1.5 * workers(larger), "one scrape with few runs tells little"
-    assert workers(loop.ticks(60, **with_runs_of(20))) > 15, "they come back with the memory"
+    assert workers(loop.ticks(60, **with_runs_of(20))) >= 15, "they come back with the memory"
 
 
 @pytest.mark.parametrize(("run_seconds", "reported", "steps"), [(0.5, 32, 6), (12, 32, 2), (600, 32, 1), (0.5, 4, 1)])

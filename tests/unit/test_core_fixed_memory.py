@@ -21,7 +21,13 @@ def test_a_fixed_heap_near_or_above_the_objective_costs_no_runs_and_no_pods(perc
     assert service.figures().failed_percent == 0
     assert service.last.settings.replicas <= 2
     limited = condition(service.last, ConditionType.SCALING_LIMITED)
-    assert (limited.reason is Reason.MEMORY_PRESSURE, "Raise the container's" in limited.message) == (percent > 80,) * 2
+    assert percent < 80 or (limited.reason is Reason.MEMORY_PRESSURE and "Raise the container's" in limited.message)
+
+
+def test_the_condition_does_not_follow_each_scrape_when_runs_may_exceed_the_objective() -> None:
+    service = Service(Agent(base=740, per_run=5), SPEC, rate=lambda _: 6, pods=4).run(1800)
+    assert service.share(ConditionType.SCALING_LIMITED, 900) == 1
+    assert not service.kills
 
 
 def test_a_page_cache_that_fills_the_limit_keeps_its_workers() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 from dataclasses import replace
 from itertools import pairwise
@@ -15,6 +16,7 @@ from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import WorkerPolicy
 from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.kube.stored import stored_memory
 from tests.worlds import (
     BUSY,
     LEARNED,
@@ -240,3 +242,14 @@ def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
     settings = replace(loop.memory.settings, workers=workers, cache=cache)
     loop.memory = replace(loop.memory, learned=LEARNED, settings=settings, tuned_at=loop.now)
     return loop
+
+
+@pytest.mark.parametrize("value", [1e-300, 1e150, 1e308])
+@pytest.mark.parametrize("signal", ["in_flight", "queue_depth", "request_rate_60", "service_time", "memory_mean_bytes"])
+def test_absurd_signals_raise_nothing_and_leave_the_stored_state_valid_json(signal: str, value: float) -> None:
+    loop = Loop()
+    loop.memory = Memory()
+    loop.ticks(30, seconds=30, **{signal: value})
+    stored = json.dumps(stored_memory.encode(loop.memory))
+    assert "Infinity" not in stored
+    assert "NaN" not in stored

@@ -86,6 +86,60 @@ def test_a_slow_provider_causes_no_ceiling_and_the_trial_is_undone() -> None:
     assert (service.last.settings.replicas, service.workers) == (1, 64)
 
 
+@pytest.mark.parametrize("seconds", [90, 150])
+def test_a_provider_that_recovers_during_a_trial_leaves_no_ceiling(seconds: int) -> None:
+    service = steady(Agent(), 6, pods=1).run(1500)
+    service.agent.seconds = 12
+    service.run(seconds).agent.seconds = 5
+    service.run(1200)
+    assert any(each.trial for each in capacities(service, 1500))
+    assert not any(each.ceiling for each in capacities(service))
+
+
+def test_a_pool_that_only_fills_when_the_provider_slows_down_is_found() -> None:
+    service = steady(Agent(pool=8), 1).run(900)
+    service.agent.seconds = 20
+    assert service.run(1800).figures(1800).p50 < 22
+    assert service.figures(1800).failed_percent == 0
+
+
+def test_an_unconfirmed_ceiling_is_retested_at_once_when_it_starves_a_service_at_its_maximum() -> None:
+    service = Service(Agent(), spec(replicas={"max": 4}), rate=lambda at: 2 if at < 600 else 12).run(600)
+    service.memory = replace(service.memory, capacity=replace(service.memory.capacity, ceiling=5, retest_at=inf))
+    assert service.run(900).memory.capacity.ceiling is None
+    assert service.figures(1100).late_percent == 0
+
+
+@pytest.mark.parametrize("latency_ms", [None, 5000])
+def test_errors_that_pods_do_not_cause_keep_no_pods_of_a_trial(latency_ms: int | None) -> None:
+    service = steady(Agent(error_ratio=0.06), 4, spec(latency_ms), pods=4).run(3000)
+    assert service.figures().max_pods <= 8
+    assert service.last.settings.replicas == 4
+    assert not any(each.ceiling or each.bottleneck for each in capacities(service))
+
+
+def test_clients_that_stay_with_a_saturated_pod_are_queued_at_its_gate_and_reported() -> None:
+    """A gate with a queue closes connections. These clients return to the same pod, so the condition has to say so."""
+    service = Service(Agent(pool=4), spec(), clients=2, pods=1, route=lambda pods: pods[0]).run(600)
+    service.clients = 24
+    assert condition(service.run(1200).last, ConditionType.UNEVEN_LOAD).status
+    assert service.memory.capacity.baseline_seconds < 7
+
+
+def test_a_bottleneck_that_cannot_be_confirmed_expires() -> None:
+    service = steady(Agent(), 0).run(300)
+    service.memory = replace(service.memory, capacity=Capacity(bottleneck=2, trial_at=service.epoch + 300))
+    assert service.run(120).memory.capacity.bottleneck == 2
+    assert service.run(300).memory.capacity.bottleneck is None
+
+
+def test_consolidation_stays_stepwise_after_the_clock_moved_backwards() -> None:
+    service = steady(POOL, 4, pods=12).run(400)
+    service.epoch -= 7200
+    assert service.run(1500).figures().failed_percent == 0
+    assert service.figures().min_pods >= 5
+
+
 def test_a_shared_bottleneck_stops_scale_out_and_is_reported() -> None:
     service = steady(Agent(), 6, pods=1, seed=1).run(900)
     before = service.last.settings.replicas
@@ -108,9 +162,9 @@ def test_the_ceiling_survives_a_restart() -> None:
 
 
 def test_a_retest_restores_a_true_ceiling_and_backs_off() -> None:
-    service = steady(POOL, 4, pods=1).run(3000)
+    service = steady(POOL, 4, pods=1).run(4200)
     assert any(each.retesting for each in capacities(service))
-    assert (service.memory.capacity.retesting, service.memory.capacity.retest_interval) == (False, 3600)
+    assert (service.memory.capacity.retesting, service.memory.capacity.retest_interval) == (False, 7200)
     assert service.workers <= 5
     assert service.figures(600).failed_percent == 0
 

@@ -37,7 +37,7 @@ ceiling despite headroom. The gate queues the rest, which bounds the slowdown.""
 
 def learn_capacity(s: Scene) -> Memory:
     """Extend the current measurement, and draw conclusions from it once it is conclusive."""
-    capacity, sample = _schedule_retest(s, _note_image(s)), _sample(s)
+    capacity, sample = _schedule_retest(s, _expire(s, _note_image(s))), _sample(s)
     if capacity.trial is not None and trials.is_abandoned(s, capacity.trial):
         capacity = trials.abandon(s, capacity)
     elif capacity.trial is not None and not trials.has_settled(s, capacity.trial):
@@ -46,8 +46,11 @@ def learn_capacity(s: Scene) -> Memory:
     if sample is None:
         return replace(s.memory, capacity=capacity, measurement=None)
     measured = s.memory.measurement.extended(sample, s.elapsed) if s.memory.measurement else sample
-    capacity, judged = _note_dispersion(s, capacity, measured), None
-    if trials.is_long_enough(measured, capacity.baseline_seconds):
+    capacity, judged = _note_dispersion(s, _mature(s, capacity), measured), None
+    usual = capacity.baseline_seconds or (
+        s.amount(SignalName.SERVICE_TIME) if capacity.doubtful else measured.run_seconds
+    )
+    if trials.is_long_enough(measured, usual):
         trial = capacity.trial
         judged = trials.judge(s, capacity, trial, measured) if trial else _judge(s, capacity, measured)
     if judged is None:
@@ -81,7 +84,8 @@ def consolidation_floor(s: Scene) -> int:
     if capacity.ceiling is not None and not capacity.retesting:
         return 0
     running, proven = fmean(each.running for each in s.memory.work), max(capacity.proven_concurrency, 1.0)
-    running = min(running, max(s.work.lasting, s.work.running))  # load that has left needs no pods
+    # Throughput is the steadier measure of load: a lucky scrape must not allow two steps at once.
+    running = max(running, s.amount(SignalName.REQUEST_RATE_60) * capacity.baseline_seconds)
     scaled_in_at = max((change.at for change in s.memory.changes if change.amount < 0), default=0.0)
     if capacity.verified_at > scaled_in_at:
         return min(ceil(running / (CONSOLIDATION_STEP * proven)), replicas - 1)
@@ -92,7 +96,9 @@ def _sample(s: Scene) -> Measurement | None:
     """Return the last minute as a measurement, or None if it says nothing about the pods' capacity."""
     throughput, work = s.value(SignalName.REQUEST_RATE_60), s.memory.work
     trusted = s.known_for_seconds >= s.observation.rate_seconds and not s.is_blind
-    if not trusted or provider.is_failing(s):
+    # Means over all pods say nothing while some get no traffic.
+    uneven = s.memory.routing.uneven and s.memory.capacity.trial is None
+    if not trusted or uneven or provider.is_failing(s):
         return None
     if s.knowledge is not Knowledge.KNOWN or throughput is None:
         return s.memory.measurement  # a pod that is starting or terminating is not scraped for a moment
@@ -109,27 +115,35 @@ def _sample(s: Scene) -> Measurement | None:
         growth=(work[-1].running - first.running) / max(work[-1].at - first.at, 1.0),
         error_ratio=min(s.amount(SignalName.ERROR_RATIO), 1.0),
         latency_seconds=s.amount(SignalName.LATENCY),
+        busiest=s.amount(SignalName.IN_FLIGHT_MAX),
         rate_seconds=s.observation.rate_seconds,
     )
 
 
 def _first_impression(s: Scene, capacity: Capacity, sample: Measurement | None) -> Capacity:
-    """Take the first baseline, and trust the concurrency that the service was found with unless it is overloaded."""
-    overloaded = (s.work is not None and s.work.surge) or (sample is not None and trials.has_backlog(s, sample))
-    if overloaded:
-        capacity = replace(capacity, doubtful=True, proven_concurrency=0.0)
-    if sample is None or not sample.running:
+    """Trust the concurrency that a service is found with, unless it is overloaded before it has a baseline."""
+    work = s.work
+    flooded = work is not None and work.surge and 2 * work.queued > work.running
+    if capacity.doubtful or flooded or (sample is not None and sample.error_ratio >= trials.FAILING_SHARE):
+        return replace(capacity, doubtful=True, proven_concurrency=0.0)
+    if sample is None:
         return capacity
-    if not capacity.doubtful:
-        capacity = replace(capacity, proven_concurrency=capacity.proven_concurrency or sample.concurrency)
-    # In a service that has just started, only the short runs have ended.
-    representative = capacity.doubtful or s.known_for_seconds >= trials.TURNOVERS * sample.run_seconds
-    if not sample.throughput or not representative:
+    # Short runs give a baseline at once, before a rising load can inflate it. The mean of the ended ones is more
+    # precise than the sample, unless the agent's metrics do not count the same runs.
+    seconds, ended, noise = sample.run_seconds, s.amount(SignalName.SERVICE_TIME), sample.noise(capacity.dispersion)
+    usable = trials.TURNOVERS * ended < RATE_SECONDS and seconds / noise < ended < seconds * noise
+    proven = capacity.proven_concurrency or sample.concurrency
+    return replace(capacity, proven_concurrency=proven, baseline_seconds=ended if usable else 0.0)
+
+
+def _mature(s: Scene, capacity: Capacity) -> Capacity:
+    """Let the baseline of a new service rise, but only as fast as long runs that end for the first time explain."""
+    ended, baseline = s.amount(SignalName.SERVICE_TIME), capacity.baseline_seconds
+    young = s.amount(SignalName.REQUEST_RATE_600) * SLOW < s.amount(SignalName.REQUEST_RATE_60)
+    if not young or capacity.trial is not None or ended <= baseline:
         return capacity
-    # The mean of the ended runs is more precise. If it disagrees, the agent's metrics do not count the same runs.
-    ended, noise = s.value(SignalName.SERVICE_TIME) or sample.run_seconds, sample.noise(capacity.dispersion)
-    agrees = capacity.doubtful or sample.run_seconds / noise < ended < sample.run_seconds * noise
-    return replace(capacity, baseline_seconds=ended if agrees else sample.run_seconds)
+    rise = s.elapsed * ended * (1.0 + s.duration_variance) / s.known_for_seconds**2
+    return replace(capacity, baseline_seconds=min(ended, baseline * (1.0 + rise)))
 
 
 def _note_dispersion(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
@@ -146,16 +160,15 @@ def _note_dispersion(s: Scene, capacity: Capacity, measured: Measurement) -> Cap
 
 def _judge(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity | None:
     """Compare a measurement with the baseline. Return None if more samples are needed."""
-    if not (measured.running and measured.throughput and capacity.baseline_seconds):
+    if not measured.running or not measured.throughput:
         return capacity
-    if capacity.doubtful:
-        # A baseline that is too high corrects itself under lighter load. One that is too low would keep pods forever.
-        baseline = max(capacity.baseline_seconds, measured.run_seconds)
-        capacity = replace(capacity, doubtful=False, baseline_seconds=baseline)
-        return trials.begin(s, capacity, measured) or capacity
+    if not capacity.baseline_seconds:
+        first = replace(capacity, baseline_seconds=measured.run_seconds, doubtful=False)
+        return (trials.begin(s, first, measured) or first) if capacity.doubtful else _prove(s, first, measured)
     slowdown, noise = measured.run_seconds / capacity.baseline_seconds, measured.noise(capacity.dispersion)
     overdue, missed = trials.is_overdue(measured, capacity), trials.misses_latency(s, measured)
-    if slowdown >= SLOW * (sqrt(noise) if overdue else noise):
+    # In a retest the slowdown is expected, so less evidence suffices.
+    if slowdown >= SLOW * (sqrt(noise) if overdue or capacity.retesting else noise):
         return _respond_to_slowdown(s, capacity, measured)
     if missed and capacity.retesting and capacity.latency_concurrency is not None:
         return _end_retest(s, capacity)
@@ -174,7 +187,7 @@ def _respond_to_slowdown(s: Scene, capacity: Capacity, measured: Measurement) ->
         )
         return _end_retest(s, replace(capacity, ceiling=ceiling))
     # Pods that are full cannot show a higher concurrency: their excess is in the queue.
-    backlog = trials.has_backlog(s, measured)
+    backlog = trials.has_backlog(s, capacity, measured)
     proven = capacity.proven_concurrency * (LIGHT_LOAD if backlog else 1.0)
     if measured.concurrency <= proven or (capacity.bottleneck is not None and not backlog):
         return trials.accept(capacity, measured)
@@ -189,11 +202,13 @@ def _prove(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
     # The runs that ended in the last ten minutes have to confirm that runs are faster now.
     faster = max(measured.run_seconds, s.value(SignalName.SERVICE_TIME) or baseline)
     baseline = faster if faster * sqrt(measured.noise(capacity.dispersion)) < baseline else baseline
+    proven *= baseline / capacity.baseline_seconds  # what was proven is throughput: faster runs need fewer workers
     ceiling, allowed = capacity.ceiling, capacity.latency_concurrency
     return replace(
         capacity,
         baseline_seconds=baseline,
         proven_concurrency=max(proven, concurrency),
+        verified_goodput=measured.pod_goodput,
         verified_at=measured.started_at,
         ceiling=None if ceiling and concurrency > CONSOLIDATION_STEP * ceiling else ceiling,
         latency_concurrency=None if allowed and concurrency > CONSOLIDATION_STEP * allowed else allowed,
@@ -217,13 +232,34 @@ def _note_image(s: Scene) -> Capacity:
     )
 
 
+def _expire(s: Scene, capacity: Capacity) -> Capacity:
+    """Drop results that only hold for a while. A bottleneck that cannot be confirmed must not block real load."""
+    overruled = s.current.replicas != s.live.replicas
+    if capacity.bottleneck and (overruled or (not capacity.trial and s.now > capacity.trial_at + trials.PAUSE_SECONDS)):
+        capacity = replace(capacity, bottleneck=None)
+    if capacity.released and s.now - capacity.released.at > 2 * RECENT_SECONDS:
+        capacity = replace(capacity, released=None)
+    return capacity
+
+
+def after_clock_jump(capacity: Capacity, now: float) -> Capacity:
+    """Return what still holds after the clock moved backwards: the results, but none of the times."""
+    capacity = replace(capacity, trial=None, released=None, retest_at=now + FIRST_RETEST_SECONDS)
+    return replace(capacity, verified_at=0.0, trial_at=0.0, latency_trial_at=0.0)
+
+
 def _schedule_retest(s: Scene, capacity: Capacity) -> Capacity:
-    """Start a retest when it is due and the service is calm. It ends by itself once no limit is left."""
+    """Start a retest when it is due. It ends by itself once no limit is left."""
     if capacity.ceiling is None and capacity.latency_concurrency is None:
         return replace(capacity, retesting=False) if capacity.retesting else capacity
-    calm = s.work is not None and s.work.certain and not s.work.surge and not s.target.rolling_out
-    busy = capacity.retesting or capacity.trial is not None or capacity.bottleneck is not None
-    return replace(capacity, retesting=True) if s.now >= capacity.retest_at and calm and not busy else capacity
+    work, busy = s.work, capacity.retesting or capacity.trial is not None or capacity.bottleneck is not None
+    if work is None or not work.certain or busy or s.target.rolling_out:
+        return capacity
+    due = s.now >= capacity.retest_at
+    if work.surge:
+        # At the maximum of pods only more workers can end a surge, so an unconfirmed ceiling does not wait its turn.
+        due = s.target.ready_replicas >= s.policy.replicas.max and (due or not capacity.retest_interval)
+    return replace(capacity, retesting=True) if due else capacity
 
 
 def _end_retest(s: Scene, capacity: Capacity) -> Capacity:

@@ -57,6 +57,14 @@ def is_memory_fixed(s: Scene) -> bool:
     return budget is not None and (_seen_to_fit(s) > 0 or (tolerated_bytes(s) or 0.0) > budget)
 
 
+def is_sized_above_objective(s: Scene) -> bool:
+    """Return whether a full pod exceeds the objective by design. Unlike measured memory, that does not fluctuate."""
+    budget, line = s.memory_budget_bytes, fitted_line(s.memory.learned)
+    if budget is None or line is None:
+        return False
+    return min(tolerated_bytes(s) or 0.0, line.base + s.workers_in_force * line.run) > budget
+
+
 def tolerated_bytes(s: Scene) -> float | None:
     """Return the memory that workers are sized for: the objective, or more if an idle pod leaves too little of it."""
     budget, line, limit = s.memory_budget_bytes, fitted_line(s.memory.learned), s.target.memory_limit_bytes

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentscaler.core.capacity import learn_capacity
+from agentscaler.core.capacity import after_clock_jump, learn_capacity
 from agentscaler.core.fit import learn_kills
 from agentscaler.core.footprint import learn_footprint, watch_growth
 from agentscaler.core.memory import Memory, Sample, with_last_minutes
@@ -23,6 +23,7 @@ from agentscaler.core.work import measure_work
 
 def look_around(policy: Policy, target: Target, seen: Observation, memory: Memory, now: float) -> Scene:
     """Work out once what everybody looks at, and take this tick into memory."""
+    seen = seen.plausible()
     gap = now - memory.decided_at if memory.decided_at else policy.interval_seconds
     live = replace(memory.settings or Settings(0), replicas=target.replicas)
     named = named_size(policy, memory)
@@ -64,6 +65,9 @@ def _after(gap: float, s: Scene) -> Memory:
     if gap < 0:
         kills = replace(memory.pod_limit, killed_at=min(memory.pod_limit.killed_at, s.now), cut_at=s.now)
         memory = replace(with_last_minutes(memory, Memory()), pod_limit=kills, changes=(), tuned_at=s.now)
+        memory = replace(
+            memory, capacity=after_clock_jump(memory.capacity, s.now), routing=replace(memory.routing, stuck=None)
+        )
         memory = replace(memory, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
     away = gap > max(2 * s.policy.interval_seconds, s.policy.window_seconds)
     if away or not memory.needs:

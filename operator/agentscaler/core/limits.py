@@ -139,9 +139,9 @@ class Cause(Enum):
     )
     FIXED_MEMORY = (
         Reason.MEMORY_PRESSURE,
-        "memory use is above the objective, but fewer workers would not lower it",
+        "memory that runs do not cause fills most of the memory objective",
         (
-            "Memory use is above the objective, but runs do not cause it, so fewer workers would not help. "
+            "Memory that runs do not cause fills most of the memory objective, so fewer workers would not help. "
             "Raise the container's memory limit or spec.objectives.memory.targetPercent, or check for a leak."
         ),
     )
@@ -238,7 +238,9 @@ def failures(s: Scene) -> Iterator[Limit]:
     elif before:  # it is unknown whether the outage has ended, which does not block scale-out
         yield Limit(Cause.UNKNOWN_DEMAND, least=min(before, now))
     elif budget_burns(s):
-        yield from _nothing_less(s, Cause.FAILING_RUNS)
+        released = s.memory.capacity.released  # the pods of a trial were seen not to help
+        yield Limit(Cause.FAILING_RUNS, least=min(now, int(released.value)) if released else now)
+        yield Limit(Cause.FAILING_RUNS, least=s.current.workers, knob=Knob.WORKERS)
 
 
 def saturation(s: Scene) -> Iterator[Limit]:
@@ -246,6 +248,7 @@ def saturation(s: Scene) -> Iterator[Limit]:
     capacity = s.memory.capacity
     if capacity.trial is not None:
         yield Limit(Cause.TRIAL, capacity.trial.replicas, trials.replica_cap(s, capacity.trial))
+        yield Limit(Cause.TRIAL, most=capacity.trial.workers, knob=Knob.WORKERS)
     if s.policy.workers.mode is not Mode.OFF and (most := worker_cap(s)) is not None:
         cause = Cause.RETEST if capacity.retesting else Cause.CEILING
         yield Limit(cause, most=most, knob=Knob.WORKERS, numbers={"ceiling": capacity.ceiling})

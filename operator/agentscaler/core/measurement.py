@@ -31,6 +31,8 @@ class Measurement:
     error_ratio: float = 0.0
     latency_seconds: float = 0.0
     """The quantile of the latency objective, or 0 without one."""
+    busiest: float = 0.0
+    """Runs in flight in the busiest pod."""
     rate_seconds: float = RATE_SECONDS
 
     def extended(self, sample: Measurement, seconds: float) -> Measurement:

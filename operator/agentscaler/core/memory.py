@@ -127,6 +127,12 @@ class Trial:
     before: Measurement
     replicas: int
     started_at: float
+    replicas_before: int = 0
+    """The replicas before this trial and those that led to it."""
+    unprovoked: bool = False
+    """Whether runs became slow although the pods had no more load than just before."""
+    workers: int | None = None
+    """A temporary cap that makes the gate queue, and so close the connections of clients that avoid the new pods."""
     ready_at: float = 0.0
     best_goodput: float = 0.0
     """The most successful runs per second that a pod delivered before this trial and those that led to it."""
@@ -148,6 +154,8 @@ class Capacity:
     """The highest mean concurrency of a pod at which runs kept that speed."""
     verified_at: float = 0.0
     """Start of the last measurement in which runs kept that speed."""
+    verified_goodput: float = 0.0
+    """Successful runs per second and pod in that measurement."""
     ceiling: int | None = None
     """The concurrency above which a pod only gets slower."""
     latency_concurrency: float | None = None
@@ -157,6 +165,8 @@ class Capacity:
     unreachable: bool = False
     """Whether more pods were seen not to help a missed latency objective."""
     trial: Trial | None = None
+    released: Sample | None = None
+    """When a trial ended without effect, and the replicas before it. Failing runs do not keep the added pods."""
     trial_at: float = 0.0
     """The earliest time of the next trial for slow runs."""
     latency_trial_at: float = 0.0
@@ -173,7 +183,7 @@ class Routing:
     """What is known about how the load balancer spreads runs."""
 
     stranded_share: float = 0.0
-    """Of recent scrapes with a full pod next to idle workers, the share in which runs were queued."""
+    """Of recent scrapes with a full pod next to idle workers, the share in which a queue grew."""
     stuck: Sample | None = None
     """Since when a long queue has stood next to idle pods, and its length at that time."""
     uneven: bool = False

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 RATE_SECONDS = 60.0
 """So far the shortest rates look back."""
 BY_CHANCE = 2.0
 """So many standard deviations of what is measured may be chance."""
+LARGEST_VALUE = 1e15
+"""No real service has a signal above this value, or between zero and its inverse. Arithmetic would overflow."""
 
 
 class Health(StrEnum):
@@ -107,6 +109,15 @@ class Observation:
     """(reason, message) of what makes signals untrusted, for the condition MetricsAvailable; reasons are `Reason`s."""
     rate_seconds: float = RATE_SECONDS
     """The window of the shortest rates, which is longer than usual if Prometheus scrapes rarely."""
+
+    def plausible(self) -> Observation:
+        """Return the observation with absurdly large signals marked Invalid, and absurdly small ones set to zero."""
+        absurd = {
+            name: replace(each, value=0.0) if abs(each.value) < 1 else Signal(None, Health.INVALID, each.observed_at)
+            for name, each in self.signals.items()
+            if each.value and not 1 / LARGEST_VALUE < abs(each.value) < LARGEST_VALUE
+        }
+        return replace(self, signals={**self.signals, **absurd}) if absurd else self
 
     def signal(self, name: SignalName) -> Signal:
         """The signal, or an Empty one."""

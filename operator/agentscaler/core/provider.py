@@ -56,8 +56,8 @@ def is_throttled(s: Scene) -> bool:
 
 
 def is_failing(s: Scene) -> bool:
-    """Return whether calls to the provider are seen to fail. Failed runs alone do not show it: they may be timeouts."""
-    return s.memory.upstream_bad_since is not None or is_throttled(s)
+    """Return whether failing calls distort the load. Failed runs alone do not show that: they may be timeouts."""
+    return (s.memory.upstream_bad_since is not None or is_throttled(s)) and hides_demand(s)
 
 
 def refuses(s: Scene, seconds: float) -> bool:

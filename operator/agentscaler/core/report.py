@@ -9,7 +9,7 @@ from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
 from agentscaler.core.capacity import worker_cap
 from agentscaler.core.decision import Diagnosis, Step
 from agentscaler.core.draft import Draft
-from agentscaler.core.fit import fit, is_memory_fixed
+from agentscaler.core.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.limits import Cause
 from agentscaler.core.memory import Memory
 from agentscaler.core.observation import Health, SignalName
@@ -74,7 +74,7 @@ def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
     lasting = (
         (memory.open_order is not None, Cause.NAMED_SIZE),
         (memory.capacity.bottleneck is not None, Cause.SHARED_BOTTLENECK),
-        (s.bytes_above_objective and is_memory_fixed(s), Cause.FIXED_MEMORY),
+        (is_sized_above_objective(s) or (s.bytes_above_objective and is_memory_fixed(s)), Cause.FIXED_MEMORY),
         (s.bytes_above_objective, Cause.MEMORY_PRESSURE),
     )
     if cause := next((cause for applies, cause in lasting if applies), None):
@@ -146,7 +146,7 @@ def _objective_unreachable(s: Scene) -> Condition:
             "Make the runs faster, or relax the objective."
         )
         return Condition(kind, True, Reason.SERVICE_TIME, why)
-    if capacity.trial is None and not can_add_pods(s, s.current.replicas):
+    if capacity.trial is None and (s.policy.state_in_memory or not can_add_pods(s, s.current.replicas)):
         why = (
             "The latency objective is missed, and the operator cannot add pods to test whether that helps. "
             "Check spec.tuning.replicas.max, the mode, pauses and the Conflict condition."

@@ -16,18 +16,15 @@ from agentscaler.core.observation import SignalName
 from agentscaler.core.scene import Scene
 from agentscaler.core.values import replace
 
-EVIDENCE_WEIGHT, SEPARATE_QUEUES = 0.1, 0.3
-"""Weight of one scrape that shows a full pod next to idle workers, and the share of such scrapes with a queue from
-which each pod is taken to have its own queue. Four scrapes suffice; a stray one during a scale-out does not."""
+EVIDENCE_WEIGHT, SEPARATE_QUEUES = 0.05, 0.13
+"""Weight of one scrape that shows a full pod next to idle workers, and the share of such scrapes with a growing queue
+from which each pod is taken to have its own queue. Three scrapes suffice; a stray one during a scale-out does not."""
 EVIDENCE_HALF_LIFE_SECONDS = 14400.0
 """That share also fades with time, because pods with enough headroom are never full under better load balancing."""
 IDLE_SHARE = 0.1
 """Share of all workers that must be idle for a queue to count as evidence: pods are scraped at different times."""
-PEAK_ALLOWANCE = 4.0
-"""Multiple of the allowed late runs that pods are sized for at the peak of the load. Scale-in stabilization keeps the
-pods of that peak, so far fewer runs are late on average."""
 MOST_CAUTION = 3.0
-"""Late runs divide the allowance by the square of the learned caution, up to this one. Beyond it, bursts cause them."""
+"""The allowed share of late runs is divided by the square of the learned caution, which counts up to this value."""
 LEAST_UTILIZATION = 0.25
 """Share of its workers that a pod is sized to keep busy at least. With very few workers and long runs, no affordable
 number of pods keeps the objective behind random routing."""
@@ -42,8 +39,12 @@ def learn_routing(s: Scene) -> Memory:
         return s.memory
     slots = workers * min(work.pods, s.target.ready_replicas)
     idle, stranded = slots - work.running, old.stranded_share * 0.5 ** (s.elapsed / EVIDENCE_HALF_LIFE_SECONDS)
-    settled = all(each.pods == work.pods for each in s.memory.work[-2:]) and workers == s.workers_in_force
-    if settled and idle >= max(IDLE_SHARE * slots, 1.0) and s.amount(SignalName.IN_FLIGHT_MAX) >= workers:
+    last = s.memory.work[-2:][0]
+    settled = last.at < work.at and last.pods == work.pods and workers == s.workers_in_force
+    spare = slots - max(work.running, last.running) >= max(IDLE_SHARE * slots, 1.0)
+    # A queue that only persists may be left over from a time when every pod was full.
+    informative = work.queued > last.queued or (work.queued < 1 and s.amount(SignalName.IN_FLIGHT_MAX) >= workers)
+    if settled and spare and informative:
         stranded += EVIDENCE_WEIGHT * ((work.queued >= 1) - stranded)
     since = old.stuck
     if not workers or idle < workers or not work.surge or work.queued < max(workers / 2, work.running / 4):
@@ -66,7 +67,7 @@ def safe_concurrency(s: Scene, workers: int) -> float | None:
     run_seconds = s.value(SignalName.SERVICE_TIME)
     if objective is None or not run_seconds or not has_separate_queues(s):
         return None
-    late = min(max(PEAK_ALLOWANCE * (1.0 - objective.quantile) / min(caution(s), MOST_CAUTION) ** 2, 1e-6), 0.5)
+    late = min(max((1.0 - objective.quantile) / min(caution(s), MOST_CAUTION) ** 2, 1e-6), 0.5)
     # The formula assumes exponential durations. Waits scale with their variance (Allen-Cunneen approximation).
     patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + s.duration_variance), 1e-3), 1e3)
     # Rounding makes the result cacheable, and keeps noise from moving it.

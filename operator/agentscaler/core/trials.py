@@ -12,12 +12,13 @@ experiment tells them apart, and the safe experiment is to add pods.
 
 from __future__ import annotations
 
-from math import ceil, sqrt
+from math import ceil, inf, sqrt
 
 from agentscaler.core import provider
+from agentscaler.core.drain import cut_runs
 from agentscaler.core.measurement import Measurement
-from agentscaler.core.memory import RECENT_SECONDS, Capacity, Trial
-from agentscaler.core.observation import BY_CHANCE, SignalName
+from agentscaler.core.memory import RECENT_SECONDS, Capacity, Sample, Trial
+from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS, SignalName
 from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
 from agentscaler.core.scene import Scene
@@ -41,7 +42,7 @@ DRAINING = 0.4
 """A backlog is draining while the runs in flight fall by more than this share of their mean within a measurement."""
 FAILING_SHARE = 0.05
 """Share of failed runs from which a slow service counts as overloaded: timeouts hide the real run time."""
-PAUSE_SECONDS, FIRST_RETEST_SECONDS, LONGEST_LATENCY_PAUSE_SECONDS = 300.0, 900.0, 43200.0
+PAUSE_SECONDS, FIRST_RETEST_SECONDS, LONGEST_LATENCY_PAUSE_SECONDS = 300.0, 1800.0, 43200.0
 """Time until the next trial after a shared bottleneck or an abandoned trial, and until a result is first retested. The
 pause between trials of an unreachable latency objective doubles from the second time to the third."""
 
@@ -65,24 +66,36 @@ def misses_latency(s: Scene, measured: Measurement) -> bool:
     return objective is not None and latency > objective.target_seconds
 
 
-def has_backlog(s: Scene, measured: Measurement) -> bool:
-    """Return whether the service could not keep up: runs failed, or were queued for longer than the objective."""
-    return measured.error_ratio >= FAILING_SHARE or measured.queued > s.wait_target_seconds * measured.throughput
+def has_backlog(s: Scene, capacity: Capacity, measured: Measurement) -> bool:
+    """Return whether the service could not keep up: slow runs failed, or runs queued for longer than the objective."""
+    timeouts = measured.error_ratio >= FAILING_SHARE and _is_slow(measured, capacity)
+    return timeouts or measured.queued > s.wait_target_seconds * measured.throughput
 
 
-def begin(s: Scene, capacity: Capacity, before: Measurement, best_goodput: float = 0.0) -> Capacity | None:
-    """Start a trial. Return None if pods cannot be added, or could not be removed again."""
-    overloaded = before.run_seconds >= LARGE_TRIAL * capacity.baseline_seconds or before.error_ratio >= FAILING_SHARE
+def begin(s: Scene, capacity: Capacity, before: Measurement, previous: Trial | None = None) -> Capacity | None:
+    """Start a trial. Return None if pods cannot be added, or if the suspicion is too weak for pods that would stay."""
+    failing = before.error_ratio >= FAILING_SHARE
+    overloaded = failing or before.run_seconds >= LARGE_TRIAL * capacity.baseline_seconds
+    if s.policy.state_in_memory and not (failing and _is_slow(before, capacity)):
+        return None
+    if cut_runs(s) >= 1 and not (overloaded or misses_latency(s, before)):
+        return None  # runs outlast the grace period, so scale-in would take hours
     factor = LARGE_TRIAL if overloaded and capacity.bottleneck is None else SMALL_TRIAL
-    replicas = min(max(ceil(factor * round(before.pods, 1)), s.current.replicas), s.policy.replicas.max)
-    trial = Trial(before, replicas, s.now, best_goodput=max(best_goodput, before.pod_goodput))
-    return replace(capacity, trial=trial) if can_add_pods(s, before.pods) else None
+    trial = Trial(
+        before,
+        replicas=min(max(ceil(factor * round(before.pods, 1)), s.current.replicas), s.policy.replicas.max),
+        started_at=s.now,
+        replicas_before=previous.replicas_before if previous else s.current.replicas,
+        unprovoked=_is_unprovoked(s, capacity, before, previous),
+        best_goodput=max(previous.best_goodput if previous else 0.0, before.pod_goodput),
+    )
+    return replace(capacity, trial=trial, released=None) if can_add_pods(s, before.pods) else None
 
 
 def can_add_pods(s: Scene, pods: float) -> bool:
-    """Return whether a trial could add enough pods to these, and remove them again."""
+    """Return whether a trial could add enough pods to these."""
     policy, target = s.policy, s.target
-    blocked = policy.paused_scale_out or policy.state_in_memory or target.conflict or target.rolling_out or s.is_stopped
+    blocked = policy.paused_scale_out or target.conflict or target.rolling_out or s.is_stopped
     return policy.replicas.mode is Mode.AUTO and not blocked and policy.replicas.max >= SMALLEST_TRIAL * pods
 
 
@@ -90,7 +103,14 @@ def is_abandoned(s: Scene, trial: Trial) -> bool:
     """Return whether a trial cannot give a valid result any more."""
     waited = s.now - trial.started_at - s.memory.learned.start_up_seconds
     overdue = waited > (3 * LONGEST_SECONDS if trial.ready_at else RECENT_SECONDS) or s.now < trial.started_at
-    return overdue or provider.is_failing(s) or late_pod(s) is not None or not can_add_pods(s, trial.before.pods)
+    useless = s.memory.routing.uneven and trial.workers is None
+    return (
+        overdue
+        or useless
+        or provider.is_failing(s)
+        or late_pod(s) is not None
+        or not can_add_pods(s, trial.before.pods)
+    )
 
 
 def abandon(s: Scene, capacity: Capacity) -> Capacity:
@@ -100,11 +120,13 @@ def abandon(s: Scene, capacity: Capacity) -> Capacity:
 
 
 def note_readiness(s: Scene, capacity: Capacity) -> Capacity:
-    """Record when the pods of a trial became ready."""
+    """Record when the pods of a trial became ready. If a scaling policy slows them down, fewer have to do."""
     trial = capacity.trial
-    if trial is None or trial.ready_at or s.target.ready_replicas < min(trial.replicas, s.policy.replicas.max):
+    if trial is None or trial.ready_at:
         return capacity
-    return replace(capacity, trial=replace(trial, ready_at=s.now))
+    slowed = s.now - trial.started_at > s.memory.learned.start_up_seconds + PAUSE_SECONDS
+    needed = SMALLEST_TRIAL * trial.before.pods if slowed else min(trial.replicas, s.policy.replicas.max)
+    return replace(capacity, trial=replace(trial, ready_at=s.now)) if s.target.ready_replicas >= needed else capacity
 
 
 def has_settled(s: Scene, trial: Trial) -> bool:
@@ -125,26 +147,32 @@ def judge(s: Scene, capacity: Capacity, trial: Trial, after: Measurement) -> Cap
     """Compare the service before and after a trial added pods. Return None if more samples are needed."""
     if after.growth * after.seconds < -DRAINING * after.running:
         return capacity  # the backlog inside the old pods is still draining, so the measurement starts again
-    before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(s, after)
+    before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(s, capacity, after)
     speedup = before.run_seconds / after.run_seconds if after.run_seconds else 1.0
+    if speedup < SLOW and _is_lopsided(after) and _is_slow(after, capacity):
+        return _with_fewer_workers(s, capacity, trial, after)
     # Missing a ceiling overloads the service, so it takes more evidence to deny a speedup than to accept one.
     if SLOW / noise < speedup < SLOW * sqrt(noise) and not (is_overdue(after, capacity) or backlog):
         return None
     capacity = replace(capacity, trial=None)
     if speedup >= max(SLOW, noise):
-        capacity = _with_ceiling(s, capacity, trial, after)
-        # Pods that deliver as much as before are still saturated, so the ceiling may be lower still.
-        again = after.pod_throughput * SMALLEST_TRIAL > before.pod_throughput
+        # Pods that deliver as much as before, or are still slow, may be saturated and have a lower ceiling still.
+        again = after.pod_throughput * SMALLEST_TRIAL > before.pod_throughput or _is_slow(after, capacity)
+        capacity = replace(capacity, proven_concurrency=min(capacity.proven_concurrency, after.concurrency))
+        # A provider that recovers looks the same. If the pods were the cause, consolidation provokes it again.
+        if again or not trial.unprovoked:
+            capacity = _with_ceiling(s, capacity, trial, after)
     elif _needs_more_pods(s, capacity, before, after):
         capacity, again = replace(capacity, bottleneck=None), True
     elif backlog:
         return _with_bottleneck(s, capacity)
     else:
-        capacity, again = _without_effect(capacity, before, after), False
+        released = Sample(s.now, float(trial.replicas_before))
+        capacity, again = replace(_without_effect(capacity, before, after), released=released), False
     if _missed_before(s, trial):
         capacity, helped = _judge_latency(s, capacity, before, after)
         again = again or (helped and misses_latency(s, after))
-    return (again and begin(s, capacity, after, trial.best_goodput)) or capacity
+    return (again and begin(s, capacity, after, trial)) or capacity
 
 
 def accept(capacity: Capacity, measured: Measurement) -> Capacity:
@@ -166,15 +194,17 @@ def ceiling_of(saturated: Measurement, baseline_seconds: float, best_goodput: fl
 
 
 def _with_ceiling(s: Scene, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity:
-    # A baseline that is too low by chance would cost pods until the next retest.
+    # A ceiling that is too low costs pods until the next retest, so both estimates of run time are generous.
     baseline = min(capacity.baseline_seconds, after.run_seconds * sqrt(after.noise(capacity.dispersion)))
+    uncontended = after.run_seconds if _is_slow(after, capacity) else baseline
+    ceiling = ceiling_of(trial.before, uncontended, max(trial.best_goodput, after.pod_goodput))
     return replace(
         capacity,
         baseline_seconds=baseline,
-        proven_concurrency=min(capacity.proven_concurrency, after.concurrency),
-        ceiling=ceiling_of(trial.before, baseline, max(trial.best_goodput, after.pod_goodput)),
+        ceiling=ceiling,
+        retesting=False,
         bottleneck=None,
-        retest_at=s.now + FIRST_RETEST_SECONDS,
+        retest_at=min(capacity.retest_at if capacity.ceiling else inf, s.now + FIRST_RETEST_SECONDS),
         retest_interval=0.0,
         trial_at=s.now + PAUSE_SECONDS,
     )
@@ -189,7 +219,7 @@ def _with_bottleneck(s: Scene, capacity: Capacity) -> Capacity:
 
 def _without_effect(capacity: Capacity, before: Measurement, after: Measurement) -> Capacity:
     """Prove the concurrency before the trial, which lets its pods go, unless run time did depend on it a little."""
-    if after.run_seconds >= SLOW * capacity.baseline_seconds:
+    if after.run_seconds > capacity.baseline_seconds:
         capacity = accept(capacity, after)
     proven = before.concurrency if before.run_seconds < SLOW * capacity.baseline_seconds else after.concurrency
     return replace(capacity, proven_concurrency=max(capacity.proven_concurrency, proven), bottleneck=None)
@@ -197,13 +227,15 @@ def _without_effect(capacity: Capacity, before: Measurement, after: Measurement)
 
 def _judge_latency(s: Scene, capacity: Capacity, before: Measurement, after: Measurement) -> tuple[Capacity, bool]:
     """Record whether the added pods lowered latency, and return that as well."""
-    gain = max(LATENCY_GAIN, 1.0 + BY_CHANCE / sqrt(max(after.completed, 1.0)))
+    # A high quantile rests on few runs. An objective that is met now needs less evidence than a partial gain.
+    chance = BY_CHANCE / sqrt(max(min(before.completed, after.completed), 1.0))
+    gain = max(LATENCY_GAIN, 1.0 + chance * (2 if misses_latency(s, after) else 1))
     if after.latency_seconds * gain < before.latency_seconds:
         # The objective was missed at the first concurrency, so the pods are sized between the two.
         between = sqrt(before.concurrency * after.concurrency)
         at = s.now + FIRST_RETEST_SECONDS
         return replace(capacity, latency_concurrency=between, unreachable=False, latency_pause=0.0, retest_at=at), True
-    pause = min(2 * max(capacity.latency_pause, FIRST_RETEST_SECONDS), LONGEST_LATENCY_PAUSE_SECONDS)
+    pause = min(max(2 * capacity.latency_pause, FIRST_RETEST_SECONDS), LONGEST_LATENCY_PAUSE_SECONDS)
     missed = misses_latency(s, after)
     return replace(capacity, unreachable=missed, latency_pause=pause, latency_trial_at=s.now + pause), False
 
@@ -211,13 +243,45 @@ def _judge_latency(s: Scene, capacity: Capacity, before: Measurement, after: Mea
 def _needs_more_pods(s: Scene, capacity: Capacity, before: Measurement, after: Measurement) -> bool:
     """Return whether runs are no faster only because the added pods are overloaded too."""
     proven, baseline = capacity.proven_concurrency, capacity.baseline_seconds
-    # Under timeouts, successful runs can stay near zero until there are enough pods for all of them.
-    if after.error_ratio >= FAILING_SHARE and SLOW * after.pod_throughput * baseline > proven:
+    # Under timeouts, successful runs can stay near zero until there are enough pods. Other errors do not change.
+    steady = before.error_ratio / SLOW < after.error_ratio < min(before.error_ratio * SLOW, 0.5)
+    if after.error_ratio >= FAILING_SHARE and not steady and SLOW * after.pod_throughput * baseline > max(proven, 1.0):
         return True
     expected = min(sqrt(after.pods / max(before.pods, 1.0)), SLOW)
     chance = 1.0 + BY_CHANCE / sqrt(max(before.completed, 1.0))
-    overloaded = has_backlog(s, after) or (after.run_seconds >= SLOW * baseline and after.concurrency > proven)
-    return overloaded and after.goodput > before.goodput * max(expected, chance)
+    overloaded = has_backlog(s, capacity, after) or (_is_slow(after, capacity) and after.concurrency > proven)
+    # If runs kept getting slower, the first measurement saw only the onset, and the comparison has to be repeated.
+    onset = after.run_seconds > SLOW * before.run_seconds and not has_backlog(s, capacity, after)
+    return overloaded and (onset or after.goodput > before.goodput * max(expected, chance))
+
+
+def _is_unprovoked(s: Scene, capacity: Capacity, before: Measurement, previous: Trial | None) -> bool:
+    """Return whether a slowdown came abruptly, and neither scale-in, more load nor an earlier round explains it."""
+    if before.error_ratio >= FAILING_SHARE:
+        return False
+    if previous is not None:
+        return previous.unprovoked and before.pod_goodput * SMALLEST_TRIAL < previous.before.pod_goodput
+    scaled_in = any(each.amount < 0 and each.at > before.started_at - 2 * RATE_SECONDS for each in s.memory.changes)
+    abrupt = s.amount(SignalName.IN_FLIGHT) >= LARGE_TRIAL * before.throughput * capacity.baseline_seconds
+    return abrupt and not scaled_in and before.pod_goodput < SMALLEST_TRIAL * capacity.verified_goodput
+
+
+def _is_lopsided(measured: Measurement) -> bool:
+    """Return whether the busiest pod has so much of the load that the added pods cannot have got their share."""
+    return measured.busiest - BY_CHANCE * sqrt(measured.busiest) > LARGE_TRIAL * measured.concurrency
+
+
+def _with_fewer_workers(s: Scene, capacity: Capacity, trial: Trial, measured: Measurement) -> Capacity:
+    """Relieve the busy pods with fewer workers instead. A gate that queues also closes its clients' connections."""
+    if trial.workers is not None or measured.queued >= 1 or s.policy.workers.mode is not Mode.AUTO:
+        return abandon(s, capacity)
+    before = replace(measured, pods=max(measured.running / measured.busiest, 1.0))
+    capped = Trial(before, trial.replicas, s.now, trial.replicas_before, workers=ceil(measured.busiest / 2))
+    return replace(capacity, trial=replace(capped, ready_at=s.now, best_goodput=before.pod_goodput))
+
+
+def _is_slow(measured: Measurement, capacity: Capacity) -> bool:
+    return measured.run_seconds >= SLOW * measured.noise(capacity.dispersion) * capacity.baseline_seconds
 
 
 def _missed_before(s: Scene, trial: Trial) -> bool:
