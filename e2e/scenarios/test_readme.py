@@ -28,5 +28,17 @@ def test_a_manifest_of_the_readme_becomes_ready_as_it_stands(
             wait(partial(_ready, installed, namespace, name), f"{name} Ready")
 
 
+def test_kubectl_get_prints_what_the_readme_shows(installed: KindCluster, namespace: str) -> None:
+    installed.kubectl("apply", f"--namespace={namespace}", "--filename=-", input=blocks("README.md", "yaml")[0])
+    expected = blocks("README.md", "text")[0].split()[:-1]  # all but the age
+
+    def matches() -> bool:
+        printed = installed.kubectl("get", f"--namespace={namespace}", "agd").stdout
+        print(printed)  # pytest shows it if the scenario fails
+        return printed.split()[:-1] == expected
+
+    wait(matches, "the output in the README")
+
+
 def _ready(cluster: KindCluster, namespace: str, name: str) -> bool:
     return is_true(cluster.agent_deployment(namespace, name), "Ready")
