@@ -32,7 +32,7 @@ highest priority. In the messages, `<...>` stands for a value. For when each con
 
 def generate() -> str:
     """Return the text of the page."""
-    constraints = ((f"`{cause.label}`", _link(cause.reason), _message(cause.words)) for cause in Cause)
+    constraints = ((f"`{cause.label}`", _link(cause.reason), _message(cause.clause)) for cause in Cause)
     blocks = (
         _INTRODUCTION,
         "## Condition types",

@@ -20,7 +20,7 @@ from agentscaler.api.conditions import ConditionType
 from agentscaler.cli.manifest import policy_of
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import QuantileObjective
 from agentscaler.core.target import Pod, Target
@@ -137,7 +137,7 @@ class Service:
         self.route = route or self._chance.choice
         self.pods = [Replica(f"pod-{number}", -HOUR, 30 - HOUR) for number in range(pods)]
         self.epoch = EPOCH
-        self.now, self.workers, self.memory = 0.0, 8, Memory()
+        self.now, self.workers, self.memory = 0.0, 8, ControllerState()
         self.ended: list[Ended] = []
         self.decisions: list[tuple[float, Decision]] = []
         self.kills: list[float] = []

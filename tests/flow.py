@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Policy
 from agentscaler.core.target import Target
@@ -29,7 +29,7 @@ class Flow:
     delivers: bool = True
     own_workers: int = 4
     """What pods work under before, or without, a delivery."""
-    memory: Memory = field(default_factory=Memory)
+    memory: ControllerState = field(default_factory=ControllerState)
     now: float = START
     work: float = 0.0
     decisions: list[Decision] = field(default_factory=list)

@@ -11,7 +11,7 @@ import pytest
 
 from agentscaler.api.crd import API_VERSION, KIND
 from agentscaler.api.spec import SpecError, parse_spec
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation
 from agentscaler.frameworks.catalogue import CONTRACT
 from agentscaler.kube.manifests.owned_objects import deployment
@@ -87,7 +87,7 @@ def asked(spec: dict[str, Any]) -> tuple[Any, ...]:
     return request.server, request.preset, request.workload, sorted(repr(query) for query in queries)
 
 
-def decided(spec: dict[str, Any], ticks: Ticks, limit_bytes: int | None, memory: Memory) -> list[Any]:
+def decided(spec: dict[str, Any], ticks: Ticks, limit_bytes: int | None, memory: ControllerState) -> list[Any]:
     """What the core makes of a spec, tick by tick."""
     policy = watched(spec).policy
     assert policy is not None
@@ -118,7 +118,7 @@ def case_of(
         observation=observation or Observation(now),
         decision=None,
         fresh=False,
-        before=Memory(),
+        before=ControllerState(),
         now=now,
         in_flight=_nothing,
     )
@@ -139,9 +139,9 @@ class Decides:
     limit_bytes: int | None = 1024 * MEBIBYTE
 
     def check(self, path: str) -> None:
-        assert any(self.differs(path, memory) for memory in (Memory(), Memory(learned=LEARNED)))
+        assert any(self.differs(path, memory) for memory in (ControllerState(), ControllerState(learned=LEARNED)))
 
-    def differs(self, path: str, memory: Memory) -> bool:
+    def differs(self, path: str, memory: ControllerState) -> bool:
         first, second = changed(self.base, path, self.one), changed(self.base, path, self.other)
         made = decided(first, self.ticks, self.limit_bytes, memory)
         assert made == decided(first, self.ticks, self.limit_bytes, memory)

@@ -8,7 +8,7 @@ from typing import Any
 from agentscaler.api.conditions import Condition, ConditionType
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Capacity, Learned, Memory, Moments
+from agentscaler.core.memory import Capacity, ControllerState, Learned, Moments
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import (
     Behavior,
@@ -109,7 +109,7 @@ class Loop:
 
     policy: Policy = POLICY
     target: Target = TARGET
-    memory: Memory = field(default_factory=Memory)
+    memory: ControllerState = field(default_factory=ControllerState)
     now: float = START
     decisions: list[Decision] = field(default_factory=list)
 

@@ -11,7 +11,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Mode, Policy
 from agentscaler.core.settings import Knob, without
@@ -53,7 +53,7 @@ class WatchedObject:
     absent: frozenset[Knob] = frozenset()
     """The settings that have no effect in the object's pods."""
     request: SignalRequest | None = None
-    memory: Memory | None = None
+    memory: ControllerState | None = None
     """The controller state. None until it has been restored."""
     failed: bool = False
     """Whether an internal error occurred on this object in the current pass."""
@@ -148,7 +148,7 @@ class WatchedObject:
         return outcome.delivered.waiting or any(inputs.observation.value(name) is None for name in REQUIRED)
 
 
-def recalled(watched: WatchedObject, live: LiveState, history: tuple[Observation, ...]) -> Memory:
+def recalled(watched: WatchedObject, live: LiveState, history: tuple[Observation, ...]) -> ControllerState:
     """Restore the controller state of an object from its status, its live settings and its history in Prometheus."""
     record, policy = watched.record, watched.policy
     assert policy is not None
@@ -161,7 +161,7 @@ def recalled(watched: WatchedObject, live: LiveState, history: tuple[Observation
         # Use the last requested replica count. A different live count means that someone else has changed it.
         ordered = memory.settings.replicas if memory.settings is not None else target.replicas
         settings = replace(settings, replicas=ordered, calls=None)
-    return restore(policy, target, history, memory, in_force=settings)
+    return restore(policy, target, history, memory, applied=settings)
 
 
 def inputs(
@@ -169,7 +169,7 @@ def inputs(
 ) -> Inputs:
     """Build the actuator's inputs, with a new decision if one is due and nothing blocks it."""
     watched.memory = _without(watched.memory, watched.absent)
-    before = watched.memory or Memory()
+    before = watched.memory or ControllerState()
     if watched.record.spec is not None and watched.record.spec.gate is not None:
         observation = gate_conditions.named(observation, watched.record, live)
         if watched.fresh:
@@ -196,7 +196,7 @@ def inputs(
     return replace(made, fresh=True, target=target, decision=decision)
 
 
-def _without(memory: Memory | None, absent: frozenset[Knob]) -> Memory | None:
+def _without(memory: ControllerState | None, absent: frozenset[Knob]) -> ControllerState | None:
     """Remove settings that no longer have an effect from the state. Otherwise they would be delivered forever."""
     if memory is None or memory.settings is None:
         return memory
@@ -227,7 +227,7 @@ def failed_inputs(
         observation=observation,
         decision=None,
         fresh=watched.fresh,
-        before=watched.memory or Memory(),
+        before=watched.memory or ControllerState(),
         now=now,
         in_flight=in_flight,
         failure=failure,
@@ -257,7 +257,7 @@ def record_of(watched: WatchedObject, made: Inputs, held: str = "") -> DecisionR
     )
 
 
-def _target(watched: WatchedObject, live: LiveState, memory: Memory) -> Target:
+def _target(watched: WatchedObject, live: LiveState, memory: ControllerState) -> Target:
     """Return the live target or, if the Deployment does not exist, the target as it will be created."""
     record, policy = watched.record, watched.policy
     assert record.spec is not None

@@ -11,7 +11,7 @@ import pytest
 
 from agentscaler.api.spec import parse_spec
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.core.target import Target
 from agentscaler.frameworks.preset import Metric, MetricKind
@@ -115,7 +115,9 @@ async def seen(prometheus: Prometheus, workload: str, preset: str, *overrides: O
 def size(observation: Observation, framework: str, pods: int) -> int:
     """Replicas that the first decision orders."""
     policy = resolve(parse_spec(owned(framework=framework))).policy
-    return decide(policy, Target(replicas=pods, ready_replicas=pods), observation, Memory(), NOW).settings.replicas
+    return decide(
+        policy, Target(replicas=pods, ready_replicas=pods), observation, ControllerState(), NOW
+    ).settings.replicas
 
 
 @pytest.mark.parametrize("workload", ["stable", "usual", "short", "shortest"])

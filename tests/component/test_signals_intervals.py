@@ -13,7 +13,7 @@ from aiohttp import web
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.core.target import Target
 from agentscaler.frameworks.preset import Metric, MetricKind
@@ -175,7 +175,7 @@ async def test_a_service_scales_out_and_in_with_default_settings(url: str, secon
     template = {"spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
     tuning = {"replicas": {"max": 30}, "workers": {"mode": "Off", "initial": 4}}
     policy = resolve(AgentDeploymentSpec.model_validate({"replicas": 2, "template": template, "tuning": tuning})).policy
-    clock, memory, target, sizes = Clock(), Memory(), Target(2, 2), {}
+    clock, memory, target, sizes = Clock(), ControllerState(), Target(2, 2), {}
     async with detecting(url, clock) as signals:
         for clock.seconds in range(BURST[0] - 59, BURST[1] + 900, 45):
             now = NOW - PAST_SECONDS + clock.seconds

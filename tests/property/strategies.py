@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import (
     Behavior,
@@ -144,9 +144,9 @@ def targets(draw: st.DrawFn, replicas: int) -> Target:
 @st.composite
 def stories(
     draw: st.DrawFn, *, auto: bool = False
-) -> list[tuple[Decision, Policy, Target, Observation, Memory, float]]:
+) -> list[tuple[Decision, Policy, Target, Observation, ControllerState, float]]:
     """A few ticks of one object whose target obeys, and everything that went into each."""
-    policy, memory, now = draw(policies(auto=auto)), Memory(), START
+    policy, memory, now = draw(policies(auto=auto)), ControllerState(), START
     replicas, story = draw(st.integers(0, 60)), []
     for _ in range(draw(st.integers(1, 6))):
         now += draw(st.sampled_from([5.0, 15.0, 130.0]))

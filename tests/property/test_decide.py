@@ -13,14 +13,14 @@ from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core import draft
+from agentscaler.core import proposal
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision, Step
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import Learned, Memory, Moments
+from agentscaler.core.memory import ControllerState, Learned, Moments
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Mode, Policy
-from agentscaler.core.schedules import heed_schedules
+from agentscaler.core.schedules import apply_schedules
 from agentscaler.core.settings import Knob
 from agentscaler.core.target import Target
 from agentscaler.kube.stored.stored_memory import decode, encode
@@ -35,14 +35,14 @@ DECISION = TypeAdapter(Decision)
 @given(stories())
 @examples(30)
 def test_no_knob_leaves_the_users_bounds(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     for decision, policy, target, _, _, now in story:
         s = decision.settings
         if policy.replicas.manual == 0:
             assert s.replicas == (target.replicas if target.conflict else 0)
             continue
-        bounds = heed_schedules(policy, target.replicas, now).replicas
+        bounds = apply_schedules(policy, target.replicas, now).replicas
         if policy.replicas.mode is Mode.AUTO and not target.conflict:
             assert bounds.min <= s.replicas <= bounds.max
         if policy.workers.mode is Mode.AUTO and s.workers is not None:
@@ -69,7 +69,7 @@ def test_no_knob_leaves_the_users_bounds(
 @given(stories(auto=True), st.sampled_from([h for h in Health if h not in {Health.FRESH, Health.IDLE}]))
 @examples(30)
 def test_unknown_demand_never_lowers_capacity(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]], health: Health
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]], health: Health
 ) -> None:
     last, policy, target, observation, _, now = story[-1]
     lost: dict[SignalName, Signal] = {
@@ -80,7 +80,7 @@ def test_unknown_demand_never_lowers_capacity(
     for _ in range(3):
         now, target = now + 200, replace(target, replicas=last.settings.replicas, conflict=False)
         decision = decide(policy, target, Observation(now, lost), last.memory, now)
-        most = heed_schedules(policy, target.replicas, now).replicas.max
+        most = apply_schedules(policy, target.replicas, now).replicas.max
         assert decision.settings.replicas >= min(last.settings.replicas, most)
         if last.settings.workers is not None and decision.settings.workers is not None:
             danger = [step for step in decision.steps if step.rule in {"memory", "kills", "memory-pressure"}]
@@ -107,7 +107,7 @@ def test_capacity_is_monotone_in_demand(
             SignalName.WORKER_LIMIT: 4.0,
         }
         seen = Observation(START, {SignalName(n): Signal(v, Health.FRESH, START) for n, v in fresh.items()})
-        memory = Memory(known_since=START - 1000, manual_replicas=1, decided_at=START - 15)
+        memory = ControllerState(known_since=START - 1000, manual_replicas=1, decided_at=START - 15)
         decision = decide(policy, Target(replicas, replicas), seen, memory, START)
         return decision.settings.replicas * (decision.settings.workers or 1)
 
@@ -166,7 +166,9 @@ def test_base_and_workers_and_cache_fit_the_objective(
         memory_max_bytes=held,
         cache_bytes=0.0,
     )
-    memory = Memory(learned=law(base, per_run), known_since=START - 9999, manual_replicas=1, decided_at=START - 5)
+    memory = ControllerState(
+        learned=law(base, per_run), known_since=START - 9999, manual_replicas=1, decided_at=START - 5
+    )
     decision = decide(policy, Target(1, 1, memory_limit_bytes=limit), seen, memory, START)
     workers, cache = decision.settings.workers, decision.settings.cache.max_bytes or 0
     assert workers is not None
@@ -182,14 +184,14 @@ def test_base_and_workers_and_cache_fit_the_objective(
 @given(stories(auto=True))
 @examples(30)
 def test_a_restart_between_any_two_ticks_never_gives_less_capacity(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     """Status keeps what it keeps, Prometheus gives back the windows, and nothing shrinks for a full window."""
     for index in range(1, len(story)):
         decision, policy, target, observation, memory, now = story[index]
         kept = decode(encode(memory))
         history = tuple(past for _, _, _, past, _, _ in story[:index] if now - past.evaluated_at < 600)
-        recalled = restore(policy, target, history, kept, in_force=memory.settings)
+        recalled = restore(policy, target, history, kept, applied=memory.settings)
         again = decide(policy, target, observation, recalled, now)
         assert again.settings.replicas >= min(decision.settings.replicas, target.replicas)
         if decision.settings.replicas > target.replicas:
@@ -199,9 +201,9 @@ def test_a_restart_between_any_two_ticks_never_gives_less_capacity(
 @given(stories())
 @examples(30)
 def test_a_decision_survives_being_written_down_and_is_the_same_again(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
-    memories, observed = TypeAdapter(Memory), TypeAdapter(Observation)
+    memories, observed = TypeAdapter(ControllerState), TypeAdapter(Observation)
     for decision, policy, target, observation, memory, now in story:
         read_back = memories.validate_json(memories.dump_json(memory))
         seen_again = observed.validate_json(observed.dump_json(observation))
@@ -212,7 +214,7 @@ def test_a_decision_survives_being_written_down_and_is_the_same_again(
 @given(stories())
 @examples(30)
 def test_a_full_pause_moves_nothing_inside_the_bounds(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     for _, policy, target, observation, memory, now in story:
         paused = replace(policy, paused_scale_in=True, paused_scale_out=True)
@@ -241,10 +243,10 @@ def test_a_restart_under_a_rising_load_orders_no_fewer(
     orders = [index for index, each in enumerate(flow.decisions) if each.settings.replicas > each.current.replicas]
     for index in sorted({*orders, len(flow.decisions) - 1} - {0}):
         without, before, seen = flow.decisions[index], flow.decisions[index - 1].memory, flow.seen[index]
-        kept = Memory() if status_lost else decode(encode(before))
+        kept = ControllerState() if status_lost else decode(encode(before))
         past = tuple(each for each in flow.seen[:index] if seen.evaluated_at - each.evaluated_at <= 620)
         target = replace(flow.target, replicas=without.current.replicas, ready_replicas=flow.seen_ready[index])
-        recalled = restore(policy, target, past, kept, in_force=before.settings)
+        recalled = restore(policy, target, past, kept, applied=before.settings)
         again = decide(policy, target, seen, recalled, seen.evaluated_at)
         assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
         trial = without.memory.capacity.trial
@@ -256,7 +258,7 @@ def test_a_restart_under_a_rising_load_orders_no_fewer(
 @given(stories())
 @examples(20)
 def test_what_is_remembered_stays_small(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     decision, policy, target, _, memory, now = story[-1]
     seen = observe(now, in_flight=1e6, queue_depth=1e6, request_rate_60=1e5, request_rate_300=1e5)
@@ -275,7 +277,7 @@ def test_what_is_remembered_stays_small(
 @given(stories())
 @examples(20)
 def test_deciding_changes_none_of_its_inputs(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     for _, policy, target, observation, memory, now in story:
         before = deepcopy((policy, target, observation, memory))
@@ -286,13 +288,13 @@ def test_deciding_changes_none_of_its_inputs(
 @given(stories())
 @examples(20)
 def test_names_and_words_of_steps_are_for_people_alone(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     def wordless(_rule: str, knob: Knob, before: int, after: int, reason: Reason, _message: str) -> Step:
         return Step("", knob, before, after, reason, "")
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(draft, "Step", wordless)
+        patch.setattr(proposal, "Step", wordless)
         for decision, policy, target, observation, memory, now in story:
             again = decide(policy, target, observation, memory, now)
             assert replace(again, steps=decision.steps, summary=decision.summary) == decision

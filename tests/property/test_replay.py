@@ -11,7 +11,7 @@ from pydantic import TypeAdapter
 from agentscaler.cli.replay import parse, replayed
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Policy
 from agentscaler.core.target import Target
@@ -22,7 +22,7 @@ from tests.property.strategies import stories
 DECISION = TypeAdapter(Decision)
 
 
-def record_of(story: tuple[Decision, Policy, Target, Observation, Memory, float]) -> DecisionRecord:
+def record_of(story: tuple[Decision, Policy, Target, Observation, ControllerState, float]) -> DecisionRecord:
     decision, policy, target, observation, memory, now = story
     return DecisionRecord(
         namespace="ns",
@@ -42,7 +42,7 @@ def record_of(story: tuple[Decision, Policy, Target, Observation, Memory, float]
 @given(stories(), st.booleans())
 @examples(30)
 def test_a_recorded_decision_is_made_again_bit_for_bit(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]], indented: bool
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]], indented: bool
 ) -> None:
     for each in story:
         made = record_of(each)
@@ -57,7 +57,7 @@ def test_a_recorded_decision_is_made_again_bit_for_bit(
 @given(stories())
 @examples(20)
 def test_what_the_operator_keeps_replays_in_the_order_it_was_decided(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     ring = Records()
     for each in story:

@@ -19,7 +19,7 @@ from agentscaler.cli.explain import explained, from_record, from_status
 from agentscaler.cli.status import row, signal_table, table
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Learned, Memory, PodLimit
+from agentscaler.core.memory import ControllerState, Learned, PodLimit
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Policy
 from agentscaler.core.target import Target
@@ -76,7 +76,9 @@ def a_decision(runs: float = 8.0, queued: float = 30.0, replicas: int = 2) -> De
         SignalName.LATENCY: Signal(9.0, Health.STALE, NOW - 90),
         SignalName.CACHE_BYTES: Signal(0.0, Health.FRESH, NOW - 3),
     }
-    return decide(Policy(), Target(replicas, replicas), Observation(NOW - 1, seen), Memory(capacity=PROVEN), NOW)
+    return decide(
+        Policy(), Target(replicas, replicas), Observation(NOW - 1, seen), ControllerState(capacity=PROVEN), NOW
+    )
 
 
 def a_record(decision: Decision) -> dict[str, Any]:
@@ -87,7 +89,9 @@ def a_record(decision: Decision) -> dict[str, Any]:
         SignalName.CACHE_BYTES: Signal(0.0, Health.FRESH, NOW - 3),
     }
     seen, target = Observation(NOW - 1, signals), Target(replicas=2, ready_replicas=2)
-    return to_json(DecisionRecord("agents", "researcher", "u", 1, NOW, {}, Policy(), target, seen, Memory(), decision))
+    return to_json(
+        DecisionRecord("agents", "researcher", "u", 1, NOW, {}, Policy(), target, seen, ControllerState(), decision)
+    )
 
 
 def test_status_shows_size_settings_diagnosis_health_and_the_last_decision() -> None:
@@ -166,7 +170,7 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
     learned = Learned(
         start_up_seconds=12.0, start_up_seen_at=NOW, run_bytes=2.5 * 2**20, memory_excess_bytes=40 * 2**20
     )
-    state = Memory(learned=learned, pod_limit=PodLimit(most_workers=17.4))
+    state = ControllerState(learned=learned, pod_limit=PodLimit(most_workers=17.4))
     body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
     record = a_record(replace(a_decision(), memory=state))
     for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):

@@ -14,14 +14,14 @@ from typer.testing import CliRunner, Result
 
 from agentscaler.cli import app
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.kube.stored.decision_records import DecisionRecord, Records, to_json
 from agentscaler.logs import JsonFormatter
 from tests.worlds import POLICY, START, TARGET, observe
 
 
 def record(now: float = START, queue_depth: float = 50_000.0) -> DecisionRecord:
-    observation, memory = observe(now, in_flight=1 / 3, queue_depth=queue_depth), Memory(decided_at=now - 5)
+    observation, memory = observe(now, in_flight=1 / 3, queue_depth=queue_depth), ControllerState(decided_at=now - 5)
     return DecisionRecord(
         namespace="ns",
         name="one",

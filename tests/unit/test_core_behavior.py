@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.core import behavior as rate_policies
-from agentscaler.core.memory import Change, Memory, Sample
+from agentscaler.core.memory import Change, ControllerState, Sample
 from agentscaler.core.policy import (
     Behavior,
     BreakerPolicy,
@@ -149,5 +149,5 @@ def test_a_knob_without_bounds_is_left_to_the_agent() -> None:
 )
 def test_what_is_applied_of_a_recommendation_of_workers(mode: Mode, initial: int | None, applied: int | None) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=mode, min=2, max=32, initial=initial))
-    loop = Loop(policy, memory=Memory(Settings(2, 4), learned=LEARNED))
+    loop = Loop(policy, memory=ControllerState(Settings(2, 4), learned=LEARNED))
     assert loop.tick().settings.workers == applied

@@ -13,7 +13,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.decision import Decision
 from agentscaler.core.footprint import fitted_line
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import Lateness, Memory
+from agentscaler.core.memory import ControllerState, Lateness
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.policy import Behavior, Mode, ScalingRules, WorkerPolicy
 from agentscaler.core.target import Pod
@@ -34,7 +34,7 @@ from tests.worlds import (
 )
 
 WIDE = replace(POLICY, replicas=replace(POLICY.replicas, max=100))
-KNOWN = Memory(learned=LEARNED)
+KNOWN = ControllerState(learned=LEARNED)
 """Pods that hold 150 MiB and 20 MiB a run; the objective leaves them 819 MiB."""
 FITS = 30
 """So many runs fit beside the smallest cache of 64 MiB."""
@@ -49,7 +49,7 @@ def test_the_start_value_holds_until_the_memory_of_a_run_is_known() -> None:
     loop = Loop(WIDE)
     assert workers(loop.ticks(30)) == 4, "a steady load tells a pod's base from nothing"
     loop.policy = replace(WIDE, workers=WorkerPolicy(min=2, max=32, initial=None))
-    loop.memory = Memory()
+    loop.memory = ControllerState()
     assert workers(loop.ticks(30, worker_limit=12.0)) == 12
 
 
@@ -271,7 +271,7 @@ def test_a_small_backlog_elsewhere_takes_no_spare_slots_from_the_runs() -> None:
 def test_one_run_keeps_two_slots_however_many_were_late() -> None:
     learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=5e5, seconds=86400.0))
     policy = replace(FIXED, workers=WorkerPolicy(mode=Mode.OFF, initial=1))
-    loop = Loop(policy, replace(TARGET, replicas=9, ready_replicas=9), Memory(learned=learned))
+    loop = Loop(policy, replace(TARGET, replicas=9, ready_replicas=9), ControllerState(learned=learned))
     assert steady(loop, 200, 1.0).settings.replicas == 2
 
 
@@ -330,7 +330,7 @@ def test_with_a_behavior_a_steady_load_has_one_size_from_above_and_from_below() 
 @pytest.mark.parametrize(("late", "pods"), [(0.0, 14), (0.007, 16), (0.5, 19)])
 def test_the_more_runs_were_late_the_more_pods_stay(late: float, pods: int) -> None:
     learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=late * 1e6, seconds=86400.0))
-    loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), Memory(learned=learned))
+    loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), ControllerState(learned=learned))
     assert steady(loop, 200, 100.0).settings.replicas == pods
 
 
@@ -465,7 +465,7 @@ def test_a_restart_in_the_middle_of_a_load_keeps_its_pods() -> None:
     flow.run(2400)
     before = flow.decisions[-1]
     kept = decode(encode(flow.memory))
-    flow.memory = restore(flow.policy, flow.target, tuple(flow.seen[-40:]), kept, in_force=flow.memory.settings)
+    flow.memory = restore(flow.policy, flow.target, tuple(flow.seen[-40:]), kept, applied=flow.memory.settings)
     assert flow.run(15).settings.replicas >= before.settings.replicas
 
 
@@ -484,7 +484,7 @@ def test_pods_are_not_rolled_for_a_few_more_workers(by_restart: bool, opened: bo
 
 def test_a_rare_run_of_yesterday_keeps_no_pod() -> None:
     learned = replace(LEARNED, memory_excess_bytes=600.0 * MEBIBYTE)
-    loop = Loop(WIDE, memory=Memory(learned=learned))
+    loop = Loop(WIDE, memory=ControllerState(learned=learned))
     wary = steady(loop, 120, 60.0, seconds=60.0).settings.replicas
     assert steady(loop, 24 * 60, 60.0, seconds=60.0).settings.replicas < wary
 

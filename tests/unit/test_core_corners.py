@@ -9,7 +9,7 @@ import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core import values
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import Behavior, Mode, Range, ReplicaPolicy, ScalingRules, WorkerPolicy
 from agentscaler.core.target import Pod
@@ -254,7 +254,7 @@ def test_advice_on_workers_goes_beyond_what_is_in_force() -> None:
         workers=replace(POLICY.workers, mode=Mode.RECOMMEND),
         replicas=replace(POLICY.replicas, mode=Mode.RECOMMEND, manual=2),
     )
-    decision = Loop(advice, memory=Memory(learned=LEARNED)).ticks(20)
+    decision = Loop(advice, memory=ControllerState(learned=LEARNED)).ticks(20)
     assert (decision.settings.workers, decision.settings.replicas) == (4, 2)
     assert decision.recommended.workers is not None
     assert decision.recommended.workers > 4
@@ -281,7 +281,7 @@ def test_a_part_that_is_missing_for_a_moment_does_not_restart_the_window() -> No
 
 
 def test_a_changed_copy_refuses_a_field_that_does_not_exist_and_leaves_the_original() -> None:
-    memory = Memory()
+    memory = ControllerState()
     assert values.replace(memory, decided_at=1.0) == replace(memory, decided_at=1.0) != memory
     unknown: dict[str, Any] = {"nothing": 1}
     with pytest.raises(TypeError, match="no field of Memory: \\['nothing'\\]"):

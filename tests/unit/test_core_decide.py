@@ -12,7 +12,7 @@ import pytest
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decision import Diagnosis
 from agentscaler.core.limits import Cause
-from agentscaler.core.memory import Learned, Memory
+from agentscaler.core.memory import ControllerState, Learned
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import (
     Behavior,
@@ -67,7 +67,7 @@ class TestStart:
 
 class TestDemand:
     def test_a_spike_moves_workers_and_replicas_in_one_decision(self) -> None:
-        loop = Loop(memory=Memory(learned=LEARNED))
+        loop = Loop(memory=ControllerState(learned=LEARNED))
         loop.ticks(20)
         before = loop.target.replicas
         decision = loop.tick(**FLOOD)
@@ -118,7 +118,7 @@ class TestCache:
         assert cache_bytes(decision) > size
 
     def test_a_stray_eviction_or_expiry_changes_nothing(self) -> None:
-        loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)), memory=Memory(learned=LEARNED))
+        loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)), memory=ControllerState(learned=LEARNED))
         before = loop.ticks(90).settings.cache
         stray = {"cache_eviction_rate": 0.01, "cache_expired_rate": 0.5, "cache_miss_rate": 2.0, "cache_hit_ratio": 0.3}
         assert loop.ticks(1, **stray).settings.cache == before
@@ -288,7 +288,7 @@ class TestPodsOnTheirWay:
 
     @pytest.mark.parametrize(("start_up_seconds", "grows"), [(30.0, False), (300.0, True)])
     def test_pods_that_always_take_long_are_waited_for(self, start_up_seconds: float, grows: bool) -> None:
-        loop = Loop(memory=Memory(learned=Learned(start_up_seconds=start_up_seconds)))
+        loop = Loop(memory=ControllerState(learned=Learned(start_up_seconds=start_up_seconds)))
         loop.target = replace(TARGET, replicas=3, ready_replicas=2, pods=(Pod("p3", created_at=START - 400),))
         assert (loop.tick(**FLOOD).settings.replicas > 3) is grows
 

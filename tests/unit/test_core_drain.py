@@ -7,7 +7,7 @@ from typing import Any
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.drain import CUT_SHARE, cut_runs
-from agentscaler.core.learn import look_around
+from agentscaler.core.learn import build_context
 from agentscaler.core.policy import ReplicaPolicy
 from agentscaler.core.settings import Knob
 from agentscaler.core.target import Target
@@ -98,7 +98,7 @@ def test_the_histogram_of_durations_tells_how_many_outlive_their_pod() -> None:
     def cut(buckets: tuple[tuple[float, float], ...]) -> float:
         loop = settled(replace(EIGHT, grace_seconds=65.0))
         seen = replace(observe(loop.now + 5, **work(24.0, 60.0)), service_buckets=buckets)
-        return cut_runs(look_around(WIDE, loop.target, seen, loop.memory, loop.now + 5))
+        return cut_runs(build_context(WIDE, loop.target, seen, loop.memory, loop.now + 5))
 
     assert cut(alike) < 0.05 < cut(()) < cut(tail)
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from agentscaler.api.conditions import Reason
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Policy, Schedule
 from agentscaler.core.target import Target
@@ -61,14 +61,14 @@ def test_while_it_is_not_known_nothing_shrinks_and_growth_goes_on(health: Health
 def test_a_part_of_it_is_enough_to_grow() -> None:
     seen = observe(START)
     part = {**seen.signals, SignalName.EXTERNAL_DEMAND: Signal(100.0, Health.PARTIAL, START)}
-    decision = decide(backlogged(), TARGET, replace(seen, signals=part), Memory(manual_replicas=1), START)
+    decision = decide(backlogged(), TARGET, replace(seen, signals=part), ControllerState(manual_replicas=1), START)
     assert decision.settings.replicas == 5
 
 
 def test_it_counts_although_the_services_own_signals_are_lost() -> None:
     lost = blind(START)
     known = {**lost.signals, SignalName.EXTERNAL_DEMAND: Signal(100.0, Health.FRESH, START)}
-    decision = decide(backlogged(), TARGET, replace(lost, signals=known), Memory(manual_replicas=1), START)
+    decision = decide(backlogged(), TARGET, replace(lost, signals=known), ControllerState(manual_replicas=1), START)
     assert decision.settings.replicas == 5
 
 
@@ -96,7 +96,9 @@ def test_it_wakes_a_resting_service_and_keeps_one_from_resting() -> None:
 @given(stories(auto=True), st.floats(0.001, 1000), st.floats(0, 1e9))
 @examples(30)
 def test_it_only_ever_adds(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]], per_replica: float, backlog: float
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
+    per_replica: float,
+    backlog: float,
 ) -> None:
     for _, policy, target, observation, memory, now in story:
         plain = replace(policy, replicas=replace(policy.replicas, external_target=None))

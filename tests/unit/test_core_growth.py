@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agentscaler.core.decision import Decision, Diagnosis
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.policy import Mode, Policy, ReplicaPolicy, WorkerPolicy
 from tests.worlds import BUSY, LEARNED, MEBIBYTE, POLICY, TARGET, Loop, blind, workers
 
@@ -209,7 +209,7 @@ def test_without_a_start_value_those_stay_with_which_a_pod_is_not_killed(own: in
     law, more = LEARNED.memory, 620.0 * MEBIBYTE  # no run fits beside the least cache; 770 + 12 * 20 of 1024 MiB
     heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)
     policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
-    loop, held = Loop(policy, memory=Memory(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
+    loop, held = Loop(policy, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
     loop.ticks(20, worker_limit=own, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
     assert {workers(decision) for decision in loop.decisions} == {left}
 
@@ -217,6 +217,6 @@ def test_without_a_start_value_those_stay_with_which_a_pod_is_not_killed(own: in
 def test_they_stay_while_nobody_knows_of_the_cache_that_leaves_no_room() -> None:
     law, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the least cache
     heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)
-    loop, held = Loop(EIGHT, memory=Memory(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
+    loop, held = Loop(EIGHT, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
     assert workers(loop.tick(memory_mean_bytes=held, memory_max_bytes=held)) == 4
     assert workers(loop.tick(blind())) == 4

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core.learn import look_around
-from agentscaler.core.memory import Lateness, Learned, Memory
+from agentscaler.core.learn import build_context
+from agentscaler.core.memory import ControllerState, Lateness, Learned
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import Objectives, Policy, QuantileObjective
 from tests.worlds import START, TARGET, observe
@@ -17,8 +17,8 @@ HOUR = 3600.0
 
 
 def after_a_minute(before: Lateness, policy: Policy = PROMISED, **values: float | Health) -> Lateness:
-    memory = Memory(learned=Learned(lateness=before))
-    return look_around(policy, TARGET, observe(START, **values), memory, START).memory.learned.lateness
+    memory = ControllerState(learned=Learned(lateness=before))
+    return build_context(policy, TARGET, observe(START, **values), memory, START).memory.learned.lateness
 
 
 def late_share(**values: float | Health) -> float:

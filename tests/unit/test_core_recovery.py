@@ -9,7 +9,7 @@ from typing import Any
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import Learned, Memory, Moments
+from agentscaler.core.memory import ControllerState, Learned, Moments
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import Behavior, ReplicaPolicy, ScalingRules, WorkerPolicy
 from agentscaler.core.target import Pod
@@ -55,7 +55,7 @@ def test_after_a_restart_a_full_window_passes_although_the_load_fell_before_it()
     loop.ticks(40, **BUSY)
     before = loop.target.replicas
     low = tuple(observe(loop.now - 60 + 15 * i) for i in range(4))
-    loop.memory = restore(loop.policy, loop.target, low, loop.memory, in_force=loop.memory.settings)
+    loop.memory = restore(loop.policy, loop.target, low, loop.memory, applied=loop.memory.settings)
     restarted = loop.now
     while loop.tick().settings.replicas >= before:
         pass
@@ -80,7 +80,7 @@ def test_a_breaker_found_tight_comes_back_although_status_was_lost() -> None:
     loop = Loop()
     start = loop.ticks(40).settings.breaker
     in_force = loop.ticks(60, upstream_5xx_rate=2.0).settings
-    loop.memory = restore(POLICY, loop.target, (), Memory(), in_force=in_force)
+    loop.memory = restore(POLICY, loop.target, (), ControllerState(), applied=in_force)
     now = loop.ticks(400).settings.breaker
     assert now.failure_rate_threshold_percent == start.failure_rate_threshold_percent
 

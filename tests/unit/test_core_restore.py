@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation
 from agentscaler.core.policy import Behavior, ScalingRules
 from agentscaler.core.settings import Settings
@@ -31,7 +31,7 @@ def history(until: float, *, busy_seconds: float, quiet_seconds: float) -> tuple
 
 def restarted(loop: Loop, past: tuple[Observation, ...], in_force: Settings | None) -> None:
     kept = replace(loop.memory, needs=(), known_since=None)
-    loop.memory = restore(loop.policy, loop.target, past, kept, in_force=in_force)
+    loop.memory = restore(loop.policy, loop.target, past, kept, applied=in_force)
 
 
 def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_window() -> None:
@@ -58,7 +58,9 @@ def sees_a_rise(seen_before: Callable[[float, float], Observation | None], *, bl
     """Right after a restart with an old status. `seen_before` gets the time, and how many seconds ago that was."""
 
     def needed(usual_rate: float) -> int:
-        loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8), memory=Memory(decided_at=START - 3600))
+        loop = Loop(
+            target=replace(TARGET, replicas=8, ready_replicas=8), memory=ControllerState(decided_at=START - 3600)
+        )
         past = (seen_before(START - ago, ago) for ago in range(600, -1, -15))
         restarted(loop, tuple(each for each in past if each is not None), None)
         if blind_at_first:
@@ -83,5 +85,5 @@ def test_what_pods_work_under_weighs_more_than_what_status_remembers() -> None:
     loop = Loop()
     settings = loop.ticks(5).settings
     in_force = replace(settings, workers=(settings.workers or 0) + 3)
-    assert restore(POLICY, loop.target, (), loop.memory, in_force=in_force).settings == in_force
+    assert restore(POLICY, loop.target, (), loop.memory, applied=in_force).settings == in_force
     assert restore(POLICY, loop.target, (), loop.memory).settings == loop.memory.settings

@@ -12,7 +12,7 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decision import Diagnosis
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health
 from agentscaler.core.policy import WorkerPolicy
 from agentscaler.core.settings import Breaker, Cache, Settings
@@ -124,7 +124,7 @@ class TestDependency:
 
     def test_a_breaker_that_an_older_version_has_started_is_not_written_anew(self) -> None:
         older = Breaker(50, 30, 60, minimum_number_of_calls=15, permitted_calls_in_half_open_state=3)
-        assert Loop(memory=Memory(Settings(2, 4, breaker=older))).ticks(100).settings.breaker == older
+        assert Loop(memory=ControllerState(Settings(2, 4, breaker=older))).ticks(100).settings.breaker == older
 
     def test_more_runs_and_pods_that_would_only_earn_429s_do_not_come(self) -> None:
         loop = Loop(replace(POLICY, workers=WorkerPolicy(min=2, max=32, initial=10)))
@@ -248,7 +248,7 @@ def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
 @pytest.mark.parametrize("signal", ["in_flight", "queue_depth", "request_rate_60", "service_time", "memory_mean_bytes"])
 def test_absurd_signals_raise_nothing_and_leave_the_stored_state_valid_json(signal: str, value: float) -> None:
     loop = Loop()
-    loop.memory = Memory()
+    loop.memory = ControllerState()
     loop.ticks(30, seconds=30, **{signal: value})
     stored = json.dumps(stored_memory.encode(loop.memory))
     assert "Infinity" not in stored

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.policy import Policy, ReplicaPolicy, Schedule
 from agentscaler.core.schedules import is_active, window
 from tests.effort import examples
@@ -216,7 +216,7 @@ def test_a_pause_keeps_schedules_from_its_directions() -> None:
     def size(one: Schedule, replicas: int, *, inward: bool = False, outward: bool = False) -> int:
         policy = replace(scheduled(one, low=2), paused_scale_in=inward, paused_scale_out=outward)
         target = replace(TARGET, replicas=replicas, ready_replicas=replicas)
-        return decide(policy, target, observe(START), Memory(manual_replicas=1), START).settings.replicas
+        return decide(policy, target, observe(START), ControllerState(manual_replicas=1), START).settings.replicas
 
     assert size(schedule(max=0), 5, inward=True) == 5
     assert size(schedule(max=0), 5, inward=True, outward=True) == 5

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.policy import Mode, Policy, WorkerPolicy
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Pod
@@ -176,7 +176,7 @@ def test_an_adopted_deployment_that_is_found_at_zero_stays_there() -> None:
 
 def test_a_deployment_whose_settings_are_found_with_it_at_zero_stays_there_too() -> None:
     """Its AgentDeployment was made anew."""
-    found = Memory(settings=Settings(0, 4))
+    found = ControllerState(settings=Settings(0, 4))
     loop = Loop(target=replace(TARGET, replicas=0, ready_replicas=0, adopted=True), memory=found)
     assert loop.ticks(3).settings.replicas == 0
 

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Mode, Policy, Schedule
-from agentscaler.core.schedules import heed_schedules
+from agentscaler.core.schedules import apply_schedules
 from agentscaler.core.target import Target
 from tests.effort import examples
 from tests.property.strategies import stories
@@ -52,11 +52,11 @@ def test_a_person_takes_pods_away_by_a_size_a_bound_or_a_schedule() -> None:
 @given(stories(auto=True))
 @examples(60)
 def test_whatever_the_signals_say_it_never_shrinks_by_itself(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]],
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     for _, policy, target, observation, memory, now in story:
         decision = decide(replace(policy, state_in_memory=True), target, observation, memory, now)
-        bounds = heed_schedules(policy, target.replicas, now).replicas
+        bounds = apply_schedules(policy, target.replicas, now).replicas
         assert bounds.mode is Mode.AUTO
         assert target.conflict or decision.settings.replicas >= min(target.replicas, bounds.max)
 
@@ -115,7 +115,7 @@ def test_a_size_that_is_named_anew_takes_the_place_of_one_that_waits() -> None:
 @given(stories(auto=True), st.integers(2, 60))
 @examples(60)
 def test_a_size_that_a_person_names_is_there_or_waits_for_a_reason_that_is_told(
-    story: list[tuple[Decision, Policy, Target, Observation, Memory, float]], manual: int
+    story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]], manual: int
 ) -> None:
     """Whatever was before, and whatever the signals say: with state in memory it is not forgotten."""
     last, policy, *_, now = story[-1]

@@ -12,11 +12,11 @@ from pydantic import TypeAdapter
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Kept
 from agentscaler.core.limits import Cause
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation
 from agentscaler.core.settings import Knob
 from agentscaler.kube.read.live_state import LiveState
-from agentscaler.kube.stored import first_keys
+from agentscaler.kube.stored import legacy_keys
 from agentscaler.kube.stored.decision_records import DecisionRecord, Records, from_json, to_json
 from agentscaler.watched_object import inputs, record_of
 from tests.api_corpus import owned
@@ -26,7 +26,7 @@ from tests.worlds import POLICY, START, TARGET, observe
 
 def record(now: float = START, name: str = "one", observation: Observation | None = None) -> DecisionRecord:
     observation = observation or observe(now)
-    memory = Memory(decided_at=now - 5)
+    memory = ControllerState(decided_at=now - 5)
     return DecisionRecord(
         namespace="ns",
         name=name,
@@ -64,7 +64,7 @@ def test_ticks_that_say_nothing_new_are_not_kept_but_the_newest_is_shown() -> No
 
 def test_another_cause_is_kept_also_where_its_reason_is_the_same() -> None:
     def held_by(cause: Cause) -> DecisionRecord:
-        made, kept = record(), Kept(Knob.REPLICAS, cause.label, 2, cause.reason, cause.words)
+        made, kept = record(), Kept(Knob.REPLICAS, cause.label, 2, cause.reason, cause.clause)
         return replace(made, decision=replace(made.decision, settings=made.decision.current, kept=(kept,)))
 
     records = Records()
@@ -93,14 +93,14 @@ def test_a_move_that_is_held_is_kept_once() -> None:
 
 
 def test_moves_are_kept_oldest_first_and_bounded() -> None:
-    records = Records(most_of_one=3)
+    records = Records(max_per_object=3)
     for number in range(5):
         assert records.add(moved(number))
     assert [each["now"] for each in records.of("ns", "one")] == [START + 2, START + 3, START + 4]
 
 
 def test_all_objects_together_are_bounded_and_each_keeps_its_last() -> None:
-    records = Records(most_of_one=10, most_of_all=12)
+    records = Records(max_per_object=10, max_total=12)
     for name in "abc":
         for number in range(10):
             records.add(moved(number, name))
@@ -121,7 +121,7 @@ def test_no_value_of_the_template_reaches_a_record() -> None:
     spec = owned()
     spec["template"]["spec"]["containers"][0]["env"] = [{"name": "KEY", "value": "hunter2"}]
     one = watched(spec)
-    one.memory, one.fresh = Memory(), True
+    one.memory, one.fresh = ControllerState(), True
     live = LiveState()
     made = inputs(one, live, observe(), START, _nothing)
     assert made.decision is not None
@@ -147,8 +147,11 @@ def test_a_record_has_every_key_that_the_first_version_told() -> None:
 
 
 def test_no_key_that_was_given_up_hides_what_is_remembered_now() -> None:
-    told, own = to_json(record())["decision"]["memory"], TypeAdapter(Memory).dump_python(Memory(), mode="json")
-    blank = json.loads(first_keys._NOT_REMEMBERED)
+    told, own = (
+        to_json(record())["decision"]["memory"],
+        TypeAdapter(ControllerState).dump_python(ControllerState(), mode="json"),
+    )
+    blank = json.loads(legacy_keys._LEGACY_DEFAULTS)
     assert own.keys() & blank.keys() == {"learned"}
     assert not own["learned"].keys() & blank["learned"].keys()
     assert told["learned"].keys() == own["learned"].keys() | blank["learned"].keys()

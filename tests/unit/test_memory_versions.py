@@ -12,7 +12,7 @@ import pytest
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, told
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Change, Lateness, Memory, Sample
+from agentscaler.core.memory import Change, ControllerState, Lateness, Sample
 from agentscaler.core.settings import Breaker, Cache, Settings
 from agentscaler.kube.stored import memory_versions, settings_file, stored_memory
 from agentscaler.kube.stored.decision_records import from_json
@@ -97,7 +97,7 @@ def test_a_step_brings_values_to_their_new_place_and_leaves_the_rest() -> None:
     assert memory_versions.current({"worker_cap": 3, "learned": "x"}, "x", steps)["worker_cap"] == 3
 
 
-LEARNED = stored_memory.encode(Memory(changes=(Change(START, 3), Change(START, 4)), cut_tokens=7.0))
+LEARNED = stored_memory.encode(ControllerState(changes=(Change(START, 3), Change(START, 4)), cut_tokens=7.0))
 
 
 @pytest.mark.parametrize(
@@ -120,7 +120,7 @@ def test_a_value_that_cannot_be_read_costs_itself_alone(broken: dict[str, Any], 
 
 @pytest.mark.parametrize("status", [{}, {"memory": {}}, {"memory": {"core": "x"}}, {"memory": {"core": {"a": 1}}}])
 def test_a_status_without_a_memory_holds_an_empty_one(status: dict[str, Any]) -> None:
-    assert stored_memory.stored(status) == Memory()
+    assert stored_memory.stored(status) == ControllerState()
 
 
 def test_a_condition_with_a_reason_of_a_newer_version_is_still_told() -> None:

@@ -10,7 +10,7 @@ import pytest
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decision import Decision
 from agentscaler.core.drain import idle_pods
-from agentscaler.core.learn import look_around
+from agentscaler.core.learn import build_context
 from agentscaler.core.target import Pod
 from tests.closed_loop import HOUR, Agent, Service, least_loaded
 from tests.worlds import FLOOD, POLICY, START, TARGET, Loop, condition, observe, without_hold
@@ -75,7 +75,7 @@ def test_only_pods_that_were_never_ready_count_as_idle(was_ready: bool, idle: in
     """Of five replicas two are busy, one is not ready, one is Pending and one could not be created."""
     pods = (Pod("a", 0, 30), Pod("b", 0, 30), Pod("c", 0, was_ready=was_ready), Pod("d", 0, problem="Unschedulable"))
     loop = Loop(target=replace(TARGET, replicas=5, pods=pods))
-    assert idle_pods(look_around(POLICY, loop.target, observe(in_flight=8.0), loop.memory, START)) == idle
+    assert idle_pods(build_context(POLICY, loop.target, observe(in_flight=8.0), loop.memory, START)) == idle
 
 
 def with_two_of_six_stuck(problem: str, seconds: float) -> Decision:

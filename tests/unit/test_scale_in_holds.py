@@ -24,7 +24,7 @@ def test_hold_is_the_named_cause_until_it_ends(hold: dict[str, bool], cause: Cau
     decision = loop.ticks(40)
     assert (decision.needed, decision.settings.replicas, decision.memory.changes) == (1, 6, ())
     assert (decision.kept[0].limit, decision.reason) == (cause.label, cause.reason)
-    assert cause.words in decision.summary
+    assert cause.clause in decision.summary
     loop.target = six_pods().target
     assert loop.tick().settings.replicas == 1
 

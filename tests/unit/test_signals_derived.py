@@ -8,7 +8,7 @@ from math import inf
 import pytest
 
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Mode, WorkerPolicy
 from agentscaler.core.target import Target
@@ -84,7 +84,7 @@ class Waves:
     now: float = 0.0
     ends: list[float] = field(default_factory=list)
     target: Target = field(default_factory=lambda: Target(replicas=1, ready_replicas=1))
-    memory: Memory = field(default_factory=lambda: Memory(capacity=PROVEN))
+    memory: ControllerState = field(default_factory=lambda: ControllerState(capacity=PROVEN))
     sizes: list[tuple[float, int]] = field(default_factory=list)
 
     def play(self, seconds: float, *, busy: bool = True) -> None:

@@ -12,7 +12,7 @@ import pytest
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.api.status import AgentDeploymentStatus
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Change, Memory
+from agentscaler.core.memory import Change, ControllerState
 from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.core.settings import Breaker, Cache, Settings
 from agentscaler.frameworks.describe import describe
@@ -64,14 +64,14 @@ def inputs(
     now: float = START,
     decided: bool = True,
     seen: LiveState | None = None,
-    before: Memory | None = None,
+    before: ControllerState | None = None,
     **spec: Any,
 ) -> Inputs:
     record = project(body(old, **spec))
     assert record.spec is not None
     policy = effective(record.spec)
     observation = observation or observe(now)
-    memory = before or Memory(settings=SETTINGS, manual_replicas=1)
+    memory = before or ControllerState(settings=SETTINGS, manual_replicas=1)
 
     async def nothing() -> dict[str, float]:
         return {}
@@ -312,7 +312,7 @@ def test_status_is_at_most_eight_kibibytes_and_keeps_what_matters() -> None:
     long = "x" * 2000
     records = [{"at": "2026-11-21T08:00:00Z", "reason": "Demand", "summary": "s" * 300}] * 10
     changes = tuple(Change(START - n, 1) for n in range(200))
-    before = Memory(settings=SETTINGS, manual_replicas=1, changes=changes)
+    before = ControllerState(settings=SETTINGS, manual_replicas=1, changes=changes)
     problems = tuple(Condition(kind, False, Reason.WRITE_FAILED, long) for kind in ConditionType)
     made = inputs({"records": records}, seen=live(problems=problems), before=before)
     built = whole(made, problem=Problem(Reason.FORBIDDEN, long, stalled=True))

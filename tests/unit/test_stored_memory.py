@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from agentscaler.core.memory import Change, Memory
+from agentscaler.core.memory import Change, ControllerState
 from agentscaler.kube.stored import stored_memory
 from tests.worlds import START, Loop
 
@@ -21,7 +21,7 @@ def test_memory_survives_status_but_for_what_prometheus_gives_back() -> None:
 
 
 def test_a_long_history_of_changes_is_folded_and_forbids_no_less() -> None:
-    memory = Memory(changes=tuple(Change(START + n, 1) for n in range(100)))
+    memory = ControllerState(changes=tuple(Change(START + n, 1) for n in range(100)))
     back = stored_memory.decode(stored_memory.encode(memory))
-    assert len(back.changes) == stored_memory.MOST_CHANGES
+    assert len(back.changes) == stored_memory.MAX_CHANGES
     assert sum(each.amount for each in back.changes) == 100

@@ -13,7 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
-from agentscaler.core.memory import Capacity, Memory, PodLimit
+from agentscaler.core.memory import Capacity, ControllerState, PodLimit
 from agentscaler.core.routing import SEPARATE_QUEUES
 from agentscaler.kube.stored import stored_memory
 
@@ -89,7 +89,7 @@ class Explanation:
     hpa_replicas: int | None = None
     demand_runs: float | None = None
     forecast: dict[str, Any] | None = None
-    """The load figures, under the keys that `kube.stored.first_keys` defines."""
+    """The load figures, under the keys that `kube.stored.legacy_keys` defines."""
     margin_runs: float | None = None
     note: str = ""
     effective: Mapping[str, Any] = field(default_factory=dict)
@@ -98,7 +98,7 @@ class Explanation:
     """The latest decision that changed a setting, if this one changes nothing."""
     held: str = ""
     """Why the decided replica count was not applied; empty if it was."""
-    state: Memory | None = None
+    state: ControllerState | None = None
     """The controller state, which holds the learned values; None before the first decision."""
 
 
@@ -252,7 +252,7 @@ def _load(e: Explanation) -> list[tuple[str, str]]:
     return rows
 
 
-def _learned(state: Memory) -> list[tuple[str, str]]:
+def _learned(state: ControllerState) -> list[tuple[str, str]]:
     """Describe what the operator has measured about the service."""
     learned = state.learned
     default = "" if learned.start_up_seen_at else " (assumed; no pod start has been measured yet)"

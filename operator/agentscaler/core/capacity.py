@@ -13,11 +13,11 @@ from math import ceil, log, sqrt
 from statistics import fmean
 
 from agentscaler.core import provider, trials
+from agentscaler.core.context import DecisionContext, Knowledge
 from agentscaler.core.measurement import Measurement
-from agentscaler.core.memory import RECENT_SECONDS, Capacity, Lateness, Memory
+from agentscaler.core.memory import RECENT_SECONDS, Capacity, ControllerState, Lateness
 from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
-from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.trials import FIRST_RETEST_SECONDS, SLOW
 from agentscaler.core.values import replace
 
@@ -26,103 +26,106 @@ CONSOLIDATION_STEP = 1.3
 but overloads a pod with an unknown ceiling more before that is noticed."""
 LIGHT_LOAD = 0.8
 """Below this share of the proven concurrency, run time does not depend on load, so the baseline follows it."""
-MOST_DISPERSION = 25.0
+MAX_DISPERSION = 25.0
 """One measurement counts for at most this multiple of the expected variance, so that a recovery is not taken for it."""
-RETEST_BACKOFF, LONGEST_RETEST_INTERVAL_SECONDS = 4.0, 86400.0
+RETEST_BACKOFF, MAX_RETEST_INTERVAL_SECONDS = 4.0, 86400.0
 """Each retest that confirms the limits multiplies the time until the next one, because a retest slows runs down."""
 RETEST_WORKERS, RETEST_EXTRA_WORKERS = 1.5, 3
 """A retest allows this multiple of the ceiling plus this many workers, so that the mean concurrency can exceed the
 ceiling despite headroom. The gate queues the rest, which bounds the slowdown."""
 
 
-def learn_capacity(s: Scene) -> Memory:
+def learn_capacity(ctx: DecisionContext) -> ControllerState:
     """Extend the current measurement, and draw conclusions from it once it is conclusive."""
-    capacity, sample = _schedule_retest(s, _expire(s, _note_image(s))), _sample(s)
-    if capacity.trial is not None and trials.is_abandoned(s, capacity.trial):
-        capacity = trials.abandon(s, capacity)
-    elif capacity.trial is not None and not trials.has_settled(s, capacity.trial):
-        capacity, sample = trials.note_readiness(s, capacity), None
-    capacity = capacity if capacity.baseline_seconds else _first_impression(s, capacity, sample)
+    capacity, sample = _schedule_retest(ctx, _expire(ctx, _note_image(ctx))), _sample(ctx)
+    if capacity.trial is not None and trials.is_abandoned(ctx, capacity.trial):
+        capacity = trials.abandon(ctx, capacity)
+    elif capacity.trial is not None and not trials.has_settled(ctx, capacity.trial):
+        capacity, sample = trials.note_readiness(ctx, capacity), None
+    capacity = capacity if capacity.baseline_seconds else _first_impression(ctx, capacity, sample)
     if sample is None:
-        return replace(s.memory, capacity=capacity, measurement=None)
-    measured = s.memory.measurement.extended(sample, s.elapsed) if s.memory.measurement else sample
-    capacity, judged = _note_dispersion(s, _mature(s, capacity), measured), None
+        return replace(ctx.memory, capacity=capacity, measurement=None)
+    measured = ctx.memory.measurement.extended(sample, ctx.elapsed) if ctx.memory.measurement else sample
+    capacity, judged = _note_dispersion(ctx, _mature(ctx, capacity), measured), None
     usual = capacity.baseline_seconds or (
-        s.amount(SignalName.SERVICE_TIME) if capacity.doubtful else measured.run_seconds
+        ctx.amount(SignalName.SERVICE_TIME) if capacity.doubtful else measured.run_seconds
     )
     if trials.is_long_enough(measured, usual):
         trial = capacity.trial
-        judged = trials.judge(s, capacity, trial, measured) if trial else _judge(s, capacity, measured)
+        judged = trials.judge(ctx, capacity, trial, measured) if trial else _judge(ctx, capacity, measured)
     if judged is None:
-        return replace(s.memory, capacity=capacity, measurement=measured)
-    memory = replace(s.memory, capacity=judged, measurement=None)
+        return replace(ctx.memory, capacity=capacity, measurement=measured)
+    memory = replace(ctx.memory, capacity=judged, measurement=None)
     if judged.ceiling is not None and capacity.trial is not None and judged.ceiling != capacity.ceiling:
         # Runs were late because capacity was misjudged, which is no reason for more headroom.
         return replace(memory, learned=replace(memory.learned, lateness=Lateness()))
     return memory
 
 
-def worker_cap(s: Scene) -> int | None:
+def worker_cap(ctx: DecisionContext) -> int | None:
     """Return the most workers that the concurrency ceiling allows now, or None if there is no ceiling."""
-    ceiling = s.memory.capacity.ceiling
-    if ceiling is None or not s.memory.capacity.retesting:
+    ceiling = ctx.memory.capacity.ceiling
+    if ceiling is None or not ctx.memory.capacity.retesting:
         return ceiling
-    return ceil(RETEST_WORKERS * max(ceiling, s.memory.capacity.proven_concurrency)) + RETEST_EXTRA_WORKERS
+    return ceil(RETEST_WORKERS * max(ceiling, ctx.memory.capacity.proven_concurrency)) + RETEST_EXTRA_WORKERS
 
 
-def latency_concurrency(s: Scene) -> float | None:
+def latency_concurrency(ctx: DecisionContext) -> float | None:
     """Return the concurrency per pod that the latency objective allows now, or None if it sets no limit."""
-    capacity = s.memory.capacity
-    return None if capacity.retesting or s.policy.objectives.latency is None else capacity.latency_concurrency
+    capacity = ctx.memory.capacity
+    return None if capacity.retesting or ctx.policy.objectives.latency is None else capacity.latency_concurrency
 
 
-def consolidation_floor(s: Scene) -> int:
+def consolidation_floor(ctx: DecisionContext) -> int:
     """Return the fewest replicas that scale-in may leave before the next measurement."""
-    capacity, replicas = s.memory.capacity, min(s.current.replicas, s.serving_pods)  # other pods serve nothing yet
-    if s.work is None or s.policy.replicas.mode is not Mode.AUTO or s.value(SignalName.REQUEST_RATE_600) == 0:
+    capacity, replicas = (
+        ctx.memory.capacity,
+        min(ctx.current.replicas, ctx.serving_pods),
+    )  # other pods serve nothing yet
+    if ctx.work is None or ctx.policy.replicas.mode is not Mode.AUTO or ctx.value(SignalName.REQUEST_RATE_600) == 0:
         return 0  # nothing can be measured, or the steps would never be taken
     if capacity.ceiling is not None and not capacity.retesting:
         return 0
-    running, proven = fmean(each.running for each in s.memory.work), max(capacity.proven_concurrency, 1.0)
+    running, proven = fmean(each.running for each in ctx.memory.work), max(capacity.proven_concurrency, 1.0)
     # Throughput is the steadier measure of load: a lucky scrape must not allow two steps at once.
-    running = max(running, s.amount(SignalName.REQUEST_RATE_60) * capacity.baseline_seconds)
-    scaled_in_at = max((change.at for change in s.memory.changes if change.amount < 0), default=0.0)
+    running = max(running, ctx.amount(SignalName.REQUEST_RATE_60) * capacity.baseline_seconds)
+    scaled_in_at = max((change.at for change in ctx.memory.changes if change.amount < 0), default=0.0)
     if capacity.verified_at > scaled_in_at:
         return min(ceil(running / (CONSOLIDATION_STEP * proven)), replicas - 1)
     return min(ceil(running / proven), replicas)
 
 
-def _sample(s: Scene) -> Measurement | None:
+def _sample(ctx: DecisionContext) -> Measurement | None:
     """Return the last minute as a measurement, or None if it says nothing about the pods' capacity."""
-    throughput, work = s.value(SignalName.REQUEST_RATE_60), s.memory.work
-    trusted = s.known_for_seconds >= s.observation.rate_seconds and not s.is_blind
+    throughput, work = ctx.value(SignalName.REQUEST_RATE_60), ctx.memory.work
+    trusted = ctx.known_for_seconds >= ctx.observation.rate_seconds and not ctx.is_load_unknown
     # Means over all pods say nothing while some get no traffic.
-    uneven = s.memory.routing.uneven and s.memory.capacity.trial is None
-    if not trusted or uneven or provider.is_failing(s):
+    uneven = ctx.memory.routing.uneven and ctx.memory.capacity.trial is None
+    if not trusted or uneven or provider.is_failing(ctx):
         return None
-    if s.knowledge is not Knowledge.KNOWN or throughput is None:
-        return s.memory.measurement  # a pod that is starting or terminating is not scraped for a moment
+    if ctx.knowledge is not Knowledge.KNOWN or throughput is None:
+        return ctx.memory.measurement  # a pod that is starting or terminating is not scraped for a moment
     # The rate covers a minute, so the gauges are averaged over the same minute.
     minute = [each for each in work if work[-1].at - each.at < RATE_SECONDS]
     first = minute[0] if len(minute) > 1 else work[0]
     return Measurement(
-        started_at=s.now - RATE_SECONDS,
+        started_at=ctx.now - RATE_SECONDS,
         seconds=RATE_SECONDS,
         pods=fmean(each.pods for each in minute),
         running=fmean(each.running for each in minute),
         queued=fmean(each.queued for each in minute),
         throughput=throughput,
         growth=(work[-1].running - first.running) / max(work[-1].at - first.at, 1.0),
-        error_ratio=min(s.amount(SignalName.ERROR_RATIO), 1.0),
-        latency_seconds=s.amount(SignalName.LATENCY),
-        busiest=s.amount(SignalName.IN_FLIGHT_MAX),
-        rate_seconds=s.observation.rate_seconds,
+        error_ratio=min(ctx.amount(SignalName.ERROR_RATIO), 1.0),
+        latency_seconds=ctx.amount(SignalName.LATENCY),
+        busiest=ctx.amount(SignalName.IN_FLIGHT_MAX),
+        rate_seconds=ctx.observation.rate_seconds,
     )
 
 
-def _first_impression(s: Scene, capacity: Capacity, sample: Measurement | None) -> Capacity:
+def _first_impression(ctx: DecisionContext, capacity: Capacity, sample: Measurement | None) -> Capacity:
     """Trust the concurrency that a service is found with, unless it is overloaded before it has a baseline."""
-    work = s.work
+    work = ctx.work
     flooded = work is not None and work.surge and 2 * work.queued > work.running
     if capacity.doubtful or flooded or (sample is not None and sample.error_ratio >= trials.FAILING_SHARE):
         return replace(capacity, doubtful=True, proven_concurrency=0.0)
@@ -130,77 +133,79 @@ def _first_impression(s: Scene, capacity: Capacity, sample: Measurement | None) 
         return capacity
     # Short runs give a baseline at once, before a rising load can inflate it. The mean of the ended ones is more
     # precise than the sample, unless the agent's metrics do not count the same runs.
-    seconds, ended, noise = sample.run_seconds, s.amount(SignalName.SERVICE_TIME), sample.noise(capacity.dispersion)
+    seconds, ended, noise = sample.run_seconds, ctx.amount(SignalName.SERVICE_TIME), sample.noise(capacity.dispersion)
     usable = trials.TURNOVERS * ended < RATE_SECONDS and seconds / noise < ended < seconds * noise
     proven = capacity.proven_concurrency or sample.concurrency
     return replace(capacity, proven_concurrency=proven, baseline_seconds=ended if usable else 0.0)
 
 
-def _mature(s: Scene, capacity: Capacity) -> Capacity:
+def _mature(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     """Let the baseline of a new service rise, but only as fast as long runs that end for the first time explain."""
-    ended, baseline = s.amount(SignalName.SERVICE_TIME), capacity.baseline_seconds
-    young = s.amount(SignalName.REQUEST_RATE_600) * SLOW < s.amount(SignalName.REQUEST_RATE_60)
+    ended, baseline = ctx.amount(SignalName.SERVICE_TIME), capacity.baseline_seconds
+    young = ctx.amount(SignalName.REQUEST_RATE_600) * SLOW < ctx.amount(SignalName.REQUEST_RATE_60)
     if not young or capacity.trial is not None or ended <= baseline:
         return capacity
-    rise = s.elapsed * ended * (1.0 + s.duration_variance) / s.known_for_seconds**2
+    rise = ctx.elapsed * ended * (1.0 + ctx.duration_variance) / ctx.known_for_seconds**2
     return replace(capacity, baseline_seconds=min(ended, baseline * (1.0 + rise)))
 
 
-def _note_dispersion(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
+def _note_dispersion(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity:
     """Learn how much bursts and uneven runs scatter the measurements."""
-    mean = s.value(SignalName.SERVICE_TIME)
+    mean = ctx.value(SignalName.SERVICE_TIME)
     if capacity.trial is not None or not mean:
         return capacity
     seen, usual = capacity.dispersion, min(capacity.baseline_seconds, mean)
     if 0 < measured.run_seconds < usual:  # only low values count, because saturation cannot cause them
         seen = log(measured.run_seconds / usual) ** 2 / measured.variance
-    seen = min(max(seen, s.duration_variance), MOST_DISPERSION)
-    return replace(capacity, dispersion=capacity.dispersion + (seen - capacity.dispersion) * s.elapsed / RECENT_SECONDS)
+    seen = min(max(seen, ctx.duration_variance), MAX_DISPERSION)
+    return replace(
+        capacity, dispersion=capacity.dispersion + (seen - capacity.dispersion) * ctx.elapsed / RECENT_SECONDS
+    )
 
 
-def _judge(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity | None:
+def _judge(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity | None:
     """Compare a measurement with the baseline. Return None if more samples are needed."""
     if not measured.running or not measured.throughput:
         return capacity
     if not capacity.baseline_seconds:
         first = replace(capacity, baseline_seconds=measured.run_seconds, doubtful=False)
-        return (trials.begin(s, first, measured) or first) if capacity.doubtful else _prove(s, first, measured)
+        return (trials.begin(ctx, first, measured) or first) if capacity.doubtful else _prove(ctx, first, measured)
     slowdown, noise = measured.run_seconds / capacity.baseline_seconds, measured.noise(capacity.dispersion)
-    overdue, missed = trials.is_overdue(measured, capacity), trials.misses_latency(s, measured)
+    overdue, missed = trials.is_overdue(measured, capacity), trials.misses_latency(ctx, measured)
     # In a retest the slowdown is expected, so less evidence suffices.
     if slowdown >= SLOW * (sqrt(noise) if overdue or capacity.retesting else noise):
-        return _respond_to_slowdown(s, capacity, measured)
+        return _respond_to_slowdown(ctx, capacity, measured)
     if missed and capacity.retesting and capacity.latency_concurrency is not None:
-        return _end_retest(s, capacity)
-    if missed and s.now >= capacity.latency_trial_at and (begun := trials.begin(s, capacity, measured)):
+        return _end_retest(ctx, capacity)
+    if missed and ctx.now >= capacity.latency_trial_at and (begun := trials.begin(ctx, capacity, measured)):
         return begun
     if slowdown < (SLOW if overdue else SLOW / noise):
-        return _prove(s, capacity, measured)
+        return _prove(ctx, capacity, measured)
     return capacity if overdue else None
 
 
-def _respond_to_slowdown(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
+def _respond_to_slowdown(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity:
     """Test for saturation, unless the pods have served this concurrency at full speed before."""
     if capacity.retesting:
         ceiling = capacity.ceiling and max(
             capacity.ceiling, trials.ceiling_of(measured, capacity.baseline_seconds, 0.0)
         )
-        return _end_retest(s, replace(capacity, ceiling=ceiling))
+        return _end_retest(ctx, replace(capacity, ceiling=ceiling))
     # Pods that are full cannot show a higher concurrency: their excess is in the queue.
-    backlog = trials.has_backlog(s, capacity, measured)
+    backlog = trials.has_backlog(ctx, capacity, measured)
     proven = capacity.proven_concurrency * (LIGHT_LOAD if backlog else 1.0)
     if measured.concurrency <= proven or (capacity.bottleneck is not None and not backlog):
         return trials.accept(capacity, measured)
-    return (s.now >= capacity.trial_at and trials.begin(s, capacity, measured)) or capacity
+    return (ctx.now >= capacity.trial_at and trials.begin(ctx, capacity, measured)) or capacity
 
 
-def _prove(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
+def _prove(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity:
     """Record that runs keep their speed at this concurrency, and drop the limits that this disproves."""
     baseline, proven, concurrency = capacity.baseline_seconds, capacity.proven_concurrency, measured.concurrency
     if concurrency <= LIGHT_LOAD * proven:
         baseline += (measured.run_seconds - baseline) * min(measured.seconds / RECENT_SECONDS / 2, 1.0)
     # The runs that ended in the last ten minutes have to confirm that runs are faster now.
-    faster = max(measured.run_seconds, s.value(SignalName.SERVICE_TIME) or baseline)
+    faster = max(measured.run_seconds, ctx.value(SignalName.SERVICE_TIME) or baseline)
     baseline = faster if faster * sqrt(measured.noise(capacity.dispersion)) < baseline else baseline
     proven *= baseline / capacity.baseline_seconds  # what was proven is throughput: faster runs need fewer workers
     ceiling, allowed = capacity.ceiling, capacity.latency_concurrency
@@ -213,13 +218,14 @@ def _prove(s: Scene, capacity: Capacity, measured: Measurement) -> Capacity:
         ceiling=None if ceiling and concurrency > CONSOLIDATION_STEP * ceiling else ceiling,
         latency_concurrency=None if allowed and concurrency > CONSOLIDATION_STEP * allowed else allowed,
         bottleneck=None,
-        unreachable=capacity.unreachable and (trials.misses_latency(s, measured) or s.now < capacity.latency_trial_at),
+        unreachable=capacity.unreachable
+        and (trials.misses_latency(ctx, measured) or ctx.now < capacity.latency_trial_at),
     )
 
 
-def _note_image(s: Scene) -> Capacity:
+def _note_image(ctx: DecisionContext) -> Capacity:
     """Keep the limits for a new image, which probably has them too, but retest them at once."""
-    capacity, image = s.memory.capacity, s.target.image
+    capacity, image = ctx.memory.capacity, ctx.target.image
     if not image or image == capacity.image:
         return capacity
     if not capacity.image:
@@ -232,12 +238,14 @@ def _note_image(s: Scene) -> Capacity:
     )
 
 
-def _expire(s: Scene, capacity: Capacity) -> Capacity:
+def _expire(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     """Drop results that only hold for a while. A bottleneck that cannot be confirmed must not block real load."""
-    overruled = s.current.replicas != s.live.replicas
-    if capacity.bottleneck and (overruled or (not capacity.trial and s.now > capacity.trial_at + trials.PAUSE_SECONDS)):
+    overruled = ctx.current.replicas != ctx.live.replicas
+    if capacity.bottleneck and (
+        overruled or (not capacity.trial and ctx.now > capacity.trial_at + trials.PAUSE_SECONDS)
+    ):
         capacity = replace(capacity, bottleneck=None)
-    if capacity.released and s.now - capacity.released.at > 2 * RECENT_SECONDS:
+    if capacity.released and ctx.now - capacity.released.at > 2 * RECENT_SECONDS:
         capacity = replace(capacity, released=None)
     return capacity
 
@@ -248,29 +256,29 @@ def after_clock_jump(capacity: Capacity, now: float) -> Capacity:
     return replace(capacity, verified_at=0.0, trial_at=0.0, latency_trial_at=0.0)
 
 
-def _schedule_retest(s: Scene, capacity: Capacity) -> Capacity:
+def _schedule_retest(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     """Start a retest when it is due. It ends by itself once no limit is left."""
     if capacity.ceiling is None and capacity.latency_concurrency is None:
         return replace(capacity, retesting=False) if capacity.retesting else capacity
-    work, busy = s.work, capacity.retesting or capacity.trial is not None or capacity.bottleneck is not None
-    if work is None or not work.certain or busy or s.target.rolling_out:
+    work, busy = ctx.work, capacity.retesting or capacity.trial is not None or capacity.bottleneck is not None
+    if work is None or not work.certain or busy or ctx.target.rolling_out:
         return capacity
-    due = s.now >= capacity.retest_at
+    due = ctx.now >= capacity.retest_at
     if work.surge:
         # At the maximum of pods only more workers can end a surge, so an unconfirmed ceiling does not wait its turn.
-        due = s.target.ready_replicas >= s.policy.replicas.max and (due or not capacity.retest_interval)
+        due = ctx.target.ready_replicas >= ctx.policy.replicas.max and (due or not capacity.retest_interval)
     return replace(capacity, retesting=True) if due else capacity
 
 
-def _end_retest(s: Scene, capacity: Capacity) -> Capacity:
-    interval = min(RETEST_BACKOFF * (capacity.retest_interval or FIRST_RETEST_SECONDS), LONGEST_RETEST_INTERVAL_SECONDS)
+def _end_retest(ctx: DecisionContext, capacity: Capacity) -> Capacity:
+    interval = min(RETEST_BACKOFF * (capacity.retest_interval or FIRST_RETEST_SECONDS), MAX_RETEST_INTERVAL_SECONDS)
     # The restored limits get time to work before a slowdown starts a trial.
-    trial_at = s.now + s.memory.learned.start_up_seconds + 3 * RATE_SECONDS
+    trial_at = ctx.now + ctx.memory.learned.start_up_seconds + 3 * RATE_SECONDS
     return replace(
         capacity,
         retesting=False,
-        retest_at=s.now + interval,
+        retest_at=ctx.now + interval,
         retest_interval=interval,
         trial_at=trial_at,
-        latency_trial_at=max(capacity.latency_trial_at, trial_at + s.policy.window_seconds),
+        latency_trial_at=max(capacity.latency_trial_at, trial_at + ctx.policy.window_seconds),
     )

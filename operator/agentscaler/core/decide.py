@@ -20,27 +20,27 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.behavior import LONGEST_PERIOD_SECONDS
 from agentscaler.core.breaker import tune_breaker
 from agentscaler.core.cache import tune_cache
+from agentscaler.core.context import DecisionContext
 from agentscaler.core.decision import Decision
-from agentscaler.core.draft import Draft, within
 from agentscaler.core.drain import tokens_after
-from agentscaler.core.learn import look_around
+from agentscaler.core.learn import build_context
 from agentscaler.core.limits import Cause, limits
-from agentscaler.core.memory import Change, Memory
-from agentscaler.core.modes import applied, inside, kept_by_hand
+from agentscaler.core.memory import Change, ControllerState
+from agentscaler.core.modes import apply_modes, clamp_to_ranges, manual_overrides
 from agentscaler.core.observation import Observation
 from agentscaler.core.pods import starting_pods
 from agentscaler.core.policy import Policy
-from agentscaler.core.replicas import size_fleet, slots
+from agentscaler.core.proposal import Proposal, apply_limits
+from agentscaler.core.replicas import compute_replicas, slots
 from agentscaler.core.report import conditions, diagnose, hpa_replicas, reason_and_summary
-from agentscaler.core.scene import Scene
-from agentscaler.core.schedules import heed_schedules
+from agentscaler.core.schedules import apply_schedules
 from agentscaler.core.settings import Knob, Settings
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
-from agentscaler.core.workers import size_pods, sized_for
+from agentscaler.core.workers import compute_workers, effective_workers
 
 
-def decide(policy: Policy, target: Target, observation: Observation, memory: Memory, now: float) -> Decision:
+def decide(policy: Policy, target: Target, observation: Observation, memory: ControllerState, now: float) -> Decision:
     """Decide all four knobs of one object. It raises nothing.
 
     Args:
@@ -50,62 +50,72 @@ def decide(policy: Policy, target: Target, observation: Observation, memory: Mem
         memory: what the last decision of this object left; `Memory()` for a new one.
         now: Unix seconds.
     """
-    s = look_around(heed_schedules(policy, target.replicas, now), target, observation, memory, now)
-    d = Draft(s.live)
-    if s.is_stopped:
-        return _concluded(
-            s, d.set("zero", Knob.REPLICAS, 0, Reason.SCALED_TO_ZERO, "the service is scaled to zero, so tuning stops")
+    ctx = build_context(apply_schedules(policy, target.replicas, now), target, observation, memory, now)
+    proposal = Proposal(ctx.live)
+    if ctx.is_stopped:
+        return _conclude(
+            ctx,
+            proposal.set(
+                "zero", Knob.REPLICAS, 0, Reason.SCALED_TO_ZERO, "the service is scaled to zero, so tuning stops"
+            ),
         )
-    found = limits(s)
-    d = within(size_pods(s, d), Knob.WORKERS, found)
-    d = within(tune_cache(s, d), Knob.CACHE, found)
-    d = within(size_fleet(s, d), Knob.REPLICAS, found)
-    return _concluded(s, tune_breaker(s, d))
+    found = limits(ctx)
+    proposal = apply_limits(compute_workers(ctx, proposal), Knob.WORKERS, found)
+    proposal = apply_limits(tune_cache(ctx, proposal), Knob.CACHE, found)
+    proposal = apply_limits(compute_replicas(ctx, proposal), Knob.REPLICAS, found)
+    return _conclude(ctx, tune_breaker(ctx, proposal))
 
 
-def _concluded(s: Scene, d: Draft) -> Decision:
-    cache, breaker = inside(d.settings.cache, s.policy.cache), inside(d.settings.breaker, s.policy.breaker)
-    advice, work = replace(d.settings, cache=cache, breaker=breaker), s.work
-    settings, diagnosis = applied(s, advice), diagnose(s)
-    memory = _remembered(s, settings)
-    kept = (*kept_by_hand(s, advice, settings, d.kept), *d.kept)
+def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
+    cache, breaker = (
+        clamp_to_ranges(proposal.settings.cache, ctx.policy.cache),
+        clamp_to_ranges(proposal.settings.breaker, ctx.policy.breaker),
+    )
+    recommended, work = replace(proposal.settings, cache=cache, breaker=breaker), ctx.work
+    settings, diagnosis = apply_modes(ctx, recommended), diagnose(ctx)
+    memory = _next_state(ctx, settings)
+    kept = (*manual_overrides(ctx, recommended, settings, proposal.kept), *proposal.kept)
     # Replicas first: they are what people ask about.
-    d = replace(d, kept=tuple(sorted(kept, key=lambda each: each.knob is not Knob.REPLICAS)))
-    reason, summary = reason_and_summary(s, d, settings, diagnosis)
-    named = s.current != s.live and not s.is_stopped
+    proposal = replace(proposal, kept=tuple(sorted(kept, key=lambda each: each.knob is not Knob.REPLICAS)))
+    reason, summary = reason_and_summary(ctx, proposal, settings, diagnosis)
+    requested = ctx.current != ctx.live and not ctx.is_stopped
     return Decision(
-        current=s.live,
+        current=ctx.live,
         settings=settings,
-        recommended=advice,
+        recommended=recommended,
         diagnosis=diagnosis,
-        steps=d.steps,
-        conditions=conditions(s, d, memory),
+        steps=proposal.steps,
+        conditions=conditions(ctx, proposal, memory),
         memory=memory,
         reason=reason,
         summary=summary,
-        needed=d.needed,
-        kept=d.kept,
-        ordered=named or any(each.cause is Cause.SCHEDULE and each.most is not None for each in d.limiting) or None,
+        needed=proposal.needed,
+        kept=proposal.kept,
+        ordered=requested
+        or any(each.cause is Cause.SCHEDULE and each.max is not None for each in proposal.limiting)
+        or None,
         work=work,
         demand_runs=work.ahead if work else None,
-        margin_runs=slots(s, work) - work.lasting if work else None,
-        hpa_replicas=hpa_replicas(s, sized_for(s, advice.workers)),
+        margin_runs=slots(ctx, work) - work.lasting if work else None,
+        hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
     )
 
 
-def _remembered(s: Scene, settings: Settings) -> Memory:
-    memory, more, order = s.memory, settings.replicas - s.target.replicas, s.memory.open_order
-    changes = tuple(change for change in memory.changes if s.now - change.at < LONGEST_PERIOD_SECONDS)
+def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
+    memory, added, requested = ctx.memory, settings.replicas - ctx.target.replicas, ctx.memory.open_order
+    changes = tuple(change for change in memory.changes if ctx.now - change.at < LONGEST_PERIOD_SECONDS)
     # An order is done where pods are down to it, or demand adds to them. Without state, demand takes them by itself.
-    is_open = order is not None and s.policy.state_in_memory and order < settings.replicas <= s.target.replicas
-    tuned = (settings.workers or 0) > (s.live.workers or 0) or settings.cache != s.live.cache
+    is_open = (
+        requested is not None and ctx.policy.state_in_memory and requested < settings.replicas <= ctx.target.replicas
+    )
+    tuned = (settings.workers or 0) > (ctx.live.workers or 0) or settings.cache != ctx.live.cache
     return replace(
         memory,
         settings=settings,
-        decided_at=s.now,
-        tuned_at=s.now if tuned else memory.tuned_at,
-        changes=(*changes, Change(s.now, more)) if more else changes,
-        starting_pods=tuple(pod.name for pod in starting_pods(s)),
-        cut_tokens=tokens_after(s, gone=-more),
-        open_order=order if is_open else None,
+        decided_at=ctx.now,
+        tuned_at=ctx.now if tuned else memory.tuned_at,
+        changes=(*changes, Change(ctx.now, added)) if added else changes,
+        starting_pods=tuple(pod.name for pod in starting_pods(ctx)),
+        cut_tokens=tokens_after(ctx, gone=-added),
+        open_order=requested if is_open else None,
     )

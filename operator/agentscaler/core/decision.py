@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agentscaler.api.conditions import Condition, Reason
-from agentscaler.core.memory import Memory, Work
+from agentscaler.core.memory import ControllerState, Work
 from agentscaler.core.settings import Knob, Settings
 
 
@@ -64,7 +64,7 @@ class Decision:
     steps: tuple[Step, ...]
     conditions: tuple[Condition, ...]
     """ScalingActive, ScalingLimited, MetricsAvailable, ObjectiveUnreachable and, when pods do not come, Stalled."""
-    memory: Memory
+    memory: ControllerState
     """To be given to the next `decide`."""
     reason: Reason
     """The reason that weighed most."""

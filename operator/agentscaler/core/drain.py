@@ -4,73 +4,73 @@ from __future__ import annotations
 
 from math import ceil, exp, sqrt
 
+from agentscaler.core.context import DecisionContext
 from agentscaler.core.memory import LASTING_SECONDS
 from agentscaler.core.observation import SignalName
-from agentscaler.core.scene import Scene
 
 CUT_SHARE = 0.0004
 """Share of runs that scale-in may interrupt: a 25th of the error budget of a 99 % SLO. It accrues for up to an hour."""
-LONGEST_DRAIN_SECONDS = 12 * 3600.0
+MAX_DRAIN_SECONDS = 12 * 3600.0
 """In this time the budget grows by at least one run, or by a whole pod's runs if no run ever ends."""
 
 
-def cut_runs(s: Scene) -> float:
+def cut_runs(ctx: DecisionContext) -> float:
     """Return the number of runs that removing the least loaded pod is expected to interrupt."""
-    if s.work is None or not s.work.running:
+    if ctx.work is None or not ctx.work.running:
         return 0.0
-    share = max(_share_by_duration(s), _share_by_throughput(s, s.work.running), 0.0)
-    mean = s.work.running / s.serving_pods
+    share = max(_share_by_duration(ctx), _share_by_throughput(ctx, ctx.work.running), 0.0)
+    mean = ctx.work.running / ctx.serving_pods
     return share * max(mean - sqrt(mean), mean / 2)
 
 
-def idle_pods(s: Scene) -> int:
+def idle_pods(ctx: DecisionContext) -> int:
     """Return the number of replicas that certainly have no runs. Scale-in removes them first."""
-    if s.work is None:
+    if ctx.work is None:
         return 0
-    return _unstarted_replicas(s) + max(s.serving_pods - ceil(s.work.running + s.work.queued), 0)
+    return _unstarted_replicas(ctx) + max(ctx.serving_pods - ceil(ctx.work.running + ctx.work.queued), 0)
 
 
-def tokens_after(s: Scene, gone: int) -> float:
+def tokens_after(ctx: DecisionContext, gone: int) -> float:
     """Return the budget after this decision: completed runs add to it, and the `gone` removed pods spend it."""
-    earned, each = CUT_SHARE * s.amount(SignalName.REQUEST_RATE_60), cut_runs(s)
+    earned, each = CUT_SHARE * ctx.amount(SignalName.REQUEST_RATE_60), cut_runs(ctx)
     # A small service earns too little ever to remove a pod. Runs that do end are healthy sessions, and are spared.
-    floor = (min(each, 1.0) if s.amount(SignalName.REQUEST_RATE_600) else each) / LONGEST_DRAIN_SECONDS
-    tokens = s.memory.cut_tokens + max(earned, floor) * s.elapsed
-    return max(min(tokens - each * max(gone - idle_pods(s), 0), max(1.5 * each, earned * LASTING_SECONDS)), 0.0)
+    floor = (min(each, 1.0) if ctx.amount(SignalName.REQUEST_RATE_600) else each) / MAX_DRAIN_SECONDS
+    tokens = ctx.memory.cut_tokens + max(earned, floor) * ctx.elapsed
+    return max(min(tokens - each * max(gone - idle_pods(ctx), 0), max(1.5 * each, earned * LASTING_SECONDS)), 0.0)
 
 
-def _unstarted_replicas(s: Scene) -> int:
+def _unstarted_replicas(ctx: DecisionContext) -> int:
     """Count the replicas that have never been ready: Pending, starting, or not even created.
 
     A pod that lost readiness may still have runs. Without the list of pods, the two cannot be told apart.
     """
-    if not s.target.pods:
+    if not ctx.target.pods:
         return 0
-    return max(s.target.replicas - s.serving_pods - sum(pod.was_ready for pod in s.target.pods), 0)
+    return max(ctx.target.replicas - ctx.serving_pods - sum(pod.was_ready for pod in ctx.target.pods), 0)
 
 
-def _share_by_duration(s: Scene) -> float:
+def _share_by_duration(ctx: DecisionContext) -> float:
     """Estimate the share of in-flight runs that outlast the grace period g, from the durations D of completed runs.
 
     By renewal theory (residual life) it is 1 - E[min(D, g)] / E[D].
     """
-    service = s.value(SignalName.SERVICE_TIME)
-    return 1.0 - _work_within_grace(s, service) / service if service else 0.0
+    service = ctx.value(SignalName.SERVICE_TIME)
+    return 1.0 - _work_within_grace(ctx, service) / service if service else 0.0
 
 
-def _share_by_throughput(s: Scene, running: float) -> float:
+def _share_by_throughput(ctx: DecisionContext, running: float) -> float:
     """Estimate the same share from how many runs complete within one grace period. It is negative for short runs.
 
     Few long sessions end in ten minutes, and those may all be short ones. Their durations then say nothing about the
     sessions that are still open, but their number does.
     """
-    rate = s.value(SignalName.REQUEST_RATE_600)
-    return 0.0 if rate is None else 1.0 - rate * s.target.grace_seconds / running
+    rate = ctx.value(SignalName.REQUEST_RATE_600)
+    return 0.0 if rate is None else 1.0 - rate * ctx.target.grace_seconds / running
 
 
-def _work_within_grace(s: Scene, service_seconds: float) -> float:
+def _work_within_grace(ctx: DecisionContext, service_seconds: float) -> float:
     """Return E[min(D, g)]: the area under the durations' survival curve, which is exponential without a histogram."""
-    buckets, grace = s.observation.service_buckets, s.target.grace_seconds
+    buckets, grace = ctx.observation.service_buckets, ctx.target.grace_seconds
     if len(buckets) < 2 or buckets[-1][1] <= 0:
         return service_seconds * (1.0 - exp(-grace / service_seconds))
     area, bound, below = 0.0, 0.0, 0.0

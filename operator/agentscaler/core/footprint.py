@@ -8,20 +8,20 @@ from __future__ import annotations
 from math import sqrt
 from typing import NamedTuple
 
-from agentscaler.core.memory import LASTING_SECONDS, Learned, Memory, MemoryResponse, Moments, Sample
-from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS, SignalName
-from agentscaler.core.scene import Scene
+from agentscaler.core.context import DecisionContext
+from agentscaler.core.memory import LASTING_SECONDS, ControllerState, Learned, MemoryResponse, Moments, Sample
+from agentscaler.core.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.values import replace
 
-LEAST_SAMPLES, LEAST_SPREAD_RUNS, LEAST_RUN_BYTES = 8.0, 0.4, 1024.0
+MIN_SAMPLES, MIN_SPREAD_RUNS, MIN_RUN_BYTES = 8.0, 0.4, 1024.0
 """Samples, and deviation of the runs of a pod, below which a line says nothing; a slope below the third is noise."""
 TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
 """A rare run is remembered for about so long; after so long without another one, kills take no workers, either."""
-GROWN, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
+GROWN_FACTOR, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
 """Where pods hold so many times what the line says, runs have grown: fewer fit. After them that fades."""
 DRIFT_SAMPLES = 16.0
 """For the size of runs a scrape weighs as much as so many samples: runs change sooner than what a pod holds idle."""
-LEAST_RESPONSES, UNRESPONSIVE = 3.0, 0.5
+MIN_RESPONSES, UNRESPONSIVE = 3.0, 0.5
 """Memory does not follow runs if, over this many samples, it moved by less than this share of what was expected."""
 RESPONSE_HALF_LIFE_SECONDS, RESPONSE_HALF_LIFE_RISE = 180.0, 0.1
 """Those samples lose half of their weight in this time, and whenever memory rises by this share."""
@@ -36,59 +36,73 @@ class Line(NamedTuple):
     run: float
 
 
-def load_moves(m: Moments) -> bool:
+def load_varies(moments: Moments) -> bool:
     """Whether the runs of a pod have varied enough to tell what one of them holds."""
-    return m.n > 0 and (m.xx - m.x * m.x / m.n) / m.n >= LEAST_SPREAD_RUNS**2
+    return moments.n > 0 and (moments.xx - moments.x * moments.x / moments.n) / moments.n >= MIN_SPREAD_RUNS**2
 
 
 def fitted_line(learned: Learned) -> Line | None:
     """Least squares; None while the samples say too little. Under a steady load only the base is learned anew."""
-    m, slope = learned.memory, learned.run_bytes
-    if load_moves(m):
-        slope = max((m.xy - m.x * m.y / m.n) / (m.xx - m.x * m.x / m.n), LEAST_RUN_BYTES)
-    known = m.n >= LEAST_SAMPLES and slope >= LEAST_RUN_BYTES
-    return Line(max((m.y - slope * m.x) / m.n, 0.0), slope) if known else None
+    moments, slope = learned.memory, learned.run_bytes
+    if load_varies(moments):
+        slope = max(
+            (moments.xy - moments.x * moments.y / moments.n) / (moments.xx - moments.x * moments.x / moments.n),
+            MIN_RUN_BYTES,
+        )
+    known = moments.n >= MIN_SAMPLES and slope >= MIN_RUN_BYTES
+    return Line(max((moments.y - slope * moments.x) / moments.n, 0.0), slope) if known else None
 
 
-def steepest(s: Scene, line: Line) -> Line:
+def steepest_line(ctx: DecisionContext, line: Line) -> Line:
     """Return the steepest line that noise or late memory samples may hide. Both lines meet at the usual concurrency.
 
     A late sample belongs to other runs than those counted, which flattens the line the more the shorter runs are. It
     leaves the spread of memory intact, so the ratio of the two spreads bounds the true slope.
     """
-    m, slope = s.memory.learned.memory, s.memory.learned.run_bytes or line.run
-    xx, xy, yy = m.xx - m.x * m.x / m.n, m.xy - m.x * m.y / m.n, m.yy - m.y * m.y / m.n
-    unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (m.n - 2.0)
-    more = BY_CHANCE * sqrt(unexplained / max(m.n * LEAST_SPREAD_RUNS**2, xx))
-    if load_moves(m) and (run_seconds := s.value(SignalName.SERVICE_TIME)):
+    moments, slope = ctx.memory.learned.memory, ctx.memory.learned.run_bytes or line.run
+    xx, xy, yy = (
+        moments.xx - moments.x * moments.x / moments.n,
+        moments.xy - moments.x * moments.y / moments.n,
+        moments.yy - moments.y * moments.y / moments.n,
+    )
+    unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (moments.n - 2.0)
+    more = NOISE_SIGMAS * sqrt(unexplained / max(moments.n * MIN_SPREAD_RUNS**2, xx))
+    if load_varies(moments) and (run_seconds := ctx.value(SignalName.SERVICE_TIME)):
         late = (slope + more) * (1.0 + MEMORY_LAG_SECONDS / run_seconds)
         more += max(min(late, sqrt(max(yy, 0.0) / xx)) - slope, 0.0)
-    return Line(line.base - more * m.x / m.n, line.run + more)
+    return Line(line.base - more * moments.x / moments.n, line.run + more)
 
 
-def learn_footprint(s: Scene) -> Learned:
+def learn_footprint(ctx: DecisionContext) -> Learned:
     """Take in what pods hold."""
-    mean, worst = s.value(SignalName.MEMORY_MEAN_BYTES), s.value(SignalName.MEMORY_MAX_BYTES)
-    running, fullest = s.value(SignalName.IN_FLIGHT), s.value(SignalName.IN_FLIGHT_MAX)
-    learned, pods, cache = s.memory.learned, s.amount(SignalName.PODS_REPORTING), _cache_bytes(s)
-    if mean is None or worst is None or running is None or fullest is None or cache is None or pods < 1:
+    mean, worst = ctx.value(SignalName.MEMORY_MEAN_BYTES), ctx.value(SignalName.MEMORY_MAX_BYTES)
+    running, busiest = ctx.value(SignalName.IN_FLIGHT), ctx.value(SignalName.IN_FLIGHT_MAX)
+    learned, pods, cache = ctx.memory.learned, ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
+    if mean is None or worst is None or running is None or busiest is None or cache is None or pods < 1:
         return learned
     x, y = running / pods, max(mean - cache, 0.0)
-    learned = _turned(learned, x, y)
-    m, k = learned.memory, 0.5 ** (s.elapsed / LASTING_SECONDS)
-    sums = Moments(m.n * k + 1, m.x * k + x, m.y * k + y, m.xx * k + x * x, m.xy * k + x * y, m.yy * k + y * y)
+    learned = _rotate_line(learned, x, y)
+    moments, decay = learned.memory, 0.5 ** (ctx.elapsed / LASTING_SECONDS)
+    sums = Moments(
+        moments.n * decay + 1,
+        moments.x * decay + x,
+        moments.y * decay + y,
+        moments.xx * decay + x * x,
+        moments.xy * decay + x * y,
+        moments.yy * decay + y * y,
+    )
     line = fitted_line(replace(learned, memory=sums))
-    above = worst - cache - line.base - _run_of_now(s, line) * fullest if line else 0.0
-    tail = max(learned.memory_excess_bytes * 0.5 ** (s.elapsed / TAIL_HALF_LIFE_SECONDS), above)
+    above = worst - cache - line.base - _current_run_bytes(ctx, line) * busiest if line else 0.0
+    tail = max(learned.memory_excess_bytes * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), above)
     learned = replace(learned, memory=sums, run_bytes=line.run if line else 0.0, memory_excess_bytes=tail)
-    return replace(learned, memory_response=_responded(s, fullest, worst - cache))
+    return replace(learned, memory_response=_update_response(ctx, busiest, worst - cache))
 
 
-def _responded(s: Scene, runs: float, held: float) -> MemoryResponse:
+def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryResponse:
     """Take in how memory and concurrency have changed since the previous sample."""
-    old = s.memory.learned.memory_response
-    at = s.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or s.scraped_at
-    peak = max(old.peak_runs * 0.5 ** (s.elapsed / TAIL_HALF_LIFE_SECONDS), runs)
+    old = ctx.memory.learned.memory_response
+    at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
+    peak = max(old.peak_runs * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), runs)
     then, runs_then, held_then = old.last or (at, runs, held)
     count, run_squares, byte_squares = old.samples, old.run_squares, old.byte_squares
     runs_moved, bytes_moved = runs - runs_then, held - held_then
@@ -103,77 +117,91 @@ def _responded(s: Scene, runs: float, held: float) -> MemoryResponse:
     )
 
 
-def unresponsive_run(s: Scene, expected_bytes: float) -> float | None:
+def unresponsive_run(ctx: DecisionContext, expected_bytes: float) -> float | None:
     """Return the most bytes that the end of a run has been seen to free, if that is far less than expected.
 
     Changes between scrapes are immune to what misleads the line: a heap or page cache that grows slowly, memory that
     is never returned, and new pods that hold less than old ones.
     """
-    response = s.memory.learned.memory_response
-    if response.samples < LEAST_RESPONSES or response.run_squares < 1.0:
+    response = ctx.memory.learned.memory_response
+    if response.samples < MIN_RESPONSES or response.run_squares < 1.0:
         return None
     seen = sqrt(response.byte_squares / response.run_squares)
-    return max(seen, LEAST_RUN_BYTES) if seen < UNRESPONSIVE * expected_bytes else None
+    return max(seen, MIN_RUN_BYTES) if seen < UNRESPONSIVE * expected_bytes else None
 
 
-def _turned(learned: Learned, runs: float, held: float) -> Learned:
+def _rotate_line(learned: Learned, runs: float, held: float) -> Learned:
     """The line turned about its base towards what pods hold now, as if all runs so far had been larger, or smaller.
 
     Runs that grow slowly get fewer workers and more pods, so that a pod holds as much with three as it did with eight.
     Samples alone would then teach that runs hold nothing, and so that any number of them fits.
     """
-    m, line = learned.memory, fitted_line(learned)
+    moments, line = learned.memory, fitted_line(learned)
     if line is None or runs < 1:
         return learned
-    times = min(max(held / (line.base + line.run * runs), 1.0 / GROWN), GROWN)
-    more = line.run * (times - 1.0) * DRIFT_SAMPLES / (m.n + DRIFT_SAMPLES)
-    sums = Moments(m.n, m.x, m.y + more * m.x, m.xx, m.xy + more * m.xx, m.yy + more * (2.0 * m.xy + more * m.xx))
+    times = min(max(held / (line.base + line.run * runs), 1.0 / GROWN_FACTOR), GROWN_FACTOR)
+    more = line.run * (times - 1.0) * DRIFT_SAMPLES / (moments.n + DRIFT_SAMPLES)
+    sums = Moments(
+        moments.n,
+        moments.x,
+        moments.y + more * moments.x,
+        moments.xx,
+        moments.xy + more * moments.xx,
+        moments.yy + more * (2.0 * moments.xy + more * moments.xx),
+    )
     return replace(learned, memory=sums, run_bytes=line.run + more)
 
 
-def _cache_bytes(s: Scene) -> float | None:
+def _cache_bytes(ctx: DecisionContext) -> float | None:
     """0 where there is no cache; None where its size is not told: it would be taken for runs."""
-    return s.value(SignalName.CACHE_BYTES) if SignalName.CACHE_BYTES in s.observation.signals else 0.0
+    return ctx.value(SignalName.CACHE_BYTES) if SignalName.CACHE_BYTES in ctx.observation.signals else 0.0
 
 
-def _run_of_now(s: Scene, line: Line) -> float:
+def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
     """Bytes of a run: what runs hold now where they have grown, which the line of the last hour learns slowly.
 
     A rare run fills one pod only, and lifts the mean of few: the other pods have to show it, too.
     """
-    mean, running = s.amount(SignalName.MEMORY_MEAN_BYTES), s.amount(SignalName.IN_FLIGHT)
-    pods, cache = s.amount(SignalName.PODS_REPORTING), _cache_bytes(s)
+    mean, running = ctx.amount(SignalName.MEMORY_MEAN_BYTES), ctx.amount(SignalName.IN_FLIGHT)
+    pods, cache = ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
     if cache is None or not 1 <= pods <= running:
         return line.run
-    worst, fullest = s.value(SignalName.MEMORY_MAX_BYTES) or mean, s.value(SignalName.IN_FLIGHT_MAX) or running / pods
+    worst, busiest = (
+        ctx.value(SignalName.MEMORY_MAX_BYTES) or mean,
+        ctx.value(SignalName.IN_FLIGHT_MAX) or running / pods,
+    )
     groups = [(pods, running, mean * pods)]
-    if running - fullest >= pods - 1 > 0:
-        groups.append((pods - 1, running - fullest, mean * pods - worst))
-    grown = all(held > GROWN * ((line.base + cache) * count + line.run * runs) for count, runs, held in groups)
+    if running - busiest >= pods - 1 > 0:
+        groups.append((pods - 1, running - busiest, mean * pods - worst))
+    grown = all(held > GROWN_FACTOR * ((line.base + cache) * count + line.run * runs) for count, runs, held in groups)
     run = (mean - line.base - cache) / (running / pods)
-    return run if grown and unresponsive_run(s, run - line.run) is None else line.run
+    return run if grown and unresponsive_run(ctx, run - line.run) is None else line.run
 
 
-def watch_growth(s: Scene) -> Memory:
+def watch_growth(ctx: DecisionContext) -> ControllerState:
     """Take in whether runs have grown. That fades: a scrape with few runs does not tell that they shrank.
 
     Memory and runs may come from different scrapes, and then a spike or a lull looks like larger runs. So unless a pod
     is above its objective, memory is shared among the usual runs at least, and has to be so an interval later, too.
     """
-    line, last = fitted_line(s.memory.learned), s.memory.grown
+    line, last = fitted_line(ctx.memory.learned), ctx.memory.grown
     if line is None:
-        return replace(s.memory, grown=None)
-    run, running, urgent = _run_of_now(s, line), s.amount(SignalName.IN_FLIGHT), s.bytes_above_objective > 0
-    if running and s.work is not None and not (urgent or s.work.queued):
-        run *= running / max(running, min(s.work.lasting, s.serving_pods * s.workers_in_force))
-    since, fading = last.at if last else s.now, grown_run(s) * 0.5 ** (s.elapsed / GROWN_HALF_LIFE_SECONDS)
+        return replace(ctx.memory, grown=None)
+    run, running, urgent = (
+        _current_run_bytes(ctx, line),
+        ctx.amount(SignalName.IN_FLIGHT),
+        ctx.bytes_above_objective > 0,
+    )
+    if running and ctx.work is not None and not (urgent or ctx.work.queued):
+        run *= running / max(running, min(ctx.work.lasting, ctx.serving_pods * ctx.applied_workers))
+    since, fading = last.at if last else ctx.now, grown_run_bytes(ctx) * 0.5 ** (ctx.elapsed / GROWN_HALF_LIFE_SECONDS)
     if max(run, fading) <= line.run:
-        undecided = last is not None and running < s.serving_pods and s.now - since < RATE_SECONDS
-        return replace(s.memory, grown=Sample(since, 0.0) if undecided else None)
-    lasts = s.scraped_at > since and round(s.now - since) >= s.policy.interval_seconds
-    return replace(s.memory, grown=Sample(since, max(run, fading) if urgent or lasts or fading else 0.0))
+        undecided = last is not None and running < ctx.serving_pods and ctx.now - since < RATE_SECONDS
+        return replace(ctx.memory, grown=Sample(since, 0.0) if undecided else None)
+    lasts = ctx.scraped_at > since and round(ctx.now - since) >= ctx.policy.interval_seconds
+    return replace(ctx.memory, grown=Sample(since, max(run, fading) if urgent or lasts or fading else 0.0))
 
 
-def grown_run(s: Scene) -> float:
+def grown_run_bytes(ctx: DecisionContext) -> float:
     """Bytes of a run while runs surely are larger than the line says; else 0."""
-    return s.memory.grown.value if s.memory.grown else 0.0
+    return ctx.memory.grown.value if ctx.memory.grown else 0.0

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from agentscaler.core.capacity import after_clock_jump, learn_capacity
+from agentscaler.core.context import DecisionContext, Knowledge
 from agentscaler.core.fit import learn_kills
 from agentscaler.core.footprint import learn_footprint, watch_growth
-from agentscaler.core.memory import Memory, Sample, with_last_minutes
-from agentscaler.core.modes import heed_orders, named_size
+from agentscaler.core.memory import ControllerState, Sample, with_transient_fields
+from agentscaler.core.modes import requested_replicas, track_replica_requests
 from agentscaler.core.objectives import count_ended, count_late
 from agentscaler.core.observation import RATE_SECONDS, Observation, SignalName
 from agentscaler.core.pods import learn_start_up
@@ -14,94 +15,117 @@ from agentscaler.core.policy import Policy
 from agentscaler.core.provider import watch_provider
 from agentscaler.core.replicas import note_needs, note_outage
 from agentscaler.core.routing import learn_routing
-from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
 from agentscaler.core.work import measure_work
 
 
-def look_around(policy: Policy, target: Target, seen: Observation, memory: Memory, now: float) -> Scene:
+def build_context(
+    policy: Policy, target: Target, observation: Observation, memory: ControllerState, now: float
+) -> DecisionContext:
     """Work out once what everybody looks at, and take this tick into memory."""
-    seen = seen.plausible()
+    observation = observation.plausible()
     gap = now - memory.decided_at if memory.decided_at else policy.interval_seconds
     live = replace(memory.settings or Settings(0), replicas=target.replicas)
-    named = named_size(policy, memory)
-    current = live if named is None else replace(live, replicas=named)
-    value, known = {name: seen.value(name) for name in seen.signals}.get, _knowledge(target, seen)
-    s = Scene(policy, target, seen, memory, now, min(max(gap, 0.0), RATE_SECONDS), value, known, live, current)
-    s = replace(s, memory=_after(gap, s))
+    requested = requested_replicas(policy, memory)
+    current = live if requested is None else replace(live, replicas=requested)
+    value, known = {name: observation.value(name) for name in observation.signals}.get, _knowledge(target, observation)
+    ctx = DecisionContext(
+        policy, target, observation, memory, now, min(max(gap, 0.0), RATE_SECONDS), value, known, live, current
+    )
+    ctx = replace(ctx, memory=_after_gap(gap, ctx))
     for learn in (learn_start_up, learn_footprint, count_late):
-        s = replace(s, memory=replace(s.memory, learned=learn(s)))
+        ctx = replace(ctx, memory=replace(ctx.memory, learned=learn(ctx)))
     # In this order: an order or the end of an outage makes past work void, and what follows `measure_work` reads it.
-    notes = (_note_knowledge, learn_kills, count_ended, heed_orders, watch_provider, note_outage, measure_work)
+    notes = (
+        _note_knowledge,
+        learn_kills,
+        count_ended,
+        track_replica_requests,
+        watch_provider,
+        note_outage,
+        measure_work,
+    )
     for note in (*notes, watch_growth, learn_routing, learn_capacity, note_needs):
-        s = replace(s, memory=note(s))
-    return s
+        ctx = replace(ctx, memory=note(ctx))
+    return ctx
 
 
-def _knowledge(target: Target, seen: Observation) -> Knowledge:
-    if seen.value(SignalName.TARGETS) and seen.value(SignalName.TARGETS_UP) == 0:
+def _knowledge(target: Target, observation: Observation) -> Knowledge:
+    if observation.value(SignalName.TARGETS) and observation.value(SignalName.TARGETS_UP) == 0:
         return Knowledge.DEAD
-    if seen.at_least(SignalName.IN_FLIGHT) is None:
+    if observation.at_least(SignalName.IN_FLIGHT) is None:
         return Knowledge.UNKNOWN
     if 2 * sum(pod.was_ready for pod in target.pods) >= max(target.replicas, 2):
         return Knowledge.PARTIAL  # most pods have lost readiness: nobody sends them the work that there is
-    reporting = seen.value(SignalName.PODS_REPORTING)
+    reporting = observation.value(SignalName.PODS_REPORTING)
     if reporting is not None and reporting < min(target.ready_replicas, target.replicas):
         return Knowledge.PARTIAL  # a pod that nobody scrapes is not an idle one
     # A queue that the framework does not export is not one that is missing.
-    told = (SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_60, *({SignalName.QUEUE_DEPTH} & seen.signals.keys()))
-    return Knowledge.PARTIAL if None in map(seen.value, told) else Knowledge.KNOWN
+    required = (
+        SignalName.IN_FLIGHT,
+        SignalName.REQUEST_RATE_60,
+        *({SignalName.QUEUE_DEPTH} & observation.signals.keys()),
+    )
+    return Knowledge.PARTIAL if None in map(observation.value, required) else Knowledge.KNOWN
 
 
-def _after(gap: float, s: Scene) -> Memory:
+def _after_gap(gap: float, ctx: DecisionContext) -> ControllerState:
     """Of a time in which nothing was decided nothing is known: a full window passes before any saving.
 
     The size of now counts as needed then, as it does for the HPA where there is no history. Where the clock went back,
     nothing that was noted in its future may hold or free anything.
     """
-    memory = s.memory
+    memory = ctx.memory
     if gap < 0:
-        kills = replace(memory.pod_limit, killed_at=min(memory.pod_limit.killed_at, s.now), cut_at=s.now)
-        memory = replace(with_last_minutes(memory, Memory()), pod_limit=kills, changes=(), tuned_at=s.now)
+        kills = replace(memory.pod_limit, killed_at=min(memory.pod_limit.killed_at, ctx.now), cut_at=ctx.now)
         memory = replace(
-            memory, capacity=after_clock_jump(memory.capacity, s.now), routing=replace(memory.routing, stuck=None)
+            with_transient_fields(memory, ControllerState()), pod_limit=kills, changes=(), tuned_at=ctx.now
+        )
+        memory = replace(
+            memory, capacity=after_clock_jump(memory.capacity, ctx.now), routing=replace(memory.routing, stuck=None)
         )
         memory = replace(memory, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
-    away = gap > max(2 * s.policy.interval_seconds, s.policy.window_seconds)
-    if away or not memory.needs:
-        memory = replace(memory, needs=(*memory.needs, Sample(s.now, float(s.target.replicas))))
-    return replace(memory, known_since=None, partial_since=None) if away else memory
+    interrupted = gap > max(2 * ctx.policy.interval_seconds, ctx.policy.window_seconds)
+    if interrupted or not memory.needs:
+        memory = replace(memory, needs=(*memory.needs, Sample(ctx.now, float(ctx.target.replicas))))
+    return replace(memory, known_since=None, partial_since=None) if interrupted else memory
 
 
-def _note_knowledge(s: Scene) -> Memory:
+def _note_knowledge(ctx: DecisionContext) -> ControllerState:
     """A pod that comes or leaves is not scraped for a while. A part that stays away is a gap like any other."""
-    memory = s.memory
-    partial = (memory.partial_since or s.now) if s.knowledge is Knowledge.PARTIAL else None
-    passing = partial is not None and s.now - partial <= memory.learned.start_up_seconds + RATE_SECONDS
-    known = (memory.known_since or s.now) if s.knowledge is Knowledge.KNOWN or passing else None
-    blind = memory.blind_observations + 1 if s.is_blind and s.target.replicas else 0
+    memory = ctx.memory
+    partial = (memory.partial_since or ctx.now) if ctx.knowledge is Knowledge.PARTIAL else None
+    passing = partial is not None and ctx.now - partial <= memory.learned.start_up_seconds + RATE_SECONDS
+    known = (memory.known_since or ctx.now) if ctx.knowledge is Knowledge.KNOWN or passing else None
+    blind = memory.blind_observations + 1 if ctx.is_load_unknown and ctx.target.replicas else 0
     recalled = None if known is None else memory.recalled_since
     return replace(memory, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
 
 
 def restore(
-    policy: Policy, target: Target, history: tuple[Observation, ...], stored: Memory, in_force: Settings | None = None
-) -> Memory:
+    policy: Policy,
+    target: Target,
+    history: tuple[Observation, ...],
+    stored: ControllerState,
+    applied: Settings | None = None,
+) -> ControllerState:
     """After a restart: the memory under which no pod goes earlier than it would have, and none comes later.
 
     `history` is what Prometheus still knows, oldest first: only its work is news to what status has `stored`. The
     settings `in_force` in the pods weigh more than status, which may be a decision older.
     """
-    memory = stored = replace(stored, settings=in_force or stored.settings)
+    memory = stored = replace(stored, settings=applied or stored.settings)
     for past in history:
         ready = min(target.ready_replicas, int(past.value(SignalName.PODS_REPORTING) or 0))  # later ones did not lack
-        s = look_around(policy, replace(target, ready_replicas=ready, pods=()), past, memory, past.evaluated_at)
-        memory = replace(with_last_minutes(stored, s.memory), decided_at=s.now, partial_since=s.memory.partial_since)
+        ctx = build_context(policy, replace(target, ready_replicas=ready, pods=()), past, memory, past.evaluated_at)
+        memory = replace(
+            with_transient_fields(stored, ctx.memory), decided_at=ctx.now, partial_since=ctx.memory.partial_since
+        )
     needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
     return replace(
-        with_last_minutes(stored, memory),
+        with_transient_fields(stored, memory),
         needs=needs,
         measurement=None,
         known_since=None,

@@ -15,6 +15,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core import provider, trials
 from agentscaler.core.behavior import allowed
 from agentscaler.core.capacity import consolidation_floor, worker_cap
+from agentscaler.core.context import DecisionContext, Knowledge
 from agentscaler.core.drain import cut_runs, idle_pods
 from agentscaler.core.fit import fit, is_memory_fixed
 from agentscaler.core.objectives import budget_burns
@@ -22,11 +23,10 @@ from agentscaler.core.observation import SignalName
 from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
 from agentscaler.core.routing import reached_replicas
-from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import window
 from agentscaler.core.settings import Knob, in_mebibytes, size_of
 
-ILL_GROWTH = 4
+DEGRADED_GROWTH = 4
 """Factor by which replicas may grow during a partial provider outage, in which hanging calls occupy workers."""
 
 
@@ -44,10 +44,10 @@ class Cause(Enum):
     )
     RECENT_WORK = (
         Reason.STABILIZED,
-        "stabilization keeps the count at {least}, which was needed or already running in the last {seconds:.0f} s",
+        "stabilization keeps the count at {min}, which was needed or already running in the last {seconds:.0f} s",
     )
     WAITING_RUNS = Reason.STABILIZED, "runs are still queued, so the replicas requested for them are kept"
-    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {least} replicas would leave no headroom for recent peak load"
+    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {min} replicas would leave no headroom for recent peak load"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "the change is within the scaling tolerance"
     STILL_FITS = Reason.WITHIN_TOLERANCE, "the load still fits, and scale-out starts when almost all workers are busy"
     CONSOLIDATION = (
@@ -80,7 +80,7 @@ class Cause(Enum):
     )
     TRIAL = Reason.CAPACITY_TRIAL, "runs are slow, so the operator is testing whether more pods make them faster"
     CEILING = Reason.CONCURRENCY_CEILING, "a pod only gets slower above {ceiling} concurrent runs"
-    RETEST = Reason.CAPACITY_TRIAL, "the operator is retesting the concurrency ceiling of {ceiling} with {most} workers"
+    RETEST = Reason.CAPACITY_TRIAL, "the operator is retesting the concurrency ceiling of {ceiling} with {max} workers"
     RUNNING_RUNS = (
         Reason.DRAINING,
         "removing a busy pod would interrupt about {runs:.3g} runs (terminationGracePeriodSeconds is {grace:.0f})",
@@ -95,7 +95,7 @@ class Cause(Enum):
     ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout is in progress, so capacity is not reduced"
     FALLBACK = (
         Reason.FALLBACK,
-        "load metrics were missing in {times} consecutive observations, so the fallback of {least} replicas applies",
+        "load metrics were missing in {times} consecutive observations, so the fallback of {min} replicas applies",
     )
     MISSING_PODS = (
         Reason.PODS_NOT_COMING,
@@ -151,19 +151,19 @@ class Cause(Enum):
         "schedule {names} allows {low} to {high} replicas",
         "The load needs more than the {high} replicas that schedule {names} allows.",
     )
-    MINIMUM = Reason.BOUNDED_MIN, "the minimum is {least}"
+    MINIMUM = Reason.BOUNDED_MIN, "the minimum is {min}"
     MAXIMUM = (
         Reason.BOUNDED_MAX,
-        "the maximum is {most}",
-        "The load needs more than the maximum of {most} replicas. Raise spec.tuning.replicas.max to allow more.",
+        "the maximum is {max}",
+        "The load needs more than the maximum of {max} replicas. Raise spec.tuning.replicas.max to allow more.",
     )
     OTHER_WRITER = Reason.HOLDING_CONFLICT, "another controller or user is setting the replica count"
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"
 
-    def __init__(self, reason: Reason, words: str, steady_words: str = "") -> None:
+    def __init__(self, reason: Reason, clause: str, message: str = "") -> None:
         self.reason = reason
-        self.words = words
-        self.steady_words = steady_words or words
+        self.clause = clause
+        self.message = message or clause
         self.label = self.name.lower().replace("_", "-")
 
 
@@ -171,183 +171,189 @@ class Limit(NamedTuple):
     """A bound on replicas, workers or cache size. The circuit breaker is bounded only by the user's ranges."""
 
     cause: Cause
-    least: int | None = None
-    most: int | None = None
+    min: int | None = None
+    max: int | None = None
     knob: Knob = Knob.REPLICAS
     numbers: Mapping[str, object] = {}
-    """Values for the message placeholders, in addition to `least` and `most`."""
-    tells: bool = False
+    """Values for the message placeholders, in addition to `min` and `max`."""
+    reported: bool = False
     """Whether the ScalingLimited condition reports this limit when it changes a value."""
 
     @property
     def why(self) -> str:
         """The clause for summaries and `explain`, with current numbers."""
-        return self._filled(self.cause.words)
+        return self._format(self.cause.clause)
 
     @property
     def condition(self) -> str:
         """The condition message. It is stable across passes, because every change causes a status write."""
-        return self._filled(self.cause.steady_words)
+        return self._format(self.cause.message)
 
-    def _filled(self, words: str) -> str:
+    def _format(self, template: str) -> str:
         shown = in_mebibytes if self.knob is Knob.CACHE else str
-        return words.format(least=shown(self.least), most=shown(self.most), **self.numbers)
+        return template.format(min=shown(self.min), max=shown(self.max), **self.numbers)
 
 
-def limits(s: Scene) -> tuple[Limit, ...]:
+def limits(ctx: DecisionContext) -> tuple[Limit, ...]:
     """Return all current limits, lowest priority first. If two conflict, the later one wins."""
-    return tuple(limit for guard in GUARDS for limit in guard(s))
+    return tuple(limit for guard in GUARDS for limit in guard(ctx))
 
 
-def _nothing_less(s: Scene, cause: Cause, **numbers: object) -> Iterator[Limit]:
+def _no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iterator[Limit]:
     """Forbid reducing replicas and workers. The cache may still shrink, because that interrupts no run."""
-    yield Limit(cause, least=s.current.replicas, numbers=numbers)
-    yield Limit(cause, least=s.current.workers, knob=Knob.WORKERS, numbers=numbers)
+    yield Limit(cause, min=ctx.current.replicas, numbers=numbers)
+    yield Limit(cause, min=ctx.current.workers, knob=Knob.WORKERS, numbers=numbers)
 
 
-def consolidation(s: Scene) -> Iterator[Limit]:
+def consolidation(ctx: DecisionContext) -> Iterator[Limit]:
     """Remove pods in steps, because a pod may saturate at a concurrency that it has not had yet."""
-    yield Limit(Cause.CONSOLIDATION, least=consolidation_floor(s))
+    yield Limit(Cause.CONSOLIDATION, min=consolidation_floor(ctx))
 
 
-def useless_pods(s: Scene) -> Iterator[Limit]:
+def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Do not keep pods that get no traffic or add no throughput, even while runs fail."""
-    if (reached := reached_replicas(s)) is not None:
-        yield Limit(Cause.UNEVEN_LOAD, most=reached, tells=True)
-    if (replicas := s.memory.capacity.bottleneck) is not None:
-        yield Limit(Cause.SHARED_BOTTLENECK, most=replicas, tells=True)
-        yield Limit(Cause.SHARED_BOTTLENECK, most=s.current.workers, knob=Knob.WORKERS)
+    if (reached := reached_replicas(ctx)) is not None:
+        yield Limit(Cause.UNEVEN_LOAD, max=reached, reported=True)
+    if (replicas := ctx.memory.capacity.bottleneck) is not None:
+        yield Limit(Cause.SHARED_BOTTLENECK, max=replicas, reported=True)
+        yield Limit(Cause.SHARED_BOTTLENECK, max=ctx.current.workers, knob=Knob.WORKERS)
 
 
-def running_runs(s: Scene) -> Iterator[Limit]:
+def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
     """Limit scale-in to the budget of interrupted runs. Removing a pod without runs costs nothing."""
-    if each := cut_runs(s):
-        least = s.current.replicas - idle_pods(s) - int(min(s.memory.cut_tokens / each, s.current.replicas))
-        yield Limit(Cause.RUNNING_RUNS, least=least, numbers={"runs": each, "grace": s.target.grace_seconds})
+    if each := cut_runs(ctx):
+        minimum = ctx.current.replicas - idle_pods(ctx) - int(min(ctx.memory.cut_tokens / each, ctx.current.replicas))
+        yield Limit(Cause.RUNNING_RUNS, min=minimum, numbers={"runs": each, "grace": ctx.target.grace_seconds})
 
 
-def failures(s: Scene) -> Iterator[Limit]:
+def failures(ctx: DecisionContext) -> Iterator[Limit]:
     """Hold capacity while provider failures distort the load, or while the error budget is being exceeded."""
-    before, now = s.memory.replicas_before_outage, s.current.replicas
-    if before and provider.hides_demand(s):
-        cause = Cause.THROTTLED if provider.is_throttled(s) else Cause.FAILING_PROVIDER
+    before, current = ctx.memory.replicas_before_outage, ctx.current.replicas
+    if before and provider.hides_demand(ctx):
+        cause = Cause.THROTTLED if provider.is_throttled(ctx) else Cause.FAILING_PROVIDER
         # 429s arrive in waves as breakers open and close, so removed pods would be needed again between waves.
-        yield Limit(cause, least=now if cause is Cause.THROTTLED else min(before, now))
-        yield Limit(cause, most=max(before * (ILL_GROWTH if provider.most_calls_succeed(s) else 1), now), tells=True)
-        yield Limit(cause, most=s.current.workers, knob=Knob.WORKERS)
+        yield Limit(cause, min=current if cause is Cause.THROTTLED else min(before, current))
+        yield Limit(
+            cause,
+            max=max(before * (DEGRADED_GROWTH if provider.most_calls_succeed(ctx) else 1), current),
+            reported=True,
+        )
+        yield Limit(cause, max=ctx.current.workers, knob=Knob.WORKERS)
     elif before:  # it is unknown whether the outage has ended, which does not block scale-out
-        yield Limit(Cause.UNKNOWN_DEMAND, least=min(before, now))
-    elif budget_burns(s):
-        released = s.memory.capacity.released  # the pods of a trial were seen not to help
-        yield Limit(Cause.FAILING_RUNS, least=min(now, int(released.value)) if released else now)
-        yield Limit(Cause.FAILING_RUNS, least=s.current.workers, knob=Knob.WORKERS)
+        yield Limit(Cause.UNKNOWN_DEMAND, min=min(before, current))
+    elif budget_burns(ctx):
+        released = ctx.memory.capacity.released  # the pods of a trial were seen not to help
+        yield Limit(Cause.FAILING_RUNS, min=min(current, int(released.value)) if released else current)
+        yield Limit(Cause.FAILING_RUNS, min=ctx.current.workers, knob=Knob.WORKERS)
 
 
-def saturation(s: Scene) -> Iterator[Limit]:
+def saturation(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep the pods of a trial, and cap workers at the concurrency ceiling, even while runs time out."""
-    capacity = s.memory.capacity
+    capacity = ctx.memory.capacity
     if capacity.trial is not None:
-        yield Limit(Cause.TRIAL, capacity.trial.replicas, trials.replica_cap(s, capacity.trial))
-        yield Limit(Cause.TRIAL, most=capacity.trial.workers, knob=Knob.WORKERS)
-    if s.policy.workers.mode is not Mode.OFF and (most := worker_cap(s)) is not None:
+        yield Limit(Cause.TRIAL, capacity.trial.replicas, trials.replica_cap(ctx, capacity.trial))
+        yield Limit(Cause.TRIAL, max=capacity.trial.workers, knob=Knob.WORKERS)
+    if ctx.policy.workers.mode is not Mode.OFF and (maximum := worker_cap(ctx)) is not None:
         cause = Cause.RETEST if capacity.retesting else Cause.CEILING
-        yield Limit(cause, most=most, knob=Knob.WORKERS, numbers={"ceiling": capacity.ceiling})
+        yield Limit(cause, max=maximum, knob=Knob.WORKERS, numbers={"ceiling": capacity.ceiling})
 
 
-def unknown(s: Scene) -> Iterator[Limit]:
+def unknown(ctx: DecisionContext) -> Iterator[Limit]:
     """Forbid reductions while data is missing, before a full metrics window has passed, and during a rollout."""
-    p, fallback = s.policy, s.policy.replicas.fallback
-    if s.knowledge is not Knowledge.KNOWN:
-        yield from _nothing_less(s, Cause.UNKNOWN_DEMAND)
-    if p.replicas.external_target is not None and s.value(SignalName.EXTERNAL_DEMAND) is None:
-        yield Limit(Cause.UNKNOWN_BACKLOG, least=s.current.replicas)
-    if s.target.remembered:
-        yield from _nothing_less(s, Cause.UNKNOWN_TARGET)
-    if s.known_for_seconds < p.window_seconds:
-        yield from _nothing_less(s, Cause.SHORT_HISTORY, seconds=p.window_seconds)
-    if s.target.rolling_out:
-        yield from _nothing_less(s, Cause.ROLLOUT)
-    if fallback is not None and s.memory.blind_observations >= fallback.failure_threshold:
-        yield Limit(Cause.FALLBACK, least=fallback.replicas, numbers={"times": fallback.failure_threshold})
+    policy, fallback = ctx.policy, ctx.policy.replicas.fallback
+    if ctx.knowledge is not Knowledge.KNOWN:
+        yield from _no_reduction(ctx, Cause.UNKNOWN_DEMAND)
+    if policy.replicas.external_target is not None and ctx.value(SignalName.EXTERNAL_DEMAND) is None:
+        yield Limit(Cause.UNKNOWN_BACKLOG, min=ctx.current.replicas)
+    if ctx.target.remembered:
+        yield from _no_reduction(ctx, Cause.UNKNOWN_TARGET)
+    if ctx.known_for_seconds < policy.window_seconds:
+        yield from _no_reduction(ctx, Cause.SHORT_HISTORY, seconds=policy.window_seconds)
+    if ctx.target.rolling_out:
+        yield from _no_reduction(ctx, Cause.ROLLOUT)
+    if fallback is not None and ctx.memory.blind_observations >= fallback.failure_threshold:
+        yield Limit(Cause.FALLBACK, min=fallback.replicas, numbers={"times": fallback.failure_threshold})
 
 
-def missing_pods(s: Scene) -> Iterator[Limit]:
+def missing_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Block scale-out while requested pods fail to become ready.
 
     A rollout is exempt, because the old, working ReplicaSet receives most of the additional replicas.
     """
-    if not s.target.old_ready_replicas and (late := late_pod(s)):
+    if not ctx.target.old_ready_replicas and (late := late_pod(ctx)):
         numbers = {"problem": late.problem, "kind": late.problem_kind}
-        yield Limit(Cause.MISSING_PODS, most=s.current.replicas, numbers=numbers, tells=True)
+        yield Limit(Cause.MISSING_PODS, max=ctx.current.replicas, numbers=numbers, reported=True)
 
 
-def behavior(s: Scene) -> Iterator[Limit]:
+def behavior(ctx: DecisionContext) -> Iterator[Limit]:
     """Apply the `behavior` policies as the HPA does. Without `behavior` there is no rate limit."""
-    if (given := s.policy.replicas.behavior) is not None:
-        least = allowed(s.current.replicas, given.scale_down, s.memory.changes, s.now, up=False)
-        most = allowed(s.current.replicas, given.scale_up, s.memory.changes, s.now, up=True)
-        yield Limit(Cause.BEHAVIOR, least=least, numbers={"replicas": least}, tells=True)
-        yield Limit(Cause.BEHAVIOR, most=most, numbers={"replicas": most}, tells=True)
+    if (given := ctx.policy.replicas.behavior) is not None:
+        minimum = allowed(ctx.current.replicas, given.scale_down, ctx.memory.changes, ctx.now, up=False)
+        maximum = allowed(ctx.current.replicas, given.scale_up, ctx.memory.changes, ctx.now, up=True)
+        yield Limit(Cause.BEHAVIOR, min=minimum, numbers={"replicas": minimum}, reported=True)
+        yield Limit(Cause.BEHAVIOR, max=maximum, numbers={"replicas": maximum}, reported=True)
 
 
-def state(s: Scene) -> Iterator[Limit]:
+def state(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep pods that hold state in memory, unless the user removes them by spec.replicas, a bound or a schedule."""
-    if s.policy.state_in_memory:
-        order, now = s.memory.open_order, s.current.replicas
-        yield Limit(Cause.STATE, least=now if order is None else min(now, order))
+    if ctx.policy.state_in_memory:
+        requested, current = ctx.memory.open_order, ctx.current.replicas
+        yield Limit(Cause.STATE, min=current if requested is None else min(current, requested))
 
 
-def scale_in_preconditions(s: Scene) -> Iterator[Limit]:
+def scale_in_preconditions(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep the live replicas while the remaining pods could not take over, or the idlest pods cannot be chosen."""
-    if s.target.workers_pending:
-        yield Limit(Cause.WAITING_FOR_REPORT, least=s.target.replicas)
-    if s.target.pod_runs_unknown:
-        yield Limit(Cause.UNKNOWN_POD_RUNS, least=s.target.replicas)
+    if ctx.target.workers_pending:
+        yield Limit(Cause.WAITING_FOR_REPORT, min=ctx.target.replicas)
+    if ctx.target.pod_runs_unknown:
+        yield Limit(Cause.UNKNOWN_POD_RUNS, min=ctx.target.replicas)
 
 
-def pause_of_one_direction(s: Scene) -> Iterator[Limit]:
+def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
     """Apply a scale-in or scale-out pause. The memory guard has higher priority and can override it."""
-    if s.policy.paused_scale_in:
-        yield from _nothing_less(s, Cause.PAUSED_SCALE_IN)
-    if s.policy.paused_scale_out:
+    if ctx.policy.paused_scale_in:
+        yield from _no_reduction(ctx, Cause.PAUSED_SCALE_IN)
+    if ctx.policy.paused_scale_out:
         for knob in _SIZES:
-            yield Limit(Cause.PAUSED_SCALE_OUT, most=size_of(s.current, knob), knob=knob, tells=knob is not Knob.CACHE)
+            yield Limit(
+                Cause.PAUSED_SCALE_OUT, max=size_of(ctx.current, knob), knob=knob, reported=knob is not Knob.CACHE
+            )
 
 
-def memory(s: Scene) -> Iterator[Limit]:
+def memory(ctx: DecisionContext) -> Iterator[Limit]:
     """Cap workers at what fits in memory, overriding any hold, and shrink the cache above the memory objective."""
-    if s.policy.workers.mode is not Mode.OFF and (fits := fit(s)) is not None:
-        cause = Cause.KILLS if fits >= int(s.memory.pod_limit.most_workers) else Cause.MEMORY
-        least = max(s.policy.workers.min, 1)
-        yield Limit(cause, most=fits, knob=Knob.WORKERS, numbers={"runs": max(fits, least)})
-        yield Limit(Cause.LEAST_WORKERS, least=least, knob=Knob.WORKERS, tells=True)
-    if excess := s.bytes_above_objective:
-        if not is_memory_fixed(s):
-            yield Limit(Cause.MEMORY_PRESSURE, most=s.current.workers, knob=Knob.WORKERS)
-        if (held := s.value(SignalName.CACHE_BYTES)) is not None:
-            yield Limit(Cause.MEMORY_PRESSURE, most=max(int(held - excess), 0), knob=Knob.CACHE)
+    if ctx.policy.workers.mode is not Mode.OFF and (fits := fit(ctx)) is not None:
+        cause = Cause.KILLS if fits >= int(ctx.memory.pod_limit.most_workers) else Cause.MEMORY
+        minimum = max(ctx.policy.workers.min, 1)
+        yield Limit(cause, max=fits, knob=Knob.WORKERS, numbers={"runs": max(fits, minimum)})
+        yield Limit(Cause.LEAST_WORKERS, min=minimum, knob=Knob.WORKERS, reported=True)
+    if excess := ctx.bytes_above_objective:
+        if not is_memory_fixed(ctx):
+            yield Limit(Cause.MEMORY_PRESSURE, max=ctx.current.workers, knob=Knob.WORKERS)
+        if (held := ctx.value(SignalName.CACHE_BYTES)) is not None:
+            yield Limit(Cause.MEMORY_PRESSURE, max=max(int(held - excess), 0), knob=Knob.CACHE)
 
 
-def full_pause(s: Scene) -> Iterator[Limit]:
+def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
     """Freeze all settings when both directions are paused. This overrides the memory guard, too."""
-    for knob in _SIZES if s.is_paused else ():
-        yield Limit(Cause.PAUSED, size_of(s.current, knob), size_of(s.current, knob), knob)
+    for knob in _SIZES if ctx.is_paused else ():
+        yield Limit(Cause.PAUSED, size_of(ctx.current, knob), size_of(ctx.current, knob), knob)
 
 
-def bounds(s: Scene) -> Iterator[Limit]:
+def bounds(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep every setting within the user's bounds, naming the schedule if one sets them."""
-    p, found = s.policy.replicas, window(s.policy.replicas, s.now)
-    numbers = {"names": ", ".join(found.names), "low": p.min, "high": p.max} if found else {}
-    yield Limit(Cause.SCHEDULE if found else Cause.MINIMUM, least=p.min, numbers=numbers)
-    yield Limit(Cause.SCHEDULE if found else Cause.MAXIMUM, most=p.max, numbers=numbers, tells=True)
-    for knob, given in ((Knob.WORKERS, s.policy.workers), (Knob.CACHE, s.policy.cache.max_bytes)):
+    replicas, found = ctx.policy.replicas, window(ctx.policy.replicas, ctx.now)
+    numbers = {"names": ", ".join(found.names), "low": replicas.min, "high": replicas.max} if found else {}
+    yield Limit(Cause.SCHEDULE if found else Cause.MINIMUM, min=replicas.min, numbers=numbers)
+    yield Limit(Cause.SCHEDULE if found else Cause.MAXIMUM, max=replicas.max, numbers=numbers, reported=True)
+    for knob, given in ((Knob.WORKERS, ctx.policy.workers), (Knob.CACHE, ctx.policy.cache.max_bytes)):
         if given is not None:
-            yield Limit(Cause.MINIMUM, least=given.min, knob=knob)
-            yield Limit(Cause.MAXIMUM, most=given.max, knob=knob)
+            yield Limit(Cause.MINIMUM, min=given.min, knob=knob)
+            yield Limit(Cause.MAXIMUM, max=given.max, knob=knob)
 
 
 _SIZES = (Knob.REPLICAS, Knob.WORKERS, Knob.CACHE)
-GUARDS: tuple[Callable[[Scene], Iterator[Limit]], ...] = (
+GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
     consolidation,
     failures,
     useless_pods,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from math import sqrt
 
-from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS
+from agentscaler.core.observation import NOISE_SIGMAS, RATE_SECONDS
 
 SCRAPES_PER_RATE = 4
 """The window of a rate holds about this many scrapes, each an independent sample of the runs in flight."""
@@ -79,4 +79,4 @@ class Measurement:
 
     def noise(self, dispersion: float) -> float:
         """Return the factor by which `run_seconds` can be off by chance, if its variance is `dispersion` times that."""
-        return 1.0 + BY_CHANCE * sqrt(max(dispersion, 1.0) * self.variance)
+        return 1.0 + NOISE_SIGMAS * sqrt(max(dispersion, 1.0) * self.variance)

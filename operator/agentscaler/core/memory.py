@@ -192,7 +192,7 @@ class Routing:
 
 
 @dataclass(frozen=True)
-class Memory:
+class ControllerState:
     """Carried from one decision to the next. It stands in status, but for the fields of `LAST_MINUTES`."""
 
     settings: Settings | None = None
@@ -247,7 +247,7 @@ class Memory:
     """The measurement of capacity that is in progress."""
 
 
-LAST_MINUTES = (
+TRANSIENT_FIELDS = (
     "known_since",
     "recalled_since",
     "work",
@@ -261,6 +261,6 @@ LAST_MINUTES = (
 """What a restart reads from Prometheus again, or begins anew."""
 
 
-def with_last_minutes(memory: Memory, source: Memory) -> Memory:
+def with_transient_fields(memory: ControllerState, source: ControllerState) -> ControllerState:
     """The memory with the last minutes of another one."""
-    return replace(memory, **{name: getattr(source, name) for name in LAST_MINUTES})
+    return replace(memory, **{name: getattr(source, name) for name in TRANSIENT_FIELDS})

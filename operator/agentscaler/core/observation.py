@@ -8,9 +8,9 @@ from enum import StrEnum
 
 RATE_SECONDS = 60.0
 """So far the shortest rates look back."""
-BY_CHANCE = 2.0
+NOISE_SIGMAS = 2.0
 """So many standard deviations of what is measured may be chance."""
-LARGEST_VALUE = 1e15
+MAX_VALUE = 1e15
 """No real service has a signal above this value, or between zero and its inverse. Arithmetic would overflow."""
 
 
@@ -115,7 +115,7 @@ class Observation:
         absurd = {
             name: replace(each, value=0.0) if abs(each.value) < 1 else Signal(None, Health.INVALID, each.observed_at)
             for name, each in self.signals.items()
-            if each.value and not 1 / LARGEST_VALUE < abs(each.value) < LARGEST_VALUE
+            if each.value and not 1 / MAX_VALUE < abs(each.value) < MAX_VALUE
         }
         return replace(self, signals={**self.signals, **absurd}) if absurd else self
 

@@ -2,65 +2,65 @@
 
 from __future__ import annotations
 
+from agentscaler.core.context import DecisionContext
 from agentscaler.core.memory import RECENT_SECONDS, Learned
-from agentscaler.core.scene import Scene
 from agentscaler.core.target import Pod
 from agentscaler.core.values import replace
 
-PATIENCE, LEAST_PATIENCE_SECONDS = 3.0, 120.0
+PATIENCE, MIN_PATIENCE_SECONDS = 3.0, 120.0
 """A pod is overdue after this many times the usual startup time, but not before this many seconds."""
 
 
-def starting_pods(s: Scene) -> list[Pod]:
+def starting_pods(ctx: DecisionContext) -> list[Pod]:
     """Return the pods that have never been ready."""
-    return [pod for pod in s.target.pods if pod.ready_at is None and not pod.was_ready]
+    return [pod for pod in ctx.target.pods if pod.ready_at is None and not pod.was_ready]
 
 
-def learn_start_up(s: Scene) -> Learned:
+def learn_start_up(ctx: DecisionContext) -> Learned:
     """Update the startup time, erring high: it moves halfway toward a slower start and a fifth toward a faster one."""
-    estimate, seen = s.memory.learned.start_up_seconds, s.memory.learned.start_up_seen_at
-    for ready_at, created_at in _first_ready_times(s):
+    estimate, seen = ctx.memory.learned.start_up_seconds, ctx.memory.learned.start_up_seen_at
+    for ready_at, created_at in _first_ready_times(ctx):
         took = max(1.0, ready_at - created_at)
         if ready_at > seen and took <= RECENT_SECONDS:  # a longer wait is an incident, not the usual startup
             estimate += (took - estimate) * (0.5 if took > estimate else 0.2)
         seen = max(seen, ready_at)
-    return replace(s.memory.learned, start_up_seconds=estimate, start_up_seen_at=seen)
+    return replace(ctx.memory.learned, start_up_seconds=estimate, start_up_seen_at=seen)
 
 
-def _first_ready_times(s: Scene) -> list[tuple[float, float]]:
+def _first_ready_times(ctx: DecisionContext) -> list[tuple[float, float]]:
     """Return (ready time, creation time) of the pods that became ready for the first time since the last decision.
 
     Kubernetes keeps only the latest Ready transition, and every failed readiness probe or restart moves it.
     """
-    starting, since = set(s.memory.starting_pods), int(s.memory.decided_at)  # creation times are whole seconds
+    starting, since = set(ctx.memory.starting_pods), int(ctx.memory.decided_at)  # creation times are whole seconds
     return sorted(
         (pod.ready_at, pod.created_at)
-        for pod in s.target.pods
+        for pod in ctx.target.pods
         if pod.ready_at is not None and not pod.restarted and (pod.name in starting or pod.created_at >= since)
     )
 
 
 def patience_seconds(learned: Learned) -> float:
     """Return the age at which a pod that has never been ready is overdue."""
-    return max(LEAST_PATIENCE_SECONDS, PATIENCE * learned.start_up_seconds)
+    return max(MIN_PATIENCE_SECONDS, PATIENCE * learned.start_up_seconds)
 
 
-def late_pod(s: Scene) -> Pod | None:
+def late_pod(ctx: DecisionContext) -> Pod | None:
     """Return a pod whose problem shows that more pods would not become ready either, or None.
 
     A pod is only broken in itself if a newer pod, or most of its batch, became ready. The exception is a pod that
     stays unschedulable: the scheduler keeps retrying it, so there is no room for another one like it.
     """
-    if s.target.ready_replicas >= s.target.replicas:
+    if ctx.target.ready_replicas >= ctx.target.replicas:
         return None
-    pods, starting, patience = s.target.pods, starting_pods(s), patience_seconds(s.memory.learned)
-    overdue = [pod for pod in starting if s.now - pod.created_at > patience]
+    pods, starting, patience = ctx.target.pods, starting_pods(ctx), patience_seconds(ctx.memory.learned)
+    overdue = [pod for pod in starting if ctx.now - pod.created_at > patience]
     if unschedulable := [pod for pod in overdue if pod.problem.startswith("Unschedulable")]:
         return unschedulable[0]
     newest_started = max((pod.created_at for pod in pods if pod.ready_at is not None or pod.was_ready), default=0.0)
     missing = [pod for pod in starting if pod.created_at >= newest_started]
     if 2 * len(missing) < sum(pod.created_at >= newest_started for pod in pods):
         return None
-    late = (pod for pod in missing if pod.problem or s.now - pod.created_at > patience)
+    late = (pod for pod in missing if pod.problem or ctx.now - pod.created_at > patience)
     slow = "startup is taking much longer than usual"
     return next((pod if pod.problem else replace(pod, problem=slow, problem_kind=slow) for pod in late), None)

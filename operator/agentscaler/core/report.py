@@ -7,23 +7,23 @@ from math import ceil
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
 from agentscaler.core.capacity import worker_cap
+from agentscaler.core.context import DecisionContext, Knowledge
 from agentscaler.core.decision import Diagnosis, Step
-from agentscaler.core.draft import Draft
 from agentscaler.core.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.limits import Cause
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
+from agentscaler.core.proposal import Proposal
 from agentscaler.core.provider import hides_demand
-from agentscaler.core.scene import Knowledge, Scene
 from agentscaler.core.schedules import unknown_zone
-from agentscaler.core.settings import Settings, describe, moved
+from agentscaler.core.settings import Settings, changed_knobs, describe
 from agentscaler.core.trials import can_add_pods
 
 IDLE_SHARE = 0.4
 """Of the slots: with fewer runs the service is oversized."""
-QUIET = {
+NO_CHANGE_SUMMARIES = {
     Diagnosis.IDLE: "no traffic",
     Diagnosis.STEADY: "capacity matches the load",
     Diagnosis.OVERSIZED: "capacity exceeds the load",
@@ -37,108 +37,115 @@ QUIET = {
 }
 
 
-def diagnose(s: Scene) -> Diagnosis:
+def diagnose(ctx: DecisionContext) -> Diagnosis:
     """What limits the service now: the first that fits."""
-    work, workers = s.work, s.workers_in_force or 1
-    if s.bytes_above_objective > 0:
+    work, workers = ctx.work, ctx.applied_workers or 1
+    if ctx.bytes_above_objective > 0:
         return Diagnosis.MEMORY_BOUND
-    if s.knowledge is Knowledge.DEAD:
+    if ctx.knowledge is Knowledge.DEAD:
         return Diagnosis.DEAD
     if work is None:
         return Diagnosis.UNKNOWN
-    if s.memory.capacity.bottleneck is not None or (s.memory.replicas_before_outage and hides_demand(s)):
+    if ctx.memory.capacity.bottleneck is not None or (ctx.memory.replicas_before_outage and hides_demand(ctx)):
         return Diagnosis.DEPENDENCY_BOUND
-    if s.memory.routing.uneven:
+    if ctx.memory.routing.uneven:
         return Diagnosis.UNEVEN
     if work.surge:
-        more = min(fit(s, surely=True) or 0, s.policy.workers.max, worker_cap(s) or s.policy.workers.max) > workers
+        more = (
+            min(fit(ctx, conservative=True) or 0, ctx.policy.workers.max, worker_cap(ctx) or ctx.policy.workers.max)
+            > workers
+        )
         return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
-    if work.running == 0 and s.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
+    if work.running == 0 and ctx.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
         return Diagnosis.IDLE
-    return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * s.serving_pods else Diagnosis.STEADY
+    return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * ctx.serving_pods else Diagnosis.STEADY
 
 
-def conditions(s: Scene, d: Draft, memory: Memory) -> tuple[Condition, ...]:
+def conditions(ctx: DecisionContext, proposal: Proposal, memory: ControllerState) -> tuple[Condition, ...]:
     """The conditions that follow from the decision alone. Messages hold no number that drifts."""
-    found: tuple[Condition, ...] = (_scaling_active(s, d), _metrics_available(s), _scaling_limited(s, d, memory))
-    found += (_objective_unreachable(s), _uneven_load(s))
-    if late := late_pod(s):
+    found: tuple[Condition, ...] = (
+        _scaling_active(ctx, proposal),
+        _metrics_available(ctx),
+        _scaling_limited(ctx, proposal, memory),
+    )
+    found += (_objective_unreachable(ctx), _uneven_load(ctx))
+    if late := late_pod(ctx):
         why = f"Requested pods are not becoming ready ({late.problem_kind}). Run `kubectl describe pod` for details."
         return *found, Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
-    invalid = unknown_zone(s.policy)
+    invalid = unknown_zone(ctx.policy)
     return (*found, Condition(ConditionType.STALLED, True, Reason.INVALID_SCHEDULE, invalid)) if invalid else found
 
 
-def _scaling_limited(s: Scene, d: Draft, memory: Memory) -> Condition:
+def _scaling_limited(ctx: DecisionContext, proposal: Proposal, memory: ControllerState) -> Condition:
     kind = ConditionType.SCALING_LIMITED
     lasting = (
         (memory.open_order is not None, Cause.NAMED_SIZE),
         (memory.capacity.bottleneck is not None, Cause.SHARED_BOTTLENECK),
-        (is_sized_above_objective(s) or (s.bytes_above_objective and is_memory_fixed(s)), Cause.FIXED_MEMORY),
-        (s.bytes_above_objective, Cause.MEMORY_PRESSURE),
+        (is_sized_above_objective(ctx) or (ctx.bytes_above_objective and is_memory_fixed(ctx)), Cause.FIXED_MEMORY),
+        (ctx.bytes_above_objective, Cause.MEMORY_PRESSURE),
     )
     if cause := next((cause for applies, cause in lasting if applies), None):
-        return Condition(kind, True, cause.reason, cause.steady_words)
-    if told := [limit for limit in d.limiting if limit.tells]:
-        return Condition(kind, True, told[-1].cause.reason, told[-1].condition)
+        return Condition(kind, True, cause.reason, cause.message)
+    if reported := [limit for limit in proposal.limiting if limit.reported]:
+        return Condition(kind, True, reported[-1].cause.reason, reported[-1].condition)
     why = "No maximum or policy limits scaling. If there are more pods than expected, `agentscaler explain` shows why."
     return Condition(kind, False, Reason.WITHIN_RANGE, why)
 
 
-def _scaling_active(s: Scene, d: Draft) -> Condition:
-    kind, p = ConditionType.SCALING_ACTIVE, s.policy
-    if p.replicas.manual == 0:
+def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
+    kind, policy = ConditionType.SCALING_ACTIVE, ctx.policy
+    if policy.replicas.manual == 0:
         return Condition(
             kind, False, Reason.SCALED_TO_ZERO, "spec.replicas is 0. Set it to 1 or more to start scaling."
         )
-    if s.memory.stopped and p.replicas.mode is Mode.AUTO:
+    if ctx.memory.stopped and policy.replicas.mode is Mode.AUTO:
         why = "The Deployment was scaled to 0 outside the operator. Scale it to 1 or more to resume autoscaling."
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
-    if s.is_paused:
+    if ctx.is_paused:
         return Condition(kind, False, Reason.PAUSED, "Tuning is paused. Set spec.paused to false to resume.")
-    named = p.replicas.mode is Mode.AUTO or s.memory.manual_is_law
-    size = "" if named else " The replica count changes only when spec.replicas changes."
-    modes = p.modes.values()
+    requested = policy.replicas.mode is Mode.AUTO or ctx.memory.manual_is_law
+    size = "" if requested else " The replica count changes only when spec.replicas changes."
+    modes = policy.modes.values()
     if Mode.AUTO not in modes:
         reason = Reason.RECOMMEND_ONLY if Mode.RECOMMEND in modes else Reason.SWITCHED_OFF
         return Condition(kind, False, reason, f"No setting is in Auto mode.{size}")
-    if d.settings.replicas == 0 and p.replicas.mode is Mode.AUTO:
+    if proposal.settings.replicas == 0 and policy.replicas.mode is Mode.AUTO:
         return Condition(
             kind, False, Reason.SCALED_TO_ZERO, "The idle service is scaled to zero, as a schedule allows."
         )
-    if s.is_blind:
+    if ctx.is_load_unknown:
         return Condition(kind, False, Reason.HOLDING_UNKNOWN, "Load metrics are missing, so capacity is not reduced.")
     return Condition(kind, True, Reason.SIGNALS_FRESH, f"Settings in Auto mode are tuned from metrics.{size}")
 
 
-def _metrics_available(s: Scene) -> Condition:
+def _metrics_available(ctx: DecisionContext) -> Condition:
     kind = ConditionType.METRICS_AVAILABLE
-    if s.knowledge is Knowledge.DEAD:
+    if ctx.knowledge is Knowledge.DEAD:
         return Condition(
             kind, False, Reason.TARGETS_DOWN, "Prometheus reports all scrape targets of these pods as down."
         )
-    if s.observation.problems:
-        reason, message = s.observation.problems[0]
-        return Condition(kind, s.knowledge is Knowledge.KNOWN, Reason(reason), message)
-    if s.knowledge is Knowledge.PARTIAL and s.memory.known_since is None:
+    if ctx.observation.problems:
+        reason, message = ctx.observation.problems[0]
+        return Condition(kind, ctx.knowledge is Knowledge.KNOWN, Reason(reason), message)
+    if ctx.knowledge is Knowledge.PARTIAL and ctx.memory.known_since is None:
         why = (
             "Some ready pods have reported no metrics for a while, so capacity is not reduced. "
             "Check that Prometheus scrapes every pod."
         )
         return Condition(kind, False, Reason.SIGNALS_PARTIAL, why)
-    if s.knowledge is Knowledge.UNKNOWN:
+    if ctx.knowledge is Knowledge.UNKNOWN:
         why = "No metric of in-flight runs was found. Check that Prometheus scrapes the agent's pods."
         return Condition(kind, False, Reason.SIGNALS_EMPTY, why)
-    unlimited = s.target.memory_limit_bytes is None and s.target.ready_replicas > 0  # pods tell it, not templates
-    if unlimited and s.policy.objectives.memory_ratio is not None:
+    unlimited = ctx.target.memory_limit_bytes is None and ctx.target.ready_replicas > 0  # pods tell it, not templates
+    if unlimited and ctx.policy.objectives.memory_ratio is not None:
         why = "The container has no memory limit, so the memory objective is ignored. Set resources.limits.memory."
         return Condition(kind, True, Reason.NO_MEMORY_LIMIT, why)
     return Condition(kind, True, Reason.SIGNALS_FRESH, "All required metrics are available.")
 
 
-def _objective_unreachable(s: Scene) -> Condition:
-    kind, objective, capacity = ConditionType.OBJECTIVE_UNREACHABLE, s.policy.objectives.latency, s.memory.capacity
-    if objective is None or s.amount(SignalName.LATENCY) <= objective.target_seconds:
+def _objective_unreachable(ctx: DecisionContext) -> Condition:
+    kind, objective, capacity = ConditionType.OBJECTIVE_UNREACHABLE, ctx.policy.objectives.latency, ctx.memory.capacity
+    if objective is None or ctx.amount(SignalName.LATENCY) <= objective.target_seconds:
         return Condition(kind, False, Reason.REACHABLE, "No latency objective is known to be out of reach.")
     if capacity.unreachable:
         why = (
@@ -146,7 +153,7 @@ def _objective_unreachable(s: Scene) -> Condition:
             "Make the runs faster, or relax the objective."
         )
         return Condition(kind, True, Reason.SERVICE_TIME, why)
-    if capacity.trial is None and (s.policy.state_in_memory or not can_add_pods(s, s.current.replicas)):
+    if capacity.trial is None and (ctx.policy.state_in_memory or not can_add_pods(ctx, ctx.current.replicas)):
         why = (
             "The latency objective is missed, and the operator cannot add pods to test whether that helps. "
             "Check spec.tuning.replicas.max, the mode, pauses and the Conflict condition."
@@ -155,9 +162,9 @@ def _objective_unreachable(s: Scene) -> Condition:
     return Condition(kind, False, Reason.REACHABLE, "No latency objective is known to be out of reach.")
 
 
-def _uneven_load(s: Scene) -> Condition:
+def _uneven_load(ctx: DecisionContext) -> Condition:
     kind = ConditionType.UNEVEN_LOAD
-    if s.memory.routing.uneven:
+    if ctx.memory.routing.uneven:
         why = (
             "Runs stay queued at some pods while other pods are idle, so more pods would not help. "
             "Clients probably keep their connections, or the Service has session affinity. "
@@ -168,37 +175,39 @@ def _uneven_load(s: Scene) -> Condition:
     return Condition(kind, False, Reason.BALANCED, "No long queue has been seen next to idle pods.")
 
 
-def reason_and_summary(s: Scene, d: Draft, settings: Settings, diagnosis: Diagnosis) -> tuple[Reason, str]:
+def reason_and_summary(
+    ctx: DecisionContext, proposal: Proposal, settings: Settings, diagnosis: Diagnosis
+) -> tuple[Reason, str]:
     """Why the most weighty knob moved, and `replicas 2 -> 5, workers 8 -> 16: 40 runs and 3 waiting need 5 (...)`."""
     moves: list[str] = []
     causes: list[tuple[Reason, str]] = []
-    for knob in moved(s.live, settings):
-        before, after = (describe(each, knob) for each in (s.live, settings))
+    for knob in changed_knobs(ctx.live, settings):
+        before, after = (describe(each, knob) for each in (ctx.live, settings))
         moves.append(f"{knob} {'-' if before is None else before} -> {'-' if after is None else after}")
         # In another mode than Auto the steps are advice, and what moves is a person's doing.
-        acts = s.policy.modes[knob] is Mode.AUTO or s.is_stopped
-        steps = _causes([step for step in d.steps if acts and step.knob is knob], before, after)
+        acts = ctx.policy.modes[knob] is Mode.AUTO or ctx.is_stopped
+        steps = _causes([step for step in proposal.steps if acts and step.knob is knob], before, after)
         causes += [(step.reason, step.message) for step in steps] or [(Reason.MANUAL, "set in the spec")]
     if not moves:
-        why = QUIET[diagnosis] + (f"; {d.kept[0].message}" if d.kept else "")
-        return _what_holds(
-            s, d, diagnosis
+        why = NO_CHANGE_SUMMARIES[diagnosis] + (f"; {proposal.kept[0].message}" if proposal.kept else "")
+        return _hold_reason(
+            ctx, proposal, diagnosis
         ), f"no change: {why if settings.replicas else 'the service is scaled to zero'}"
-    return causes[0][0], f"{', '.join(moves)}: {'; '.join(dict.fromkeys(words for _, words in causes))}"
+    return causes[0][0], f"{', '.join(moves)}: {'; '.join(dict.fromkeys(clause for _, clause in causes))}"
 
 
-def _what_holds(s: Scene, d: Draft, diagnosis: Diagnosis) -> Reason:
+def _hold_reason(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis) -> Reason:
     """The first that fits."""
     holds = (
-        (s.policy.replicas.manual == 0, Reason.SCALED_TO_ZERO),
-        (s.is_paused, Reason.PAUSED),
-        (s.target.conflict, Reason.HOLDING_CONFLICT),
-        (s.live.replicas == 0, Reason.SCALED_TO_ZERO),
-        (s.is_blind, Reason.HOLDING_UNKNOWN),
-        (s.memory.capacity.bottleneck is not None, Reason.SHARED_BOTTLENECK),
+        (ctx.policy.replicas.manual == 0, Reason.SCALED_TO_ZERO),
+        (ctx.is_paused, Reason.PAUSED),
+        (ctx.target.conflict, Reason.HOLDING_CONFLICT),
+        (ctx.live.replicas == 0, Reason.SCALED_TO_ZERO),
+        (ctx.is_load_unknown, Reason.HOLDING_UNKNOWN),
+        (ctx.memory.capacity.bottleneck is not None, Reason.SHARED_BOTTLENECK),
         (diagnosis is Diagnosis.DEPENDENCY_BOUND, Reason.HOLDING_DEPENDENCY),
     )
-    return next((reason for fits, reason in holds if fits), d.kept[0].reason if d.kept else Reason.STEADY)
+    return next((reason for fits, reason in holds if fits), proposal.kept[0].reason if proposal.kept else Reason.STEADY)
 
 
 def _causes(steps: list[Step], before: int | str | None, after: int | str | None) -> list[Step]:
@@ -209,13 +218,13 @@ def _causes(steps: list[Step], before: int | str | None, after: int | str | None
     return same_way[:1] + steps[-1:]
 
 
-def hpa_replicas(s: Scene, workers: int) -> int | None:
+def hpa_replicas(ctx: DecisionContext, workers: int) -> int | None:
     """Replicas by autoscaling/v2 on a pods metric of running work, target 70 % of the workers: a comparison."""
-    running, ready, bounds = s.value(SignalName.IN_FLIGHT), s.target.ready_replicas, s.policy.replicas
+    running, ready, bounds = ctx.value(SignalName.IN_FLIGHT), ctx.target.ready_replicas, ctx.policy.replicas
     if running is None or ready < 1:
-        return None if running is None else s.target.replicas
+        return None if running is None else ctx.target.replicas
     ratio = (
         round(1000 * min(running, MOST_REPLICAS * workers)) // ready / round(700 * workers)
     )  # the HPA counts in thousandths
-    wanted = s.target.replicas if abs(ratio - 1.0) <= HPA_TOLERANCE else ceil(ratio * ready)
+    wanted = ctx.target.replicas if abs(ratio - 1.0) <= HPA_TOLERANCE else ceil(ratio * ready)
     return min(max(wanted, bounds.min), bounds.max)

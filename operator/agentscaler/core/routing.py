@@ -10,10 +10,10 @@ from __future__ import annotations
 from functools import lru_cache
 from math import ceil, exp, log
 
-from agentscaler.core.memory import Memory, Routing, Sample
+from agentscaler.core.context import DecisionContext
+from agentscaler.core.memory import ControllerState, Routing, Sample
 from agentscaler.core.objectives import caution
 from agentscaler.core.observation import SignalName
-from agentscaler.core.scene import Scene
 from agentscaler.core.values import replace
 
 EVIDENCE_WEIGHT, SEPARATE_QUEUES = 0.05, 0.13
@@ -23,62 +23,62 @@ EVIDENCE_HALF_LIFE_SECONDS = 14400.0
 """That share also fades with time, because pods with enough headroom are never full under better load balancing."""
 IDLE_SHARE = 0.1
 """Share of all workers that must be idle for a queue to count as evidence: pods are scraped at different times."""
-MOST_CAUTION = 3.0
+MAX_CAUTION = 3.0
 """The allowed share of late runs is divided by the square of the learned caution, which counts up to this value."""
-LEAST_UTILIZATION = 0.25
+MIN_UTILIZATION = 0.25
 """Share of its workers that a pod is sized to keep busy at least. With very few workers and long runs, no affordable
 number of pods keeps the objective behind random routing."""
 UNEVEN_SECONDS = 120.0
 """Load is uneven once a long queue has not shrunk for this long, plus two run times, next to a pod's idle workers."""
 
 
-def learn_routing(s: Scene) -> Memory:
+def learn_routing(ctx: DecisionContext) -> ControllerState:
     """Take in whether runs wait while workers are idle."""
-    work, old, workers = s.work, s.memory.routing, s.amount(SignalName.WORKER_LIMIT)
+    work, old, workers = ctx.work, ctx.memory.routing, ctx.amount(SignalName.WORKER_LIMIT)
     if work is None or not work.certain or work.at == old.scraped_at:
-        return s.memory
-    slots = workers * min(work.pods, s.target.ready_replicas)
-    idle, stranded = slots - work.running, old.stranded_share * 0.5 ** (s.elapsed / EVIDENCE_HALF_LIFE_SECONDS)
-    last = s.memory.work[-2:][0]
-    settled = last.at < work.at and last.pods == work.pods and workers == s.workers_in_force
+        return ctx.memory
+    slots = workers * min(work.pods, ctx.target.ready_replicas)
+    idle, stranded = slots - work.running, old.stranded_share * 0.5 ** (ctx.elapsed / EVIDENCE_HALF_LIFE_SECONDS)
+    last = ctx.memory.work[-2:][0]
+    settled = last.at < work.at and last.pods == work.pods and workers == ctx.applied_workers
     spare = slots - max(work.running, last.running) >= max(IDLE_SHARE * slots, 1.0)
     # A queue that only persists may be left over from a time when every pod was full.
-    informative = work.queued > last.queued or (work.queued < 1 and s.amount(SignalName.IN_FLIGHT_MAX) >= workers)
+    informative = work.queued > last.queued or (work.queued < 1 and ctx.amount(SignalName.IN_FLIGHT_MAX) >= workers)
     if settled and spare and informative:
         stranded += EVIDENCE_WEIGHT * ((work.queued >= 1) - stranded)
     since = old.stuck
     if not workers or idle < workers or not work.surge or work.queued < max(workers / 2, work.running / 4):
         since = None
     elif since is None or (work.queued < since.value / 2 and not old.uneven):
-        since = Sample(s.now, work.queued)
-    patience = UNEVEN_SECONDS + 2 * s.amount(SignalName.SERVICE_TIME)
-    uneven = since is not None and (old.uneven or s.now - since.at >= patience)
-    return replace(s.memory, routing=Routing(stranded, since, uneven, work.at))
+        since = Sample(ctx.now, work.queued)
+    patience = UNEVEN_SECONDS + 2 * ctx.amount(SignalName.SERVICE_TIME)
+    uneven = since is not None and (old.uneven or ctx.now - since.at >= patience)
+    return replace(ctx.memory, routing=Routing(stranded, since, uneven, work.at))
 
 
-def has_separate_queues(s: Scene) -> bool:
+def has_separate_queues(ctx: DecisionContext) -> bool:
     """Return whether runs have been seen to wait at one pod while others had idle workers."""
-    return s.memory.routing.stranded_share >= SEPARATE_QUEUES
+    return ctx.memory.routing.stranded_share >= SEPARATE_QUEUES
 
 
-def safe_concurrency(s: Scene, workers: int) -> float | None:
+def safe_concurrency(ctx: DecisionContext, workers: int) -> float | None:
     """Return the mean concurrency at which a pod keeps the queue-wait objective, or None if pods share a queue."""
-    objective = s.policy.objectives.queue_wait
-    run_seconds = s.value(SignalName.SERVICE_TIME)
-    if objective is None or not run_seconds or not has_separate_queues(s):
+    objective = ctx.policy.objectives.queue_wait
+    run_seconds = ctx.value(SignalName.SERVICE_TIME)
+    if objective is None or not run_seconds or not has_separate_queues(ctx):
         return None
-    late = min(max((1.0 - objective.quantile) / min(caution(s), MOST_CAUTION) ** 2, 1e-6), 0.5)
+    late = min(max((1.0 - objective.quantile) / min(caution(ctx), MAX_CAUTION) ** 2, 1e-6), 0.5)
     # The formula assumes exponential durations. Waits scale with their variance (Allen-Cunneen approximation).
-    patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + s.duration_variance), 1e-3), 1e3)
+    patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + ctx.duration_variance), 1e-3), 1e3)
     # Rounding makes the result cacheable, and keeps noise from moving it.
     return _erlang_load(workers, round(log(patience), 1), round(log(late), 1))
 
 
-def reached_replicas(s: Scene) -> int | None:
+def reached_replicas(ctx: DecisionContext) -> int | None:
     """Return the pods that get traffic plus spares for clients that reconnect, or None unless the load is uneven."""
-    if not s.memory.routing.uneven or s.work is None:
+    if not ctx.memory.routing.uneven or ctx.work is None:
         return None
-    busy = ceil(s.work.running / max(s.amount(SignalName.WORKER_LIMIT), 1.0))
+    busy = ceil(ctx.work.running / max(ctx.amount(SignalName.WORKER_LIMIT), 1.0))
     return busy + max(busy // 2, 2)
 
 
@@ -93,4 +93,4 @@ def _erlang_load(workers: int, log_patience: float, log_late: float) -> float:
         waits = blocked / (1.0 - load / workers * (1.0 - blocked))
         late = waits * exp((load - workers) * exp(log_patience))
         low, high = (load, high) if late <= exp(log_late) else (low, load)
-    return max(low, LEAST_UTILIZATION * workers)
+    return max(low, MIN_UTILIZATION * workers)

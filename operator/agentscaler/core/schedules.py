@@ -39,18 +39,18 @@ def zone(name: str) -> tzinfo | None:
 
 def is_active(schedule: Schedule, now: float) -> bool:
     """Whether the schedule holds, also one that began yesterday; never in a time zone that is not known."""
-    where = zone(schedule.time_zone)
-    if where is None:
+    time_zone = zone(schedule.time_zone)
+    if time_zone is None:
         return False
-    today, start, end = datetime.fromtimestamp(now, where).date(), schedule.start_minute, schedule.end_minute
+    today, start, end = datetime.fromtimestamp(now, time_zone).date(), schedule.start_minute, schedule.end_minute
     end = end if end > start else end + 24 * 60
     days = (day for day in (today, today - timedelta(days=1)) if day.weekday() in schedule.days)
-    return any(_instant(day, start, where) <= now < _instant(day, end, where) for day in days)
+    return any(_instant(day, start, time_zone) <= now < _instant(day, end, time_zone) for day in days)
 
 
-def _instant(day: date, minute: int, where: tzinfo) -> float:
+def _instant(day: date, minute: int, time_zone: tzinfo) -> float:
     """Unix seconds of a time of day. Adding to an aware time moves the clock on the wall, whatever its offset."""
-    return (datetime(day.year, day.month, day.day, tzinfo=where) + timedelta(minutes=minute)).timestamp()
+    return (datetime(day.year, day.month, day.day, tzinfo=time_zone) + timedelta(minutes=minute)).timestamp()
 
 
 def window(replicas: ReplicaPolicy, now: float) -> Window | None:
@@ -74,7 +74,7 @@ def _given(values: Iterable[int | None]) -> list[int]:
     return [value for value in values if value is not None]
 
 
-def heed_schedules(policy: Policy, replicas: int, now: float) -> Policy:
+def apply_schedules(policy: Policy, replicas: int, now: float) -> Policy:
     """The policy with the bounds of now in the place of the ordinary ones.
 
     A pause stretches them to the present `replicas` as far as any window reaches: what begins or ends in a pause moves
@@ -89,7 +89,9 @@ def heed_schedules(policy: Policy, replicas: int, now: float) -> Policy:
         widest = max([bounds.max, *_given(each.max for each in bounds.schedules)])
         high = max(high, min(replicas, widest))
     if policy.paused_scale_out:
-        narrowest = min([bounds.min, *_given(each for s in bounds.schedules for each in (s.min, s.max))])
+        narrowest = min(
+            [bounds.min, *_given(each for schedule in bounds.schedules for each in (schedule.min, schedule.max))]
+        )
         low = min(low, max(replicas, narrowest))
     return replace(policy, replicas=replace(bounds, min=low, max=high))
 

@@ -79,7 +79,7 @@ def size_of(settings: Settings, knob: Knob) -> int | None:
     return {Knob.REPLICAS: settings.replicas, Knob.WORKERS: settings.workers}.get(knob, settings.cache.max_bytes)
 
 
-def moved(before: Settings, after: Settings) -> list[Knob]:
+def changed_knobs(before: Settings, after: Settings) -> list[Knob]:
     """The knobs in which they differ, the most weighty first."""
     return [knob for knob, name in _FIELDS.items() if getattr(before, name) != getattr(after, name)]
 

@@ -15,18 +15,18 @@ from __future__ import annotations
 from math import ceil, inf, sqrt
 
 from agentscaler.core import provider
+from agentscaler.core.context import DecisionContext
 from agentscaler.core.drain import cut_runs
 from agentscaler.core.measurement import Measurement
 from agentscaler.core.memory import RECENT_SECONDS, Capacity, Sample, Trial
-from agentscaler.core.observation import BY_CHANCE, RATE_SECONDS, SignalName
+from agentscaler.core.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
-from agentscaler.core.scene import Scene
 from agentscaler.core.values import replace
 
 SLOW = 1.25
 """Runs are slow when they take this many times their baseline, beyond noise. A trial has to win back this factor."""
-SMALL_TRIAL, LARGE_TRIAL, SMALLEST_TRIAL = 1.5, 2.0, 1.2
+SMALL_TRIAL, LARGE_TRIAL, MIN_TRIAL = 1.5, 2.0, 1.2
 """Factors by which a trial multiplies the pods: the second if run time has at least doubled. If the maximum leaves less
 than the third, the effect would be lost in noise, and there is no trial."""
 UNPROVEN_GROWTH = 3.0
@@ -34,15 +34,15 @@ UNPROVEN_GROWTH = 3.0
 database, and delays scale-out only if a provider becomes more than this many times slower."""
 LATENCY_GAIN = 1.1
 """The smallest factor by which the latency quantile has to fall for added pods to count as helpful."""
-LEAST_RUNS, RATE_WINDOWS, TURNOVERS = 20, 1.25, 3.0
+MIN_RUNS, RATE_WINDOWS, TURNOVERS = 20, 1.25, 3.0
 """A measurement needs this many completed runs, and lasts this many rate windows and baseline run times at least."""
-DECISIVE_SECONDS, LONGEST_SECONDS = 300.0, 1200.0
+DECISIVE_SECONDS, MAX_SECONDS = 300.0, 1200.0
 """An ambiguous measurement is judged after the first time, and one with too few or too long runs after the second."""
 DRAINING = 0.4
 """A backlog is draining while the runs in flight fall by more than this share of their mean within a measurement."""
 FAILING_SHARE = 0.05
 """Share of failed runs from which a slow service counts as overloaded: timeouts hide the real run time."""
-PAUSE_SECONDS, FIRST_RETEST_SECONDS, LONGEST_LATENCY_PAUSE_SECONDS = 300.0, 1800.0, 43200.0
+PAUSE_SECONDS, FIRST_RETEST_SECONDS, MAX_LATENCY_PAUSE_SECONDS = 300.0, 1800.0, 43200.0
 """Time until the next trial after a shared bottleneck or an abandoned trial, and until a result is first retested. The
 pause between trials of an unreachable latency objective doubles from the second time to the third."""
 
@@ -50,129 +50,133 @@ pause between trials of an unreachable latency objective doubles from the second
 def is_long_enough(measured: Measurement, baseline_seconds: float) -> bool:
     """Return whether a measurement covers enough time and runs to be judged."""
     seconds = max(RATE_WINDOWS * measured.rate_seconds, TURNOVERS * baseline_seconds)
-    enough = measured.completed >= LEAST_RUNS and measured.seconds >= seconds
-    return enough or measured.seconds >= LONGEST_SECONDS
+    enough = measured.completed >= MIN_RUNS and measured.seconds >= seconds
+    return enough or measured.seconds >= MAX_SECONDS
 
 
 def is_overdue(measured: Measurement, capacity: Capacity) -> bool:
     """Return whether a measurement has to be judged although it is ambiguous."""
-    return measured.seconds >= min(max(DECISIVE_SECONDS, 2 * TURNOVERS * capacity.baseline_seconds), LONGEST_SECONDS)
+    return measured.seconds >= min(max(DECISIVE_SECONDS, 2 * TURNOVERS * capacity.baseline_seconds), MAX_SECONDS)
 
 
-def misses_latency(s: Scene, measured: Measurement) -> bool:
+def misses_latency(ctx: DecisionContext, measured: Measurement) -> bool:
     """Return whether the latency objective was missed during a measurement and still is."""
-    objective = s.policy.objectives.latency
-    latency = min(measured.latency_seconds, s.amount(SignalName.LATENCY))
+    objective = ctx.policy.objectives.latency
+    latency = min(measured.latency_seconds, ctx.amount(SignalName.LATENCY))
     return objective is not None and latency > objective.target_seconds
 
 
-def has_backlog(s: Scene, capacity: Capacity, measured: Measurement) -> bool:
+def has_backlog(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> bool:
     """Return whether the service could not keep up: slow runs failed, or runs queued for longer than the objective."""
     timeouts = measured.error_ratio >= FAILING_SHARE and _is_slow(measured, capacity)
-    return timeouts or measured.queued > s.wait_target_seconds * measured.throughput
+    return timeouts or measured.queued > ctx.wait_target_seconds * measured.throughput
 
 
-def begin(s: Scene, capacity: Capacity, before: Measurement, previous: Trial | None = None) -> Capacity | None:
+def begin(
+    ctx: DecisionContext, capacity: Capacity, before: Measurement, previous: Trial | None = None
+) -> Capacity | None:
     """Start a trial. Return None if pods cannot be added, or if the suspicion is too weak for pods that would stay."""
     failing = before.error_ratio >= FAILING_SHARE
     overloaded = failing or before.run_seconds >= LARGE_TRIAL * capacity.baseline_seconds
-    if s.policy.state_in_memory and not (failing and _is_slow(before, capacity)):
+    if ctx.policy.state_in_memory and not (failing and _is_slow(before, capacity)):
         return None
-    if cut_runs(s) >= 1 and not (overloaded or misses_latency(s, before)):
+    if cut_runs(ctx) >= 1 and not (overloaded or misses_latency(ctx, before)):
         return None  # runs outlast the grace period, so scale-in would take hours
     factor = LARGE_TRIAL if overloaded and capacity.bottleneck is None else SMALL_TRIAL
     trial = Trial(
         before,
-        replicas=min(max(ceil(factor * round(before.pods, 1)), s.current.replicas), s.policy.replicas.max),
-        started_at=s.now,
-        replicas_before=previous.replicas_before if previous else s.current.replicas,
-        unprovoked=_is_unprovoked(s, capacity, before, previous),
+        replicas=min(max(ceil(factor * round(before.pods, 1)), ctx.current.replicas), ctx.policy.replicas.max),
+        started_at=ctx.now,
+        replicas_before=previous.replicas_before if previous else ctx.current.replicas,
+        unprovoked=_is_unprovoked(ctx, capacity, before, previous),
         best_goodput=max(previous.best_goodput if previous else 0.0, before.pod_goodput),
     )
-    return replace(capacity, trial=trial, released=None) if can_add_pods(s, before.pods) else None
+    return replace(capacity, trial=trial, released=None) if can_add_pods(ctx, before.pods) else None
 
 
-def can_add_pods(s: Scene, pods: float) -> bool:
+def can_add_pods(ctx: DecisionContext, pods: float) -> bool:
     """Return whether a trial could add enough pods to these."""
-    policy, target = s.policy, s.target
-    blocked = policy.paused_scale_out or target.conflict or target.rolling_out or s.is_stopped
-    return policy.replicas.mode is Mode.AUTO and not blocked and policy.replicas.max >= SMALLEST_TRIAL * pods
+    policy, target = ctx.policy, ctx.target
+    blocked = policy.paused_scale_out or target.conflict or target.rolling_out or ctx.is_stopped
+    return policy.replicas.mode is Mode.AUTO and not blocked and policy.replicas.max >= MIN_TRIAL * pods
 
 
-def is_abandoned(s: Scene, trial: Trial) -> bool:
+def is_abandoned(ctx: DecisionContext, trial: Trial) -> bool:
     """Return whether a trial cannot give a valid result any more."""
-    waited = s.now - trial.started_at - s.memory.learned.start_up_seconds
-    overdue = waited > (3 * LONGEST_SECONDS if trial.ready_at else RECENT_SECONDS) or s.now < trial.started_at
-    useless = s.memory.routing.uneven and trial.workers is None
+    waited = ctx.now - trial.started_at - ctx.memory.learned.start_up_seconds
+    overdue = waited > (3 * MAX_SECONDS if trial.ready_at else RECENT_SECONDS) or ctx.now < trial.started_at
+    useless = ctx.memory.routing.uneven and trial.workers is None
     return (
         overdue
         or useless
-        or provider.is_failing(s)
-        or late_pod(s) is not None
-        or not can_add_pods(s, trial.before.pods)
+        or provider.is_failing(ctx)
+        or late_pod(ctx) is not None
+        or not can_add_pods(ctx, trial.before.pods)
     )
 
 
-def abandon(s: Scene, capacity: Capacity) -> Capacity:
+def abandon(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     """End a trial without a result."""
-    at = s.now + (FIRST_RETEST_SECONDS if late_pod(s) else PAUSE_SECONDS)
+    at = ctx.now + (FIRST_RETEST_SECONDS if late_pod(ctx) else PAUSE_SECONDS)
     return replace(capacity, trial=None, trial_at=at, latency_trial_at=max(capacity.latency_trial_at, at))
 
 
-def note_readiness(s: Scene, capacity: Capacity) -> Capacity:
+def note_readiness(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     """Record when the pods of a trial became ready. If a scaling policy slows them down, fewer have to do."""
     trial = capacity.trial
     if trial is None or trial.ready_at:
         return capacity
-    slowed = s.now - trial.started_at > s.memory.learned.start_up_seconds + PAUSE_SECONDS
-    needed = SMALLEST_TRIAL * trial.before.pods if slowed else min(trial.replicas, s.policy.replicas.max)
-    return replace(capacity, trial=replace(trial, ready_at=s.now)) if s.target.ready_replicas >= needed else capacity
+    slowed = ctx.now - trial.started_at > ctx.memory.learned.start_up_seconds + PAUSE_SECONDS
+    needed = MIN_TRIAL * trial.before.pods if slowed else min(trial.replicas, ctx.policy.replicas.max)
+    return (
+        replace(capacity, trial=replace(trial, ready_at=ctx.now)) if ctx.target.ready_replicas >= needed else capacity
+    )
 
 
-def has_settled(s: Scene, trial: Trial) -> bool:
+def has_settled(ctx: DecisionContext, trial: Trial) -> bool:
     """Return whether the signals cover only the time since the pods of a trial became ready."""
-    window = max(s.policy.window_seconds if _missed_before(s, trial) else 0.0, s.observation.rate_seconds)
-    turnover = min(s.memory.capacity.baseline_seconds, RECENT_SECONDS)
-    return bool(trial.ready_at) and s.now >= trial.ready_at + window + turnover
+    window = max(ctx.policy.window_seconds if _missed_before(ctx, trial) else 0.0, ctx.observation.rate_seconds)
+    turnover = min(ctx.memory.capacity.baseline_seconds, RECENT_SECONDS)
+    return bool(trial.ready_at) and ctx.now >= trial.ready_at + window + turnover
 
 
-def replica_cap(s: Scene, trial: Trial) -> int | None:
+def replica_cap(ctx: DecisionContext, trial: Trial) -> int | None:
     """Return the most replicas during a trial, or None once throughput has risen."""
-    if s.amount(SignalName.REQUEST_RATE_60) > SMALLEST_TRIAL * trial.before.throughput:
+    if ctx.amount(SignalName.REQUEST_RATE_60) > MIN_TRIAL * trial.before.throughput:
         return None
-    return max(trial.replicas, ceil(UNPROVEN_GROWTH * trial.before.pods), s.current.replicas)
+    return max(trial.replicas, ceil(UNPROVEN_GROWTH * trial.before.pods), ctx.current.replicas)
 
 
-def judge(s: Scene, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity | None:
+def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity | None:
     """Compare the service before and after a trial added pods. Return None if more samples are needed."""
     if after.growth * after.seconds < -DRAINING * after.running:
         return capacity  # the backlog inside the old pods is still draining, so the measurement starts again
-    before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(s, capacity, after)
+    before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(ctx, capacity, after)
     speedup = before.run_seconds / after.run_seconds if after.run_seconds else 1.0
     if speedup < SLOW and _is_lopsided(after) and _is_slow(after, capacity):
-        return _with_fewer_workers(s, capacity, trial, after)
+        return _with_fewer_workers(ctx, capacity, trial, after)
     # Missing a ceiling overloads the service, so it takes more evidence to deny a speedup than to accept one.
     if SLOW / noise < speedup < SLOW * sqrt(noise) and not (is_overdue(after, capacity) or backlog):
         return None
     capacity = replace(capacity, trial=None)
     if speedup >= max(SLOW, noise):
         # Pods that deliver as much as before, or are still slow, may be saturated and have a lower ceiling still.
-        again = after.pod_throughput * SMALLEST_TRIAL > before.pod_throughput or _is_slow(after, capacity)
+        again = after.pod_throughput * MIN_TRIAL > before.pod_throughput or _is_slow(after, capacity)
         capacity = replace(capacity, proven_concurrency=min(capacity.proven_concurrency, after.concurrency))
         # A provider that recovers looks the same. If the pods were the cause, consolidation provokes it again.
         if again or not trial.unprovoked:
-            capacity = _with_ceiling(s, capacity, trial, after)
-    elif _needs_more_pods(s, capacity, before, after):
+            capacity = _with_ceiling(ctx, capacity, trial, after)
+    elif _needs_more_pods(ctx, capacity, before, after):
         capacity, again = replace(capacity, bottleneck=None), True
     elif backlog:
-        return _with_bottleneck(s, capacity)
+        return _with_bottleneck(ctx, capacity)
     else:
-        released = Sample(s.now, float(trial.replicas_before))
+        released = Sample(ctx.now, float(trial.replicas_before))
         capacity, again = replace(_without_effect(capacity, before, after), released=released), False
-    if _missed_before(s, trial):
-        capacity, helped = _judge_latency(s, capacity, before, after)
-        again = again or (helped and misses_latency(s, after))
-    return (again and begin(s, capacity, after, trial)) or capacity
+    if _missed_before(ctx, trial):
+        capacity, helped = _judge_latency(ctx, capacity, before, after)
+        again = again or (helped and misses_latency(ctx, after))
+    return (again and begin(ctx, capacity, after, trial)) or capacity
 
 
 def accept(capacity: Capacity, measured: Measurement) -> Capacity:
@@ -193,7 +197,7 @@ def ceiling_of(saturated: Measurement, baseline_seconds: float, best_goodput: fl
     return max(round(delivered * baseline_seconds + idle + 0.1), 1)
 
 
-def _with_ceiling(s: Scene, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity:
+def _with_ceiling(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity:
     # A ceiling that is too low costs pods until the next retest, so both estimates of run time are generous.
     baseline = min(capacity.baseline_seconds, after.run_seconds * sqrt(after.noise(capacity.dispersion)))
     uncontended = after.run_seconds if _is_slow(after, capacity) else baseline
@@ -204,16 +208,16 @@ def _with_ceiling(s: Scene, capacity: Capacity, trial: Trial, after: Measurement
         ceiling=ceiling,
         retesting=False,
         bottleneck=None,
-        retest_at=min(capacity.retest_at if capacity.ceiling else inf, s.now + FIRST_RETEST_SECONDS),
+        retest_at=min(capacity.retest_at if capacity.ceiling else inf, ctx.now + FIRST_RETEST_SECONDS),
         retest_interval=0.0,
-        trial_at=s.now + PAUSE_SECONDS,
+        trial_at=ctx.now + PAUSE_SECONDS,
     )
 
 
-def _with_bottleneck(s: Scene, capacity: Capacity) -> Capacity:
+def _with_bottleneck(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     """Keep the pods that there are, since the first measurement may include the onset. A repeated trial is undone."""
-    replicas = min(capacity.bottleneck or s.current.replicas, s.current.replicas)
-    at = s.now + PAUSE_SECONDS * (2 if capacity.bottleneck else 1)
+    replicas = min(capacity.bottleneck or ctx.current.replicas, ctx.current.replicas)
+    at = ctx.now + PAUSE_SECONDS * (2 if capacity.bottleneck else 1)
     return replace(capacity, bottleneck=replicas, trial_at=at, latency_trial_at=at)
 
 
@@ -225,22 +229,24 @@ def _without_effect(capacity: Capacity, before: Measurement, after: Measurement)
     return replace(capacity, proven_concurrency=max(capacity.proven_concurrency, proven), bottleneck=None)
 
 
-def _judge_latency(s: Scene, capacity: Capacity, before: Measurement, after: Measurement) -> tuple[Capacity, bool]:
+def _judge_latency(
+    ctx: DecisionContext, capacity: Capacity, before: Measurement, after: Measurement
+) -> tuple[Capacity, bool]:
     """Record whether the added pods lowered latency, and return that as well."""
     # A high quantile rests on few runs. An objective that is met now needs less evidence than a partial gain.
-    chance = BY_CHANCE / sqrt(max(min(before.completed, after.completed), 1.0))
-    gain = max(LATENCY_GAIN, 1.0 + chance * (2 if misses_latency(s, after) else 1))
+    chance = NOISE_SIGMAS / sqrt(max(min(before.completed, after.completed), 1.0))
+    gain = max(LATENCY_GAIN, 1.0 + chance * (2 if misses_latency(ctx, after) else 1))
     if after.latency_seconds * gain < before.latency_seconds:
         # The objective was missed at the first concurrency, so the pods are sized between the two.
         between = sqrt(before.concurrency * after.concurrency)
-        at = s.now + FIRST_RETEST_SECONDS
+        at = ctx.now + FIRST_RETEST_SECONDS
         return replace(capacity, latency_concurrency=between, unreachable=False, latency_pause=0.0, retest_at=at), True
-    pause = min(max(2 * capacity.latency_pause, FIRST_RETEST_SECONDS), LONGEST_LATENCY_PAUSE_SECONDS)
-    missed = misses_latency(s, after)
-    return replace(capacity, unreachable=missed, latency_pause=pause, latency_trial_at=s.now + pause), False
+    pause = min(max(2 * capacity.latency_pause, FIRST_RETEST_SECONDS), MAX_LATENCY_PAUSE_SECONDS)
+    missed = misses_latency(ctx, after)
+    return replace(capacity, unreachable=missed, latency_pause=pause, latency_trial_at=ctx.now + pause), False
 
 
-def _needs_more_pods(s: Scene, capacity: Capacity, before: Measurement, after: Measurement) -> bool:
+def _needs_more_pods(ctx: DecisionContext, capacity: Capacity, before: Measurement, after: Measurement) -> bool:
     """Return whether runs are no faster only because the added pods are overloaded too."""
     proven, baseline = capacity.proven_concurrency, capacity.baseline_seconds
     # Under timeouts, successful runs can stay near zero until there are enough pods. Other errors do not change.
@@ -248,42 +254,42 @@ def _needs_more_pods(s: Scene, capacity: Capacity, before: Measurement, after: M
     if after.error_ratio >= FAILING_SHARE and not steady and SLOW * after.pod_throughput * baseline > max(proven, 1.0):
         return True
     expected = min(sqrt(after.pods / max(before.pods, 1.0)), SLOW)
-    chance = 1.0 + BY_CHANCE / sqrt(max(before.completed, 1.0))
-    overloaded = has_backlog(s, capacity, after) or (_is_slow(after, capacity) and after.concurrency > proven)
+    chance = 1.0 + NOISE_SIGMAS / sqrt(max(before.completed, 1.0))
+    overloaded = has_backlog(ctx, capacity, after) or (_is_slow(after, capacity) and after.concurrency > proven)
     # If runs kept getting slower, the first measurement saw only the onset, and the comparison has to be repeated.
-    onset = after.run_seconds > SLOW * before.run_seconds and not has_backlog(s, capacity, after)
+    onset = after.run_seconds > SLOW * before.run_seconds and not has_backlog(ctx, capacity, after)
     return overloaded and (onset or after.goodput > before.goodput * max(expected, chance))
 
 
-def _is_unprovoked(s: Scene, capacity: Capacity, before: Measurement, previous: Trial | None) -> bool:
+def _is_unprovoked(ctx: DecisionContext, capacity: Capacity, before: Measurement, previous: Trial | None) -> bool:
     """Return whether a slowdown came abruptly, and neither scale-in, more load nor an earlier round explains it."""
     if before.error_ratio >= FAILING_SHARE:
         return False
     if previous is not None:
-        return previous.unprovoked and before.pod_goodput * SMALLEST_TRIAL < previous.before.pod_goodput
-    scaled_in = any(each.amount < 0 and each.at > before.started_at - 2 * RATE_SECONDS for each in s.memory.changes)
-    abrupt = s.amount(SignalName.IN_FLIGHT) >= LARGE_TRIAL * before.throughput * capacity.baseline_seconds
-    return abrupt and not scaled_in and before.pod_goodput < SMALLEST_TRIAL * capacity.verified_goodput
+        return previous.unprovoked and before.pod_goodput * MIN_TRIAL < previous.before.pod_goodput
+    scaled_in = any(each.amount < 0 and each.at > before.started_at - 2 * RATE_SECONDS for each in ctx.memory.changes)
+    abrupt = ctx.amount(SignalName.IN_FLIGHT) >= LARGE_TRIAL * before.throughput * capacity.baseline_seconds
+    return abrupt and not scaled_in and before.pod_goodput < MIN_TRIAL * capacity.verified_goodput
 
 
 def _is_lopsided(measured: Measurement) -> bool:
     """Return whether the busiest pod has so much of the load that the added pods cannot have got their share."""
-    return measured.busiest - BY_CHANCE * sqrt(measured.busiest) > LARGE_TRIAL * measured.concurrency
+    return measured.busiest - NOISE_SIGMAS * sqrt(measured.busiest) > LARGE_TRIAL * measured.concurrency
 
 
-def _with_fewer_workers(s: Scene, capacity: Capacity, trial: Trial, measured: Measurement) -> Capacity:
+def _with_fewer_workers(ctx: DecisionContext, capacity: Capacity, trial: Trial, measured: Measurement) -> Capacity:
     """Relieve the busy pods with fewer workers instead. A gate that queues also closes its clients' connections."""
-    if trial.workers is not None or measured.queued >= 1 or s.policy.workers.mode is not Mode.AUTO:
-        return abandon(s, capacity)
+    if trial.workers is not None or measured.queued >= 1 or ctx.policy.workers.mode is not Mode.AUTO:
+        return abandon(ctx, capacity)
     before = replace(measured, pods=max(measured.running / measured.busiest, 1.0))
-    capped = Trial(before, trial.replicas, s.now, trial.replicas_before, workers=ceil(measured.busiest / 2))
-    return replace(capacity, trial=replace(capped, ready_at=s.now, best_goodput=before.pod_goodput))
+    capped = Trial(before, trial.replicas, ctx.now, trial.replicas_before, workers=ceil(measured.busiest / 2))
+    return replace(capacity, trial=replace(capped, ready_at=ctx.now, best_goodput=before.pod_goodput))
 
 
 def _is_slow(measured: Measurement, capacity: Capacity) -> bool:
     return measured.run_seconds >= SLOW * measured.noise(capacity.dispersion) * capacity.baseline_seconds
 
 
-def _missed_before(s: Scene, trial: Trial) -> bool:
-    objective = s.policy.objectives.latency
+def _missed_before(ctx: DecisionContext, trial: Trial) -> bool:
+    objective = ctx.policy.objectives.latency
     return objective is not None and trial.before.latency_seconds > objective.target_seconds

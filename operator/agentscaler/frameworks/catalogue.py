@@ -125,7 +125,7 @@ def carried_by(metric: str) -> tuple[S, ...]:
     return tuple(name for name, source in CATALOGUE.items() if source.metric == metric)
 
 
-OF_THE_QUEUE: Final = carried_by("queue_depth")
+QUEUE_SIGNALS: Final = carried_by("queue_depth")
 
 IN_STATUS: Final = (
     S.QUEUE_WAIT,

@@ -12,7 +12,7 @@ from math import inf
 from typing import Final
 
 from agentscaler.core.observation import Health, Signal, SignalName
-from agentscaler.frameworks.catalogue import OF_THE_QUEUE
+from agentscaler.frameworks.catalogue import QUEUE_SIGNALS
 from agentscaler.signals.readings import Reading
 from agentscaler.signals.templates import ANSWERING, REQUEST_RATES
 
@@ -29,7 +29,7 @@ def derive(signals: dict[SignalName, Signal], readings: Mapping[SignalName, Read
     if signals[SignalName.IN_FLIGHT].health is Health.EMPTY and (work := running_work(signals)) is not None:
         signals[SignalName.IN_FLIGHT] = work
         foreign = True
-    for name in OF_THE_QUEUE:
+    for name in QUEUE_SIGNALS:
         queue = readings.get(name)
         if queue and signals[name].health is Health.EMPTY and (queue.elsewhere or (foreign and queue.scope == 0)):
             del signals[name]

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from agentscaler.core.observation import SignalName as S
-from agentscaler.frameworks.catalogue import CATALOGUE, OF_THE_QUEUE, carried_by
+from agentscaler.frameworks.catalogue import CATALOGUE, QUEUE_SIGNALS, carried_by
 from agentscaler.frameworks.preset import OF_CONTAINERS, OF_GATES
 from agentscaler.signals import external
 from agentscaler.signals.errors import QueryError, TooManyQueries
@@ -25,7 +25,7 @@ _NOT_EXPORTED: Final = "neither the framework preset nor an override defines a m
 _NO_SERIES: Final = "no series"
 """The start of the detail of a signal that no pod exports."""
 
-_OPTIONAL: Final = frozenset({*OF_THE_QUEUE, *carried_by("cache_bytes")})
+_OPTIONAL: Final = frozenset({*QUEUE_SIGNALS, *carried_by("cache_bytes")})
 """An agent need not have a queue or a cache.
 
 Without a metric, these signals are omitted and not reported as unknown.
@@ -145,7 +145,7 @@ def readings_of(
                 absent=_absent(plan, draft, known=known),
                 error=error,
                 partial=partial,
-                elsewhere=shared and draft.signal in OF_THE_QUEUE and draft.scope == 0,
+                elsewhere=shared and draft.signal in QUEUE_SIGNALS and draft.scope == 0,
                 simple=draft.kind is Kind.PLAIN and draft.sources == (PRESET,) and not error and not partial,
             )
         )

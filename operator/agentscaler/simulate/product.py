@@ -10,7 +10,7 @@ import numpy as np
 
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Learned, Memory, Sample
+from agentscaler.core.memory import ControllerState, Learned, Sample
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import (
     BreakerPolicy,
@@ -96,7 +96,7 @@ class Agentscaler:
         )
     )
     decisions: list[Decision] = field(default_factory=list)
-    memory: Memory = field(default_factory=Memory)
+    memory: ControllerState = field(default_factory=ControllerState)
     decide_seconds: float = 0.0
     """Total wall time spent in `decide`. It does not affect results."""
     decided: int = 0

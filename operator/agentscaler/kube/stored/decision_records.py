@@ -13,17 +13,17 @@ from typing import Any, Final
 from pydantic import ConfigDict, TypeAdapter, with_config
 
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Policy
 from agentscaler.core.settings import Settings
 from agentscaler.core.target import Target
 from agentscaler.kube.stored import memory_versions
-from agentscaler.kube.stored.first_keys import with_first_keys
+from agentscaler.kube.stored.legacy_keys import with_legacy_keys
 from agentscaler.logs import JsonText
 
-MOST_OF_ONE: Final = 64
-MOST_OF_ALL: Final = 5000
+MAX_PER_OBJECT: Final = 64
+MAX_TOTAL: Final = 5000
 """About 10 MB: a record is about 2 KB compressed."""
 
 log = logging.getLogger(__name__)
@@ -46,7 +46,7 @@ class DecisionRecord:
     policy: Policy
     target: Target
     observation: Observation
-    memory: Memory
+    memory: ControllerState
     """What `decide` started from."""
     decision: Decision
     memory_version: int = memory_versions.VERSION
@@ -54,7 +54,7 @@ class DecisionRecord:
     held: str = ""
     """Why replicas stayed as they were although the decision moves them; empty where nothing held them."""
 
-    def inputs(self) -> tuple[Policy, Target, Observation, Memory, float]:
+    def inputs(self) -> tuple[Policy, Target, Observation, ControllerState, float]:
         """The arguments of `decide`, in its order."""
         return self.policy, self.target, self.observation, self.memory, self.now
 
@@ -64,7 +64,7 @@ _ADAPTER: Final = TypeAdapter(DecisionRecord)
 
 def to_json(record: DecisionRecord) -> dict[str, Any]:
     """The record as plain JSON; infinite bucket bounds as the text `Infinity`, which JSON has no number for."""
-    return with_first_keys(json.loads(_ADAPTER.dump_json(record)), record)
+    return with_legacy_keys(json.loads(_ADAPTER.dump_json(record)), record)
 
 
 def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
@@ -74,13 +74,13 @@ def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
         pydantic.ValidationError: It is none.
     """
     version, decision = plain.get("memory_version"), plain.get("decision")
-    made = {**plain, "memory_version": memory_versions.VERSION, **_followed(plain, version)}
+    migrated = {**plain, "memory_version": memory_versions.VERSION, **_migrated_memory(plain, version)}
     if isinstance(decision, Mapping):
-        made["decision"] = {**decision, **_followed(decision, version)}
-    return _ADAPTER.validate_python(made)
+        migrated["decision"] = {**decision, **_migrated_memory(decision, version)}
+    return _ADAPTER.validate_python(migrated)
 
 
-def _followed(holder: Mapping[str, Any], version: object) -> dict[str, Any]:
+def _migrated_memory(holder: Mapping[str, Any], version: object) -> dict[str, Any]:
     """Its memory in the form of now."""
     memory = holder.get("memory")
     return {"memory": memory_versions.current(memory, version)} if isinstance(memory, Mapping) else {}
@@ -91,16 +91,16 @@ class _Kept:
     """Of the record that was kept last."""
 
     now: float
-    says: tuple[Any, ...]
+    signature: tuple[Any, ...]
     move: tuple[Settings, Settings] | None
 
 
 class Records:
     """The last records of each object, and the newest tick of each, whether it moved something or not."""
 
-    def __init__(self, most_of_one: int = MOST_OF_ONE, most_of_all: int = MOST_OF_ALL) -> None:
-        self._most_of_one = most_of_one
-        self._most_of_all = most_of_all
+    def __init__(self, max_per_object: int = MAX_PER_OBJECT, max_total: int = MAX_TOTAL) -> None:
+        self._max_per_object = max_per_object
+        self._max_total = max_total
         self._rings: OrderedDict[tuple[str, str], deque[bytes]] = OrderedDict()
         self._latest: dict[tuple[str, str], DecisionRecord] = {}
         self._kept: dict[tuple[str, str], _Kept] = {}
@@ -113,9 +113,9 @@ class Records:
         kept = self._kept.get(key)
         move = (decision.current, decision.settings) if decision.changed else None
         # The same move once more is one that is held: it is told once, and once more when it is carried out.
-        if kept is not None and kept.says == _says(record) and move in (None, kept.move):
+        if kept is not None and kept.signature == _signature(record) and move in (None, kept.move):
             return False
-        self._kept[key] = _Kept(record.now, _says(record), move)
+        self._kept[key] = _Kept(record.now, _signature(record), move)
         plain = _ADAPTER.dump_json(record)
         if log.isEnabledFor(logging.INFO):
             log.info("decision", extra={"record": JsonText(plain.decode())})
@@ -123,10 +123,10 @@ class Records:
         self._rings.move_to_end(key)
         ring.append(zlib.compress(plain, 1))
         self._count += 1
-        while len(ring) > self._most_of_one:
+        while len(ring) > self._max_per_object:
             ring.popleft()
             self._count -= 1
-        while self._count > self._most_of_all:
+        while self._count > self._max_total:
             self._drop_oldest()
         return True
 
@@ -161,7 +161,7 @@ def from_bytes(packed: bytes) -> DecisionRecord:
     return _ADAPTER.validate_json(zlib.decompress(packed))
 
 
-def _says(record: DecisionRecord) -> tuple[Any, ...]:
+def _signature(record: DecisionRecord) -> tuple[Any, ...]:
     """What makes it different from the one that was kept before, even if it moves nothing."""
     decision = record.decision
     conditions = tuple((each.type, each.status, each.reason) for each in decision.conditions)

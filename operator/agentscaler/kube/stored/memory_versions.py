@@ -18,35 +18,35 @@ Step = Callable[[Plain], None]
 """Changes the memory in place. Any field may be missing: status leaves out what has its default."""
 
 
-def _orders_alone_are_law(plain: Plain) -> None:
+def _migrate_manual_replicas(plain: Plain) -> None:
     """`manual_heeded` held in mode Auto, too. Where `spec.replicas` was in force as law, the size was that number."""
     heeded = plain.pop("manual_heeded", False)
     if heeded and plain["settings"]["replicas"] == plain["manual_replicas"]:
         plain["manual_is_law"] = True
 
 
-_GONE: Final = (
+_REMOVED: Final = (
     "base_workers rates_since undelivered_since worker_cap relieved_at relieved_bytes kill_cap throttle_cap "
     "throttled_since throttled_at throttle_cut throttle_futile throttle_rate failure_rate failed_afresh_at "
     "breakers_closed successes_at_close trial rests"
 )
-_GONE_OF_LEARNED: Final = (
+_REMOVED_FROM_LEARNED: Final = (
     "service_seconds busy_integral completions service_seen hold_seconds busy_level busy_level_at present_run_bytes"
 )
 
 
-def _sizes_follow_two_formulas(plain: Plain) -> None:
+def _merge_worker_caps(plain: Plain) -> None:
     """What pods can bear stood in two caps."""
     learned = plain.get("learned") or {}
     caps = [plain.get("worker_cap"), (plain.get("kill_cap") or {}).get("workers")]
     if found := [float(cap) for cap in caps if cap is not None]:
         plain["pod_limit"] = {"most_workers": min(found), "cut_at": plain.get("decided_at", 0.0)}
-    for holder, names in ((plain, _GONE), (learned, _GONE_OF_LEARNED)):
+    for holder, names in ((plain, _REMOVED), (learned, _REMOVED_FROM_LEARNED)):
         for name in names.split():
             holder.pop(name, None)
 
 
-def _last_minutes_stand_with_the_rest(plain: Plain) -> None:
+def _flatten_last_minutes(plain: Plain) -> None:
     """They were a value of their own, which records hold; workers and cache had a time each."""
     last = plain.pop("last_minutes", {})
     plain.pop("breaker_tripped", None)  # the signals tell it
@@ -62,7 +62,7 @@ def _last_minutes_stand_with_the_rest(plain: Plain) -> None:
         plain.setdefault("work", []).append(work)
 
 
-STEPS: Final[tuple[Step, ...]] = (_orders_alone_are_law, _sizes_follow_two_formulas, _last_minutes_stand_with_the_rest)
+STEPS: Final[tuple[Step, ...]] = (_migrate_manual_replicas, _merge_worker_caps, _flatten_last_minutes)
 """The first one leads from what was written before there were versions to version 2."""
 VERSION: Final = len(STEPS) + 1
 
@@ -75,9 +75,9 @@ def current(plain: Mapping[str, Any], version: object, steps: Sequence[Step] = S
         version: Under which; anything but a number: before there were versions.
         steps: From each version to the next.
     """
-    made = deepcopy(dict(plain))
+    migrated = deepcopy(dict(plain))
     first = version if type(version) is int and version > 0 else 1
     for step in steps[first - 1 :]:
         with suppress(LookupError, TypeError, ValueError, AttributeError):  # somebody's edit costs this step alone
-            step(made)
-    return made
+            step(migrated)
+    return migrated

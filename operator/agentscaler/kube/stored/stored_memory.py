@@ -12,29 +12,29 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
-from agentscaler.core.memory import LAST_MINUTES, Memory, with_last_minutes
+from agentscaler.core.memory import TRANSIENT_FIELDS, ControllerState, with_transient_fields
 from agentscaler.kube.stored import memory_versions
 
-MOST_CHANGES: Final = 40
+MAX_CHANGES: Final = 40
 """Newest changes of replicas that are kept; older ones are folded into the oldest of them."""
-_ORDERS: Final = ("manual_replicas", "manual_is_law", "open_order", "stopped")
+_REQUEST_FIELDS: Final = ("manual_replicas", "manual_is_law", "open_order", "stopped")
 """A size counts as named where it differs from these: with stale ones a restart repeats an order, or misses one."""
 _OPEN_SLOTS: Final = 1.3
 """Workers over the runs that version 1 sized a pod for."""
 _VERSION: Final = "version"
-_ADAPTER: Final = TypeAdapter(Memory)
-_DEFAULT: Final = Memory()
+_ADAPTER: Final = TypeAdapter(ControllerState)
+_DEFAULT: Final = ControllerState()
 
 
-def encode(memory: Memory) -> dict[str, Any]:
+def encode(memory: ControllerState) -> dict[str, Any]:
     """Plain JSON without what is rebuilt and what has its default; numbers to six digits."""
     changes = memory.changes
-    if len(changes) > MOST_CHANGES:
+    if len(changes) > MAX_CHANGES:
         # Folded into the oldest one that stays: later than they were, so that policies allow less, never more.
-        folded, kept = changes[:-MOST_CHANGES], changes[-MOST_CHANGES:]
+        folded, kept = changes[:-MAX_CHANGES], changes[-MAX_CHANGES:]
         amount = kept[0].amount + sum(each.amount for each in folded)
         changes = (replace(kept[0], amount=amount), *kept[1:])
-    kept_fields = {field.name for field in fields(Memory)} - set(LAST_MINUTES)
+    kept_fields = {field.name for field in fields(ControllerState)} - set(TRANSIENT_FIELDS)
     plain = _ADAPTER.dump_python(
         replace(memory, changes=changes), mode="json", include=kept_fields, exclude_defaults=True
     )
@@ -44,24 +44,24 @@ def encode(memory: Memory) -> dict[str, Any]:
     return {_VERSION: memory_versions.VERSION, **_rounded(plain)}
 
 
-def stored(status: Mapping[str, Any]) -> Memory:
+def stored(status: Mapping[str, Any]) -> ControllerState:
     """The memory that a status holds; an empty one where it holds none."""
     core = (status.get("memory") or {}).get("core")
     return decode(core) if isinstance(core, Mapping) else _DEFAULT
 
 
-def orders(memory: Memory) -> dict[str, Any]:
+def replica_requests(memory: ControllerState) -> dict[str, Any]:
     """The part of `encode` that tells which sizes people have named."""
-    return {name: value for name in _ORDERS if (value := getattr(memory, name)) != getattr(_DEFAULT, name)}
+    return {name: value for name in _REQUEST_FIELDS if (value := getattr(memory, name)) != getattr(_DEFAULT, name)}
 
 
-def stored_orders(status: Mapping[str, Any]) -> dict[str, Any]:
+def stored_replica_requests(status: Mapping[str, Any]) -> dict[str, Any]:
     """The same as a status holds it, without the time that it takes to read all of the memory."""
     core = (status.get("memory") or {}).get("core")
-    return {name: core[name] for name in _ORDERS if name in core} if isinstance(core, Mapping) else {}
+    return {name: core[name] for name in _REQUEST_FIELDS if name in core} if isinstance(core, Mapping) else {}
 
 
-def decode(plain: Mapping[str, Any]) -> Memory:
+def decode(plain: Mapping[str, Any]) -> ControllerState:
     """The memory that `encode` wrote, in whatever version; a default for each part that cannot be read."""
     rest = memory_versions.current(plain, plain.get(_VERSION))
     while True:
@@ -70,7 +70,7 @@ def decode(plain: Mapping[str, Any]) -> Memory:
         except ValidationError as error:
             _drop(rest, error.errors(include_url=False, include_context=False)[0]["loc"])
         else:
-            return with_last_minutes(memory, _DEFAULT)
+            return with_transient_fields(memory, _DEFAULT)
 
 
 def _drop(plain: dict[str, Any], place: tuple[int | str, ...]) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from agentscaler.api.conditions import Condition, Reason
 from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Memory
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation
 from agentscaler.core.policy import Policy
 from agentscaler.core.settings import Settings
@@ -36,7 +36,7 @@ class Inputs:
     """The decision of this pass, or the previous one if this pass only follows a change in progress."""
     fresh: bool
     """Whether `decision` was made in this pass."""
-    before: Memory
+    before: ControllerState
     """The controller state that `decide` was given."""
     now: float
     in_flight: InFlight
@@ -92,7 +92,7 @@ class Outcome:
     """What a reconcile pass did, and the resulting state."""
 
     delivered: Delivered
-    memory: Memory
+    memory: ControllerState
     """Controller state for the next `decide`: the decision's, corrected for what could not be applied."""
     problem: Problem | None = None
     hold: Problem | None = None

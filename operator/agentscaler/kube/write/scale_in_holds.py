@@ -15,8 +15,8 @@ from agentscaler.core.observation import SignalName
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.write.reconciliation import Delivered, Inputs
 
-WORKERS_PENDING: Final = Problem(Cause.WAITING_FOR_REPORT.reason, Cause.WAITING_FOR_REPORT.steady_words)
-POD_RUNS_UNKNOWN: Final = Problem(Cause.UNKNOWN_POD_RUNS.reason, Cause.UNKNOWN_POD_RUNS.steady_words)
+WORKERS_PENDING: Final = Problem(Cause.WAITING_FOR_REPORT.reason, Cause.WAITING_FOR_REPORT.message)
+POD_RUNS_UNKNOWN: Final = Problem(Cause.UNKNOWN_POD_RUNS.reason, Cause.UNKNOWN_POD_RUNS.message)
 
 
 def waits_for_workers(inputs: Inputs, delivered: Delivered) -> bool:

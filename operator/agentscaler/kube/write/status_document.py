@@ -96,7 +96,7 @@ def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     """Return whether to write even under congestion: a key condition flipped, a setting or a request changed."""
     flips = [_statuses(each) for each in (new, old)]
     moved = new.get("lastDecision") != old.get("lastDecision") and bool(old.get("appliedGeneration"))
-    ordered = stored_memory.stored_orders(old) not in ({}, stored_memory.stored_orders(new))
+    ordered = stored_memory.stored_replica_requests(old) not in ({}, stored_memory.stored_replica_requests(new))
     return moved or ordered or flips[0] != flips[1]
 
 
@@ -117,7 +117,7 @@ def _capacity(outcome: Outcome) -> dict[str, int]:
 
 def _memory(outcome: Outcome, fingerprint: str) -> dict[str, Any]:
     """Build the part of `status.memory` with the user's requests and the fingerprint of the applied template."""
-    return {"core": stored_memory.orders(outcome.memory)} | ({"template": fingerprint} if fingerprint else {})
+    return {"core": stored_memory.replica_requests(outcome.memory)} | ({"template": fingerprint} if fingerprint else {})
 
 
 def _signature(status: Mapping[str, Any]) -> list[Any]:
@@ -131,7 +131,7 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
         {name: health.get(name) in _LASTING for name in map(str, _WATCHED)},
         "" if diagnosis in _CALM else diagnosis,
         (status.get("memory") or {}).get("template"),
-        stored_memory.stored_orders(status),
+        stored_memory.stored_replica_requests(status),
         *(
             status.get(key)
             for key in (

@@ -86,7 +86,9 @@ def _may_keep_metrics_available(inputs: Inputs, outcome: Outcome) -> bool:
     """Return whether status may keep reporting that metrics are available."""
     metrics = status_conditions.stored_metrics_condition(inputs)
     moved = inputs.decision is not None and outcome.moved(inputs.decision)
-    ordered = stored_memory.orders(outcome.memory) != stored_memory.stored_orders(inputs.record.status)
+    ordered = stored_memory.replica_requests(outcome.memory) != stored_memory.stored_replica_requests(
+        inputs.record.status
+    )
     return metrics is not None and bool(metrics.status) and not (moved or ordered) and outcome.problem is None
 
 

@@ -10,7 +10,7 @@ from agentscaler.core.observation import SignalName
 if TYPE_CHECKING:
     from agentscaler.kube.stored.decision_records import DecisionRecord
 
-_NOT_REMEMBERED: Final = """{
+_LEGACY_DEFAULTS: Final = """{
     "manual_heeded": false, "base_workers": null, "rates_since": null, "shrunk_from": [], "action_tokens": 6.0,
     "foresight": {"since": null, "work": [], "ended": [], "pending": [], "errors": [], "scored_at": 0.0},
     "worker_needs": [], "undelivered_since": null, "unexplained": [], "kills": [], "kill_cap": null, "worker_cap": null,
@@ -26,25 +26,25 @@ _NOT_REMEMBERED: Final = """{
 """As the first version has them where it remembers nothing. JSON, so that each record gets lists of its own."""
 
 
-def with_first_keys(plain: dict[str, Any], record: DecisionRecord) -> dict[str, Any]:
+def with_legacy_keys(plain: dict[str, Any], record: DecisionRecord) -> dict[str, Any]:
     """The JSON of a record with these keys beside its own."""
     decision = {**plain["decision"], "memory": _memory(plain["decision"]["memory"]), "forecast": _forecast(record)}
     return {**plain, "memory": _memory(plain["memory"]), "decision": decision}
 
 
 def _memory(plain: dict[str, Any]) -> dict[str, Any]:
-    blank = json.loads(_NOT_REMEMBERED)
+    blank = json.loads(_LEGACY_DEFAULTS)
     learned = plain["learned"] | blank.pop("learned")
     return {**plain, **blank, "learned": learned}
 
 
 def _forecast(record: DecisionRecord) -> dict[str, Any] | None:
     """The work of a decision in the words of the first version, which programs may read."""
-    decision, seen = record.decision, record.observation
-    work, service = decision.work, seen.value(SignalName.SERVICE_TIME) or 0.0
+    decision, observation = record.decision, record.observation
+    work, service = decision.work, observation.value(SignalName.SERVICE_TIME) or 0.0
     if work is None:
         return None
-    rate, slots = seen.value(SignalName.REQUEST_RATE_60) or 0.0, work.lasting + (decision.margin_runs or 0.0)
+    rate, slots = observation.value(SignalName.REQUEST_RATE_60) or 0.0, work.lasting + (decision.margin_runs or 0.0)
     margin = {"deviations": 0.0, "headroom": slots / work.lasting if work.lasting else 1.0}
     return {
         "busy_runs": work.running,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from math import inf
 
-from agentscaler.core.memory import Memory, Work
+from agentscaler.core.memory import ControllerState, Work
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Mode, Policy
 from agentscaler.core.settings import Settings
@@ -27,13 +27,13 @@ class Knowledge(StrEnum):
 
 
 @dataclass(frozen=True)
-class Scene:
+class DecisionContext:
     """When sizes and limits see it, `memory` has learned from this tick."""
 
     policy: Policy
     target: Target
     observation: Observation
-    memory: Memory
+    memory: ControllerState
     now: float
     elapsed: float
     """Seconds since the last decision, as far as rates look back: what happened before that is not known."""
@@ -51,10 +51,10 @@ class Scene:
     @property
     def work(self) -> Work | None:
         """That of now, once `measure_work` has taken it in; None while nothing is known of it."""
-        return None if self.is_blind else self.memory.work[-1]
+        return None if self.is_load_unknown else self.memory.work[-1]
 
     @property
-    def is_blind(self) -> bool:
+    def is_load_unknown(self) -> bool:
         """Whether nothing is known of the demand, not even a part."""
         return self.knowledge is Knowledge.UNKNOWN or self.knowledge is Knowledge.DEAD
 
@@ -96,7 +96,7 @@ class Scene:
         return 1.0
 
     @property
-    def workers_in_force(self) -> int:
+    def applied_workers(self) -> int:
         """The limit that pods work under now: what was set last, else what they report; 0 where neither is known."""
         return self.live.workers or int(self.amount(SignalName.WORKER_LIMIT))
 

@@ -13,7 +13,7 @@ from agentscaler.core.values import replace
 
 
 @dataclass(frozen=True)
-class Draft:
+class Proposal:
     """The proposal so far."""
 
     settings: Settings
@@ -26,7 +26,7 @@ class Draft:
     limiting: tuple[Limit, ...] = ()
     """Those that have moved a knob."""
 
-    def set(self, rule: str, knob: Knob, value: int | Cache | Breaker, reason: Reason, message: str) -> Draft:
+    def set(self, rule: str, knob: Knob, value: int | Cache | Breaker, reason: Reason, message: str) -> Proposal:
         """The draft with another value of one knob, and the step that says why; the same value leaves no trace."""
         settings = with_value(self.settings, knob, value)
         if settings == self.settings:
@@ -35,33 +35,33 @@ class Draft:
         return replace(self, settings=settings, steps=(*self.steps, step))
 
 
-def within(d: Draft, knob: Knob, limits: tuple[Limit, ...]) -> Draft:
+def apply_limits(proposal: Proposal, knob: Knob, limits: tuple[Limit, ...]) -> Proposal:
     """The draft with one knob inside its limits; where two disagree, the later one wins."""
-    wanted = size_of(d.settings, knob)
+    wanted = size_of(proposal.settings, knob)
     if wanted is None:
-        return d
-    found = [limit for limit in (*d.limits, *limits) if limit.knob is knob]
-    acts = list(_acts(wanted, found))
+        return proposal
+    found = [limit for limit in (*proposal.limits, *limits) if limit.knob is knob]
+    acts = list(_clamp_steps(wanted, found))
     if not acts:
-        return d
+        return proposal
     for limit, value in acts:
-        d = d.set(limit.cause.label, knob, value, limit.cause.reason, limit.why)
+        proposal = proposal.set(limit.cause.label, knob, value, limit.cause.reason, limit.why)
     kept, limiting = [], [limit for limit, _ in acts]
     # The limit that has the last word, then the one that would have it without that one, and so on.
     while acts and acts[-1][1] != wanted:
         mover, value = acts[-1]
         # Of several that say the same it is the strongest: nobody is to wait for a window to end while a pause holds.
-        last = next(x for x in reversed(found) if x is mover or value == (x.least if value > wanted else x.most))
+        last = next(x for x in reversed(found) if x is mover or value == (x.min if value > wanted else x.max))
         kept.append(Kept(knob, last.cause.label, value, last.cause.reason, last.why))
         found = [limit for limit in found if limit.cause is not last.cause]
-        acts = list(_acts(wanted, found))
-    return replace(d, kept=(*d.kept, *kept), limiting=(*d.limiting, *limiting))
+        acts = list(_clamp_steps(wanted, found))
+    return replace(proposal, kept=(*proposal.kept, *kept), limiting=(*proposal.limiting, *limiting))
 
 
-def _acts(value: int, limits: list[Limit]) -> Iterator[tuple[Limit, int]]:
+def _clamp_steps(value: int, limits: list[Limit]) -> Iterator[tuple[Limit, int]]:
     """Each limit that moves the value, and to where."""
     for limit in limits:
-        if limit.least is not None and value < limit.least:
-            yield limit, (value := limit.least)
-        if limit.most is not None and value > limit.most:
-            yield limit, (value := limit.most)
+        if limit.min is not None and value < limit.min:
+            yield limit, (value := limit.min)
+        if limit.max is not None and value > limit.max:
+            yield limit, (value := limit.max)
