@@ -284,5 +284,5 @@ def test_a_changed_copy_refuses_a_field_that_does_not_exist_and_leaves_the_origi
     memory = ControllerState()
     assert values.replace(memory, decided_at=1.0) == replace(memory, decided_at=1.0) != memory
     unknown: dict[str, Any] = {"nothing": 1}
-    with pytest.raises(TypeError, match="no field of Memory: \\['nothing'\\]"):
+    with pytest.raises(TypeError, match="no field of ControllerState: \\['nothing'\\]"):
         values.replace(memory, **unknown)
