@@ -1,1 +1,1 @@
-"""The decision core. Pure: values in, values out; no clock, no I/O, no framework."""
+"""The decision core. It is pure: it reads no clock, performs no I/O and depends on no framework."""

@@ -1,7 +1,7 @@
-"""How fast a replica count may move: `behavior` of autoscaling/v2, in exact integers.
+"""Rate limits on the replica count: `behavior` of autoscaling/v2, computed with exact integers.
 
-Source of the rules: the HPA of Kubernetes 1.36 (`horizontal.go`). Two differences, on purpose: the HPA
-computes percentages in floating point, where +10 % of 100 gives 111 and here 110, and it never leaves zero.
+The rules follow the HPA of Kubernetes 1.36 (`horizontal.go`), with two deliberate differences. The HPA computes
+percentages in floating point, so +10 % of 100 is 111 there and 110 here. The HPA also never scales up from zero.
 """
 
 from __future__ import annotations
@@ -10,14 +10,18 @@ from agentscaler.core.memory import Change
 from agentscaler.core.policy import PolicyType, ScalingPolicy, ScalingRules, SelectPolicy
 
 MOST_REPLICAS, LONGEST_PERIOD_SECONDS, HPA_TOLERANCE = 1_000_000, 1800.0, 0.1
+"""A replica count that bounds absurd inputs, the longest period of an HPA scaling policy, and the HPA's default
+tolerance."""
 HPA_SCALE_UP = ScalingRules(
     policies=(ScalingPolicy(PolicyType.PODS, 4, 15), ScalingPolicy(PolicyType.PERCENT, 100, 15))
 )
+"""The HPA's default rules for scale-out."""
 HPA_SCALE_DOWN = ScalingRules(stabilization_window_seconds=300, policies=(ScalingPolicy(PolicyType.PERCENT, 100, 15),))
+"""The HPA's default rules for scale-in."""
 
 
 def allowed(current: int, rules: ScalingRules, changes: tuple[Change, ...], now: float, *, up: bool) -> int:
-    """The most replicas, or the least, that the policies of one direction allow now."""
+    """Return the maximum (`up`) or minimum replica count that the policies of one direction allow now."""
     if rules.select_policy is SelectPolicy.DISABLED:
         return current
     select = max if up == (rules.select_policy is SelectPolicy.MAX) else min
@@ -29,5 +33,5 @@ def _limit(current: int, policy: ScalingPolicy, changes: tuple[Change, ...], now
     start = current - sum(c.amount for c in changes if now - c.at < policy.period_seconds)
     if policy.type is PolicyType.PODS:
         return start + policy.value if up else start - policy.value
-    # A percentage of nothing would keep a service that rests at zero there.
+    # A percentage of zero is zero, so an idle service could never scale up from there.
     return -(-max(start, 1) * (100 + policy.value) // 100) if up else start * (100 - policy.value) // 100

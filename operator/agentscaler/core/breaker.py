@@ -1,4 +1,4 @@
-"""The circuit breaker: tightened while the provider fails, back to its start when the provider has been well."""
+"""Circuit breaker tuning: tighten it while the model provider fails, and reset it after the provider recovers."""
 
 from __future__ import annotations
 
@@ -16,15 +16,18 @@ from agentscaler.core.settings import Breaker, Knob
 from agentscaler.core.values import replace
 
 RECOVERY_SECONDS = 120.0
-"""For so long the provider has to be well: failures that come in waves move a breaker once."""
+"""Time for which the provider must be healthy before the breaker is reset, so that intermittent failures change it only
+once."""
 WAIT_SHARE_OF_OUTAGE = 0.05
-"""The open state may cost at most a twentieth of the outage again: the wait grows with its age."""
+"""The wait in the open state grows with the age of an outage, up to this share of it. That bounds how long an open
+breaker delays recovery."""
 
 
 def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """While most calls fail: trip early, wait longer the longer it lasts. Only calls that failed count, not refusals.
+    """Make the breaker open sooner while most calls fail, and stay open longer the longer the outage lasts.
 
-    It starts with a window of few calls: that of libraries, 100 calls, never fills at an agent's rates.
+    Only failed calls count, not rejected ones. The initial window holds few calls, because the usual library default of
+    100 calls never fills at an agent's call rate.
     """
     policy, since = ctx.policy.breaker, ctx.memory.upstream_bad_since
     if policy.mode is Mode.OFF or ctx.is_paused:
@@ -46,10 +49,10 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         )
     failing = provider.failure_shares(ctx)[0]
     if failing >= DEGRADED_SHARE and provider.most_calls_succeed(ctx):
-        # A window of 30 calls passes the usual threshold by chance where a third of them fail.
+        # If a third of the calls fail, a window of 30 calls exceeds the usual threshold by chance.
         mild = replace(start, failure_rate_threshold_percent=threshold.max if threshold else None)
         return _propose(proposal, mild, Reason.UPSTREAM_FAILING, "most calls still succeed, so the threshold is raised")
-    # Breakers that refuse tell that most calls fail before the rates of a minute do.
+    # Rejections by open breakers show that most calls fail sooner than the one-minute rates do.
     if failing < (
         DEGRADED_SHARE if provider.breakers_reject(ctx, ctx.now - since + ctx.policy.interval_seconds) else DOWN_SHARE
     ):
@@ -63,10 +66,14 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 
 def _tightened(ctx: DecisionContext, current: Breaker, age: float) -> Breaker:
-    """It still takes a few failures to trip. One trial hears of the end, but among 429s a lucky one would close it."""
+    """Return the breaker settings for an outage. It still takes several failures to open the breaker.
+
+    One trial call is enough to detect recovery. Under rate limiting there are more, because a single lucky call would
+    close the breaker.
+    """
     percent, seconds = current.failure_rate_threshold_percent, current.wait_duration_in_open_state_seconds
     percent = percent and min(percent, ceil(100 * MIN_FAILURES / (current.minimum_number_of_calls or MIN_CALLS)))
-    # Rates look back a minute: a closed breaker says that it is over.
+    # Rates lag by a minute, so a closed breaker is the earlier sign that the outage has ended.
     if seconds and ctx.value(SignalName.BREAKER_STATE) != 0 and age * WAIT_SHARE_OF_OUTAGE >= 2 * seconds:
         seconds *= 2
     tight = replace(current, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)

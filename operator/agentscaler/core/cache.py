@@ -1,6 +1,6 @@
-"""The cache: it has what workers leave of the memory, and entries live longer where many end before they are asked for.
+"""Cache tuning: the cache gets the memory that workers leave, and its TTL grows if many misses are expired entries.
 
-Memory that nobody else needs costs nothing, so a cache that evicts grows into it and never has to prove its worth.
+Memory that workers do not need is free, so a cache that evicts entries grows without having to show a benefit.
 """
 
 from __future__ import annotations
@@ -16,15 +16,18 @@ from agentscaler.core.settings import Cache, Knob
 from agentscaler.core.values import replace
 
 SETTLED_SECONDS = 420.0
-"""After it changed, or workers came: a cache takes two minutes to fill, and its rates look back five."""
+"""Time that the cache waits to grow after it changed or workers were added. A cache takes about two minutes to fill,
+and its rates cover five."""
 GROWTH, MIN_CHANGE = 1.5, 0.1
-"""Times the size or the lifetime at a time; a smaller share is not worth a delivery, and half of it to give way."""
+"""Factor by which the size or the TTL grows in one step, and the smallest relative growth in size that is worth
+delivering to the pods. Half of that change is enough to shrink the cache."""
 EVICTING_SHARE, EXPIRING_SHARE = 0.1, 0.5
-"""Evictions and expired entries over misses from which a larger cache, or a longer life, may find more."""
+"""Evictions per miss at which the cache grows, and expired entries per miss at which the TTL grows. An occasional
+eviction or expiry changes nothing."""
 
 
 def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Give way to workers at once; else grow into what they leave, step by step, where that may find more."""
+    """Shrink the cache at once if workers need the memory. Otherwise, grow it in steps if that may add hits."""
     policy, misses = ctx.policy.cache, ctx.amount(SignalName.CACHE_MISS_RATE)
     if policy.mode is Mode.OFF or ctx.is_paused:
         return proposal
@@ -37,7 +40,7 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         _available_bytes(ctx, proposal, conservative=True) or 0,
     )
     if size is not None and available is not None and available < (1.0 - MIN_CHANGE / 2) * size:
-        smaller = max(safe, int(available / GROWTH))  # doubt takes no more than one step gives back
+        smaller = max(safe, int(available / GROWTH))  # allow for uncertainty, but by at most one growth step
         return _propose(
             proposal,
             replace(current, max_bytes=smaller),
@@ -45,7 +48,7 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
             "the cache shrinks to free memory for workers",
         )
     if not misses or not ctx.value(SignalName.CACHE_HIT_RATIO) or ctx.now - ctx.memory.tuned_at < SETTLED_SECONDS:
-        return proposal  # where nothing is ever asked for again, no size and no lifetime helps
+        return proposal  # without repeated keys, neither a larger size nor a longer TTL helps
     evicts = ctx.amount(SignalName.CACHE_EVICTION_RATE) >= EVICTING_SHARE * misses
     if size and evicts and safe > (1.0 + MIN_CHANGE) * size:
         larger = replace(current, max_bytes=min(safe, int(GROWTH * size)))
@@ -60,12 +63,15 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 
 def _start(bounds: Range, value: int | None) -> int:
-    """Without `initial`: the geometric middle of the bounds, since sizes and lifetimes live on a log scale."""
+    """Return the value, else `initial`, else the geometric mean of the bounds, which span orders of magnitude."""
     return bounds.start(int((max(bounds.min, 1) * bounds.max) ** 0.5)) if value is None else value
 
 
 def _available_bytes(ctx: DecisionContext, proposal: Proposal, *, conservative: bool) -> int | None:
-    """Inside the user's bounds, which are all there is without a limit of memory; None while nobody knows."""
+    """Return the memory that workers leave for the cache, within the user's bounds, or None if it is unknown.
+
+    Without a memory limit, only the bounds apply.
+    """
     bounds, workers = ctx.policy.cache.max_bytes, proposal.settings.workers
     if bounds is None or ctx.memory_budget_bytes is None:
         return bounds.max if bounds else None

@@ -1,4 +1,4 @@
-"""One object at one moment: everything that sizes and limits may look at."""
+"""The inputs of one decision: everything that the sizing functions and the guards may read."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from agentscaler.core.target import Target
 
 
 class Knowledge(StrEnum):
-    """What this tick's signals allow."""
+    """How much of the load the signals of this pass show."""
 
     KNOWN = "Known"
-    """Demand is known, all of it: capacity may move both ways."""
+    """All of the load is known, so capacity may grow or shrink."""
     PARTIAL = "Partial"
-    """A lower bound of demand is known: capacity may only grow."""
+    """Only a lower bound of the load is known, so capacity may only grow."""
     UNKNOWN = "Unknown"
     DEAD = "Dead"
-    """Targets exist and all are down."""
+    """Scrape targets exist, and all of them are down."""
 
 
 @dataclass(frozen=True)
 class DecisionContext:
-    """When sizes and limits see it, `memory` has learned from this tick."""
+    """One object at one moment. After `build_context`, `memory` includes what this pass has learned."""
 
     policy: Policy
     target: Target
@@ -36,46 +36,46 @@ class DecisionContext:
     memory: ControllerState
     now: float
     elapsed: float
-    """Seconds since the last decision, as far as rates look back: what happened before that is not known."""
+    """Seconds since the last decision, capped at the rate window because nothing is known about earlier times."""
     value: Callable[[SignalName], float | None]
-    """The trusted value of a signal."""
+    """Returns the value of a signal if it is trusted, else None."""
     knowledge: Knowledge
     live: Settings
     current: Settings
-    """What is in force; and the same with a size that a person has just named."""
+    """`live` holds the applied settings. `current` is the same, except for a `spec.replicas` that has just changed."""
 
     def amount(self, name: SignalName) -> float:
-        """The trusted value of a signal, or 0: where what is not known is to count for nothing."""
+        """Return the trusted value of a signal, or 0 if it is unknown."""
         return self.value(name) or 0.0
 
     @property
     def work(self) -> Work | None:
-        """That of now, once `measure_work` has taken it in; None while nothing is known of it."""
+        """The current load, or None if it is unknown. It is valid only after `measure_work` has run."""
         return None if self.is_load_unknown else self.memory.work[-1]
 
     @property
     def is_load_unknown(self) -> bool:
-        """Whether nothing is known of the demand, not even a part."""
+        """Whether not even a lower bound of the load is known."""
         return self.knowledge is Knowledge.UNKNOWN or self.knowledge is Knowledge.DEAD
 
     @property
     def is_stopped(self) -> bool:
-        """Whether a person wants no pods: the resource names zero, or somebody scaled the Deployment there."""
+        """Whether the user wants no pods: `spec.replicas` is 0, or the Deployment was scaled to zero by hand."""
         return self.policy.replicas.manual == 0 or (self.memory.stopped and self.policy.replicas.mode is Mode.AUTO)
 
     @property
     def is_paused(self) -> bool:
-        """Whether nothing may move in either direction."""
+        """Whether both scale-in and scale-out are paused."""
         return self.policy.paused_scale_in and self.policy.paused_scale_out
 
     @property
     def scraped_at(self) -> float:
-        """When the running work was counted."""
+        """The time at which the in-flight runs were scraped."""
         return self.observation.signal(SignalName.IN_FLIGHT).observed_at or self.observation.evaluated_at
 
     @property
     def known_for_seconds(self) -> float:
-        """For how long signals have been known without a break."""
+        """The time for which the load has been known without interruption."""
         return 0.0 if self.memory.known_since is None else self.now - self.memory.known_since
 
     @property
@@ -97,23 +97,23 @@ class DecisionContext:
 
     @property
     def applied_workers(self) -> int:
-        """The limit that pods work under now: what was set last, else what they report; 0 where neither is known."""
+        """The concurrency limit of the pods: the value last set, else the reported one, else 0."""
         return self.live.workers or int(self.amount(SignalName.WORKER_LIMIT))
 
     @property
     def serving_pods(self) -> int:
-        """Pods that share the work, one at least: in a rollout also the old ones, which do not count as ready."""
+        """The number of pods that share the load, at least 1. In a rollout, it includes the pods of old ReplicaSets."""
         old = int(self.value(SignalName.PODS_REPORTING) or self.target.replicas) if self.target.rolling_out else 0
         return max(self.target.ready_replicas, old, 1)
 
     @property
     def memory_budget_bytes(self) -> float | None:
-        """What the memory objective leaves a pod to use; None without a limit or an objective."""
+        """The memory that the objective allows a pod to use, or None without a memory limit or an objective."""
         ratio, limit = self.policy.objectives.memory_ratio, self.target.memory_limit_bytes
         return ratio * limit if ratio is not None and limit is not None else None
 
     @property
     def bytes_above_objective(self) -> float:
-        """What the worst pod holds above the memory objective; 0 where that is not known."""
+        """The amount by which the largest pod exceeds the memory objective, or 0 if that is unknown."""
         budget = self.memory_budget_bytes
         return 0.0 if budget is None else max(self.amount(SignalName.MEMORY_MAX_BYTES) - budget, 0.0)

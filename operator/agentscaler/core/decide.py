@@ -41,14 +41,14 @@ from agentscaler.core.workers import compute_workers, effective_workers
 
 
 def decide(policy: Policy, target: Target, observation: Observation, memory: ControllerState, now: float) -> Decision:
-    """Decide all four knobs of one object. It raises nothing.
+    """Decide all four settings of one object. This function raises no exceptions.
 
     Args:
-        policy: what the user wants, every default filled in.
-        target: live facts of the Deployment.
-        observation: all signals of this tick.
-        memory: what the last decision of this object left; `Memory()` for a new one.
-        now: Unix seconds.
+        policy: The user's spec, with every default filled in.
+        target: The live state of the Deployment.
+        observation: All signals of this pass.
+        memory: The state that the object's last decision returned, or `ControllerState()` for a new object.
+        now: The time in Unix seconds.
     """
     ctx = build_context(apply_schedules(policy, target.replicas, now), target, observation, memory, now)
     proposal = Proposal(ctx.live)
@@ -75,7 +75,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
     settings, diagnosis = apply_modes(ctx, recommended), diagnose(ctx)
     memory = _next_state(ctx, settings)
     kept = (*manual_overrides(ctx, recommended, settings, proposal.kept), *proposal.kept)
-    # Replicas first: they are what people ask about.
+    # List replicas first, because users ask about them most often.
     proposal = replace(proposal, kept=tuple(sorted(kept, key=lambda each: each.knob is not Knob.REPLICAS)))
     reason, summary = reason_and_summary(ctx, proposal, settings, diagnosis)
     requested = ctx.current != ctx.live and not ctx.is_stopped
@@ -104,7 +104,8 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
 def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
     memory, added, requested = ctx.memory, settings.replicas - ctx.target.replicas, ctx.memory.open_order
     changes = tuple(change for change in memory.changes if ctx.now - change.at < LONGEST_PERIOD_SECONDS)
-    # An order is done where pods are down to it, or demand adds to them. Without state, demand takes them by itself.
+    # A request for fewer replicas ends when it is reached or the load adds pods. Stateless pods need no request,
+    # because they are removed automatically.
     is_open = (
         requested is not None and ctx.policy.state_in_memory and requested < settings.replicas <= ctx.target.replicas
     )

@@ -1,4 +1,4 @@
-"""What one tick decided for one object, and why."""
+"""The result of one reconcile pass for one object, with its explanation."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from agentscaler.core.settings import Knob, Settings
 
 
 class Diagnosis(StrEnum):
-    """What limits the service now."""
+    """The current bottleneck of the service, or its state if it has none."""
 
     STEADY = "Steady"
     IDLE = "Idle"
@@ -27,7 +27,7 @@ class Diagnosis(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What was made of one knob, and by what: a size that is needed, or a limit."""
+    """One change to a proposed setting, and the rule or limit that made it."""
 
     rule: str
     knob: Knob
@@ -39,12 +39,12 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """What keeps a knob from what the work needs."""
+    """A constraint that holds a setting away from what the load needs."""
 
     knob: Knob
     limit: str
     value: int
-    """What it leaves of the knob."""
+    """The value of the setting under this constraint."""
     reason: Reason
     message: str
 
@@ -53,8 +53,9 @@ class Kept:
 class Decision:
     """The result of `decide`.
 
-    `settings` is what is to be in force: it differs from `current` in knobs of mode Auto that are not paused, and where
-    the user wrote a value for a knob of another mode. `recommended` is what it would be if every knob were Auto.
+    `settings` holds the values to apply. It differs from `current` only for settings in Auto mode that are not paused,
+    and for settings in other modes whose value the user wrote. `recommended` holds the values that would apply if every
+    setting were in Auto mode.
     """
 
     current: Settings
@@ -63,29 +64,29 @@ class Decision:
     diagnosis: Diagnosis
     steps: tuple[Step, ...]
     conditions: tuple[Condition, ...]
-    """ScalingActive, ScalingLimited, MetricsAvailable, ObjectiveUnreachable and, when pods do not come, Stalled."""
+    """ScalingActive, MetricsAvailable, ScalingLimited, ObjectiveUnreachable, UnevenLoad and, if it applies, Stalled."""
     memory: ControllerState
-    """To be given to the next `decide`."""
+    """The state to pass to the next call of `decide`."""
     reason: Reason
-    """The reason that weighed most."""
+    """The most important reason for the decision."""
     summary: str
-    """One sentence for a person: what moves from where to where, and why."""
+    """One sentence for the user: what changes, from which value to which, and why."""
     demand_runs: float | None = None
-    """Forecast of work in flight when an order placed now takes effect; None when it is not known."""
+    """The forecast of in-flight runs for the time when pods requested now are ready; None if it is unknown."""
     work: Work | None = None
-    """What there was to do; None when it is not known."""
+    """The measured load; None if it is unknown."""
     margin_runs: float | None = None
-    """Slots that are asked for above the work that lasts."""
+    """The headroom: worker slots requested above the sustained load."""
     hpa_replicas: int | None = None
-    """What the HPA's rule on in-flight runs per worker (target 70 %) would ask for; for comparison only."""
+    """The replicas that an HPA targeting 70 % busy workers would request. It is for comparison only."""
     needed: int | None = None
-    """Replicas that the work asks for, before any limit; None while that is not known."""
+    """The replicas that the load needs before any constraint applies; None if that is unknown."""
     kept: tuple[Kept, ...] = ()
-    """What keeps knobs from what the work needs: of each the limit that had the last word, then what would be next."""
+    """For each setting, the binding constraint, followed by those that would bind without it."""
     ordered: bool | None = None
-    """True where a person asks for these replicas, by a size or a schedule, and not demand or a saving."""
+    """True if the user requested this count, by `spec.replicas` or a schedule, and it does not follow from load."""
 
     @property
     def changed(self) -> bool:
-        """Whether any knob moves."""
+        """Whether any setting changes."""
         return self.settings != self.current

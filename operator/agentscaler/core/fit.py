@@ -1,11 +1,11 @@
-"""How many runs fit into a pod.
+"""How many concurrent runs fit into a pod.
 
     fit = the most runs whose memory stays below the objective,
-          but no more than kills for memory leave, and than the CPU feeds
+          capped after OOM kills and by the CPU limit
 
-Workers and cache grow to what fits `surely`, and give way only where the line through memory itself says so: noise
-moves neither to and fro. Room for a rare run is made by more pods and not by fewer workers, since the others have to
-take over the work of a pod that it kills.
+Workers and cache grow only up to the `conservative` estimate, and shrink only if the best estimate requires it. The gap
+keeps noise from moving them back and forth. Memory for an occasional large run is reserved by adding pods, not by
+removing workers, because the other pods have to take over the load of a pod that such a run kills.
 """
 
 from __future__ import annotations
@@ -28,18 +28,22 @@ from agentscaler.core.policy import Mode
 from agentscaler.core.values import replace
 
 KILL_FACTOR, MAX_KILLS = 0.85, 3
-"""Of the workers, for each pod that is killed for memory. So many count at once, or are saved up for, at most."""
+"""Factor by which each OOMKilled pod lowers the worker cap, and the most kills that count at once or that the kill
+budget can save up for."""
 KILL_BUDGET = 0.002
-"""Share of the runs that kills may take in the long run: a fifth of what a promise of 99 % leaves."""
+"""Share of all runs that OOM kills may cost before workers are reduced: a fifth of the error budget of a 99 % SLO."""
 KILL_SETTLE_SECONDS, RECENT_KILL_SECONDS = 20.0, 300.0
-"""What is killed so soon after a cut had not begun with it, the second where it comes by a restart. A pod tells of its
-last kill for ever: one that is older than the second is no news."""
+"""After workers were reduced, OOM kills within the first time do not reduce them again, so that one burst counts once.
+The second time applies if settings need a restart. Kills older than the second time are also ignored, because a pod
+reports its last kill indefinitely."""
 CPU_SHARE = 0.9
-"""Of the limit of CPU: workers grow no further."""
+"""Share of the CPU limit at which workers stop growing."""
 TAIL_FACTOR, TAIL_SHARE = 2.25, 0.62
-"""A run that is rarer than the worst seen may take so many times as much; above this share of the room only if seen."""
+"""A run is assumed to need up to this multiple of the largest excess memory seen so far. That reserve is capped at this
+share of the memory available for runs, unless more has been seen."""
 TAIL_WARM_UP_SECONDS = 1800.0
-"""A rare run takes about so long to show. Until then one of that share is reckoned with, and less every minute."""
+"""Typical time until the first large run appears. A new service starts with the full reserve, which falls to zero over
+this time, so that it is not packed into a few pods that its first large runs would all kill."""
 RUN_SHARE = 0.33
 """Share of the memory above an idle pod's that runs may always use, even if that exceeds the objective. Without it,
 workers would fall to one as an idle pod approaches the objective."""
@@ -94,7 +98,7 @@ def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
     lines = (line, steepest_line(ctx, line)) if conservative else (line,)
     fits = min((free - base) / run for base, run in lines)
     if (ctx.memory_budget_bytes or 0.0) - _min_cache_bytes(ctx) - line.base < line.run:
-        # No number of runs meets the objective, so fewer of them can only keep a pod below its limit.
+        # No number of runs meets the objective, so fewer runs can only keep a pod below its memory limit.
         left = (
             (ctx.target.memory_limit_bytes or 0)
             - line.base
@@ -109,10 +113,11 @@ def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
 
 
 def _fit_without_line(ctx: DecisionContext) -> int | None:
-    """A run holds less than all that its pod holds, over its runs. Without a limit of memory only kills tell.
+    """Estimate the fit by charging all of a pod's memory to its runs. Without a memory limit, only OOM kills cap it.
 
-    Under a load that stands still each lucky scrape would open another slot, so more come only where they may spare a
-    wait or a pod. Advice would follow each scrape: like workers without a limit of memory, it grows while runs wait.
+    Under a steady load, every favorable scrape would add a worker, so workers grow only if that may save a wait or a
+    pod. A recommendation would follow every scrape, so it grows only while runs are queued, as workers do without a
+    memory limit.
     """
     policy, budget, cap = ctx.policy.workers, ctx.memory_budget_bytes, ctx.memory.pod_limit.most_workers
     mean, running = ctx.amount(SignalName.MEMORY_MEAN_BYTES), ctx.amount(SignalName.IN_FLIGHT)
@@ -121,18 +126,18 @@ def _fit_without_line(ctx: DecisionContext) -> int | None:
     if budget is not None:
         safe = int(min(budget * running / ctx.serving_pods / mean, policy.max)) if mean else 0
         if safe and mean > budget:
-            # Runs may hold too much. Until the line shows that they do, half of the peak concurrency stays.
+            # Runs may use too much memory. Until the line confirms that, keep half of the peak concurrency.
             return int(min(cap, max(safe, min(ctx.memory.learned.memory_response.peak_runs / 2, ctx.applied_workers))))
         tight = ctx.current.replicas > max(ctx.policy.replicas.min, 1) or busiest + sqrt(busiest) >= ctx.applied_workers
         wanted = wanted or (policy.mode is Mode.AUTO and (tight or load_varies(ctx.memory.learned.memory)))
-    # Memory may have taken some of `initial`: after the start, workers go up to it only as far as they surely fit.
+    # Memory may have pushed workers below `initial`. They return to it only as far as they safely fit.
     given = min(policy.initial or 0, safe) if safe and ctx.live.workers else policy.initial or 0
     start = max(given, ctx.applied_workers, safe if wanted else 0)
     return int(min(cap, start)) if start or cap < PodLimit.most_workers else None
 
 
 def fit_with_outlier(ctx: DecisionContext) -> int | None:
-    """The most runs beside which a rare one stays below the limit; None while that is not known."""
+    """Return the most runs that leave memory for one occasional large run, or None while that is unknown."""
     learned, line, limit = ctx.memory.learned, _current_line(ctx), ctx.target.memory_limit_bytes
     if line is None or limit is None or ctx.memory_budget_bytes is None:
         return None
@@ -143,9 +148,9 @@ def fit_with_outlier(ctx: DecisionContext) -> int | None:
 
 
 def free_bytes(ctx: DecisionContext, workers: int, *, conservative: bool) -> int | None:
-    """Bytes that so many runs leave of the memory objective; None while that is not known.
+    """Return the bytes that this many runs leave of the memory objective, or None while that is unknown.
 
-    Runs that have grown count as far as they are there: it may be a single one, and a cache comes back slowly.
+    A larger size of runs is counted only for the runs in flight. It may be a single run, and a cache grows back slowly.
     """
     line, budget = fitted_line(ctx.memory.learned), ctx.memory_budget_bytes
     if line is None or budget is None:
@@ -156,13 +161,13 @@ def free_bytes(ctx: DecisionContext, workers: int, *, conservative: bool) -> int
 
 
 def _current_line(ctx: DecisionContext) -> Line | None:
-    """With a run as large as runs are now."""
+    """Return the memory line, with the current size of a run if runs have grown."""
     line = fitted_line(ctx.memory.learned)
     return line and Line(line.base, max(line.run, grown_run_bytes(ctx)))
 
 
 def _min_cache_bytes(ctx: DecisionContext) -> float:
-    """What of the cache workers cannot push aside."""
+    """Return the cache memory that cannot be freed for workers."""
     policy, exists = ctx.policy.cache, SignalName.CACHE_BYTES in ctx.observation.signals
     return (
         policy.max_bytes.min
@@ -172,7 +177,7 @@ def _min_cache_bytes(ctx: DecisionContext) -> float:
 
 
 def learn_kills(ctx: DecisionContext) -> ControllerState:
-    """A kill is paid with the runs that may be lost. Beyond them it takes a share of the workers, which comes back."""
+    """Charge OOM kills to the kill budget, and lower the worker cap once it is spent. Completed runs restore both."""
     old, at = ctx.memory.pod_limit, ctx.observation.evaluated_at
     earned, runs = (
         KILL_BUDGET * ctx.amount(SignalName.REQUEST_RATE_60) * ctx.elapsed,

@@ -1,6 +1,7 @@
-"""What a pod holds in memory: a base and so much for each run, a line through what pods have held.
+"""The memory model of a pod: a base plus an amount per run, fitted as a line through the measured memory.
 
-Two things stand above that line. A rare run fills one pod: that is the tail. Runs that have grown fill all of them.
+Two effects put memory above that line. An occasional large run fills one pod, which is called the tail. Runs that have
+grown in general fill all pods.
 """
 
 from __future__ import annotations
@@ -14,13 +15,17 @@ from agentscaler.core.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.values import replace
 
 MIN_SAMPLES, MIN_SPREAD_RUNS, MIN_RUN_BYTES = 8.0, 0.4, 1024.0
-"""Samples, and deviation of the runs of a pod, below which a line says nothing; a slope below the third is noise."""
+"""A line needs this many samples and this standard deviation of the runs per pod, so a few scrapes or a steady load
+give none. A slope below this many bytes per run is noise."""
 TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
-"""A rare run is remembered for about so long; after so long without another one, kills take no workers, either."""
+"""Half-life of the memory reserve for a large run, so that an old outlier keeps no pods. The worker cap from OOM kills
+is also lifted after this time without another reduction."""
 GROWN_FACTOR, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
-"""Where pods hold so many times what the line says, runs have grown: fewer fit. After them that fades."""
+"""Runs have grown if pods use this multiple of what the line predicts. Workers then shrink and pods are added, before a
+pod exceeds its objective. The larger estimate decays with this half-life."""
 DRIFT_SAMPLES = 16.0
-"""For the size of runs a scrape weighs as much as so many samples: runs change sooner than what a pod holds idle."""
+"""Weight of one scrape, in samples, for the size of a run, which changes sooner than the base does. Without it, runs
+that grow slowly would flatten the line, and the next burst would cause OOM kills."""
 MIN_RESPONSES, UNRESPONSIVE = 3.0, 0.5
 """Memory does not follow runs if, over this many samples, it moved by less than this share of what was expected."""
 RESPONSE_HALF_LIFE_SECONDS, RESPONSE_HALF_LIFE_RISE = 180.0, 0.1
@@ -30,19 +35,19 @@ MEMORY_LAG_SECONDS = 15.0
 
 
 class Line(NamedTuple):
-    """Bytes of a pod without runs and cache, and of a run."""
+    """The bytes that a pod uses without runs and cache, and the bytes per run."""
 
     base: float
     run: float
 
 
 def load_varies(moments: Moments) -> bool:
-    """Whether the runs of a pod have varied enough to tell what one of them holds."""
+    """Return whether the runs per pod have varied enough to estimate the memory per run."""
     return moments.n > 0 and (moments.xx - moments.x * moments.x / moments.n) / moments.n >= MIN_SPREAD_RUNS**2
 
 
 def fitted_line(learned: Learned) -> Line | None:
-    """Least squares; None while the samples say too little. Under a steady load only the base is learned anew."""
+    """Return the least-squares line, or None without enough data. Under a steady load, only the base is updated."""
     moments, slope = learned.memory, learned.run_bytes
     if load_varies(moments):
         slope = max(
@@ -74,7 +79,7 @@ def steepest_line(ctx: DecisionContext, line: Line) -> Line:
 
 
 def learn_footprint(ctx: DecisionContext) -> Learned:
-    """Take in what pods hold."""
+    """Update the memory model with the current memory use of the pods."""
     mean, worst = ctx.value(SignalName.MEMORY_MEAN_BYTES), ctx.value(SignalName.MEMORY_MAX_BYTES)
     running, busiest = ctx.value(SignalName.IN_FLIGHT), ctx.value(SignalName.IN_FLIGHT_MAX)
     learned, pods, cache = ctx.memory.learned, ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
@@ -99,7 +104,7 @@ def learn_footprint(ctx: DecisionContext) -> Learned:
 
 
 def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryResponse:
-    """Take in how memory and concurrency have changed since the previous sample."""
+    """Record how memory and concurrency have changed since the previous sample."""
     old = ctx.memory.learned.memory_response
     at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
     peak = max(old.peak_runs * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), runs)
@@ -131,10 +136,10 @@ def unresponsive_run(ctx: DecisionContext, expected_bytes: float) -> float | Non
 
 
 def _rotate_line(learned: Learned, runs: float, held: float) -> Learned:
-    """The line turned about its base towards what pods hold now, as if all runs so far had been larger, or smaller.
+    """Rotate the line about its base toward the current memory use, as if all earlier runs had been resized.
 
-    Runs that grow slowly get fewer workers and more pods, so that a pod holds as much with three as it did with eight.
-    Samples alone would then teach that runs hold nothing, and so that any number of them fits.
+    Runs that grow slowly get fewer workers and more pods, so a pod uses as much memory with three runs as it did with
+    eight. The samples alone would then suggest that runs use no memory, and that any number of them fits.
     """
     moments, line = learned.memory, fitted_line(learned)
     if line is None or runs < 1:
@@ -153,14 +158,15 @@ def _rotate_line(learned: Learned, runs: float, held: float) -> Learned:
 
 
 def _cache_bytes(ctx: DecisionContext) -> float | None:
-    """0 where there is no cache; None where its size is not told: it would be taken for runs."""
+    """Return the cache size, 0 without a cache, or None if it is not reported and would be charged to the runs."""
     return ctx.value(SignalName.CACHE_BYTES) if SignalName.CACHE_BYTES in ctx.observation.signals else 0.0
 
 
 def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
-    """Bytes of a run: what runs hold now where they have grown, which the line of the last hour learns slowly.
+    """Return the bytes per run: the current value if runs have grown, which the line learns slowly, else its slope.
 
-    A rare run fills one pod only, and lifts the mean of few: the other pods have to show it, too.
+    One large run fills only one pod, but raises the mean of a few pods. The other pods therefore have to show the
+    growth too.
     """
     mean, running = ctx.amount(SignalName.MEMORY_MEAN_BYTES), ctx.amount(SignalName.IN_FLIGHT)
     pods, cache = ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
@@ -179,10 +185,11 @@ def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
 
 
 def watch_growth(ctx: DecisionContext) -> ControllerState:
-    """Take in whether runs have grown. That fades: a scrape with few runs does not tell that they shrank.
+    """Track whether runs have grown. The estimate decays, because a scrape with few runs cannot disprove it.
 
-    Memory and runs may come from different scrapes, and then a spike or a lull looks like larger runs. So unless a pod
-    is above its objective, memory is shared among the usual runs at least, and has to be so an interval later, too.
+    Memory and runs may come from different scrapes, and then a spike or a lull looks like larger runs. Unless a pod is
+    above its objective, memory is therefore divided by at least the usual number of runs, and the growth has to be
+    confirmed one interval later.
     """
     line, last = fitted_line(ctx.memory.learned), ctx.memory.grown
     if line is None:
@@ -203,5 +210,5 @@ def watch_growth(ctx: DecisionContext) -> ControllerState:
 
 
 def grown_run_bytes(ctx: DecisionContext) -> float:
-    """Bytes of a run while runs surely are larger than the line says; else 0."""
+    """Return the bytes per run while runs are confirmed to be larger than the line predicts, else 0."""
     return ctx.memory.grown.value if ctx.memory.grown else 0.0

@@ -1,4 +1,4 @@
-"""What a tick teaches: how much of the demand is known, and all that is remembered of it."""
+"""Building the context of a decision: how much of the load is known, and the controller state updated with it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from agentscaler.core.work import measure_work
 def build_context(
     policy: Policy, target: Target, observation: Observation, memory: ControllerState, now: float
 ) -> DecisionContext:
-    """Work out once what everybody looks at, and take this tick into memory."""
+    """Return the context of one decision, with the controller state updated from this observation."""
     observation = observation.plausible()
     gap = now - memory.decided_at if memory.decided_at else policy.interval_seconds
     live = replace(memory.settings or Settings(0), replicas=target.replicas)
@@ -37,7 +37,8 @@ def build_context(
     ctx = replace(ctx, memory=_after_gap(gap, ctx))
     for learn in (learn_start_up, learn_footprint, count_late):
         ctx = replace(ctx, memory=replace(ctx.memory, learned=learn(ctx)))
-    # In this order: an order or the end of an outage makes past work void, and what follows `measure_work` reads it.
+    # The order matters: a replica request or the end of an outage discards past load, and the steps after
+    # `measure_work` read its result.
     notes = (
         _note_knowledge,
         learn_kills,
@@ -58,11 +59,11 @@ def _knowledge(target: Target, observation: Observation) -> Knowledge:
     if observation.at_least(SignalName.IN_FLIGHT) is None:
         return Knowledge.UNKNOWN
     if 2 * sum(pod.was_ready for pod in target.pods) >= max(target.replicas, 2):
-        return Knowledge.PARTIAL  # most pods have lost readiness: nobody sends them the work that there is
+        return Knowledge.PARTIAL  # most pods have lost readiness, so the load does not reach them
     reporting = observation.value(SignalName.PODS_REPORTING)
     if reporting is not None and reporting < min(target.ready_replicas, target.replicas):
-        return Knowledge.PARTIAL  # a pod that nobody scrapes is not an idle one
-    # A queue that the framework does not export is not one that is missing.
+        return Knowledge.PARTIAL  # a pod that is not scraped is not necessarily idle
+    # The queue depth is required only if the framework exports it.
     required = (
         SignalName.IN_FLIGHT,
         SignalName.REQUEST_RATE_60,
@@ -72,10 +73,10 @@ def _knowledge(target: Target, observation: Observation) -> Knowledge:
 
 
 def _after_gap(gap: float, ctx: DecisionContext) -> ControllerState:
-    """Of a time in which nothing was decided nothing is known: a full window passes before any saving.
+    """Return the state adjusted for a gap between decisions, after which scale-in waits for a full window.
 
-    The size of now counts as needed then, as it does for the HPA where there is no history. Where the clock went back,
-    nothing that was noted in its future may hold or free anything.
+    The current replica count then counts as needed, as it does for an HPA without history. If the clock moved
+    backwards, timestamps from its future are dropped or reset, so that they neither block nor allow anything.
     """
     memory = ctx.memory
     if gap < 0:
@@ -94,7 +95,10 @@ def _after_gap(gap: float, ctx: DecisionContext) -> ControllerState:
 
 
 def _note_knowledge(ctx: DecisionContext) -> ControllerState:
-    """A pod that comes or leaves is not scraped for a while. A part that stays away is a gap like any other."""
+    """Track since when the load has been known.
+
+    A starting or terminating pod is not scraped for a while, so partial metrics count as a gap only if they last.
+    """
     memory = ctx.memory
     partial = (memory.partial_since or ctx.now) if ctx.knowledge is Knowledge.PARTIAL else None
     passing = partial is not None and ctx.now - partial <= memory.learned.start_up_seconds + RATE_SECONDS
@@ -111,14 +115,16 @@ def restore(
     stored: ControllerState,
     applied: Settings | None = None,
 ) -> ControllerState:
-    """After a restart: the memory under which no pod goes earlier than it would have, and none comes later.
+    """Rebuild the state after a restart, so that scale-in happens no earlier and scale-out no later than without it.
 
-    `history` is what Prometheus still knows, oldest first: only its work is news to what status has `stored`. The
-    settings `in_force` in the pods weigh more than status, which may be a decision older.
+    `history` holds the observations that Prometheus still has, oldest first. Only its load is added to the state that
+    was `stored` in status. The settings `applied` in the pods take precedence over status, which may be one decision
+    behind.
     """
     memory = stored = replace(stored, settings=applied or stored.settings)
     for past in history:
-        ready = min(target.ready_replicas, int(past.value(SignalName.PODS_REPORTING) or 0))  # later ones did not lack
+        # Pods that started later must not count as missing from an earlier scrape.
+        ready = min(target.ready_replicas, int(past.value(SignalName.PODS_REPORTING) or 0))
         ctx = build_context(policy, replace(target, ready_replicas=ready, pods=()), past, memory, past.evaluated_at)
         memory = replace(
             with_transient_fields(stored, ctx.memory), decided_at=ctx.now, partial_since=ctx.memory.partial_since

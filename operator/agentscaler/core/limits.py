@@ -1,8 +1,8 @@
 """Constraints on a decision: every answer to "why did it not scale?", each with its reason and message.
 
-A guard inspects the scene, independently of other guards, and yields lower or upper bounds with their cause. `explain`,
-conditions and decision records all take their text from here. To add a cause, add a member to `Cause`, write a guard,
-and list the guard in `GUARDS`.
+A guard inspects the context, independently of other guards, and yields lower or upper bounds with their cause.
+`explain`, conditions and decision records all take their text from here. To add a cause, add a member to `Cause`, write
+a guard, and list the guard in `GUARDS`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What `decide` remembers of one object from tick to tick: a plain value that can be written down and read back."""
+"""The state that `decide` carries between passes for one object, as plain values that can be serialized."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ from agentscaler.core.settings import Settings
 from agentscaler.core.values import replace
 
 RECENT_SECONDS, LASTING_SECONDS = 900.0, 3600.0
-"""So far back the last minutes reach; and what is summed up of a service fades within about so long."""
+"""The horizon of recent events, and the approximate time over which long-term sums decay. A partial provider failure
+counts as normal after the first. Failed runs are weighed against the error budget of the second."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One applied change of the replica count; positive where pods were added."""
+    """One applied change of the replica count. The amount is positive for a scale-out."""
 
     at: float
     amount: int
@@ -22,7 +23,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """A value and its time, for windows."""
+    """A value with its timestamp."""
 
     at: float
     value: float
@@ -30,7 +31,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Moments:
-    """Exponentially decayed sums of pairs (x, y): enough for a regression line and its spread."""
+    """Exponentially decayed sums of pairs (x, y), from which a regression line and its variance follow."""
 
     n: float = 0.0
     x: float = 0.0
@@ -42,7 +43,7 @@ class Moments:
 
 @dataclass(frozen=True, slots=True)
 class Lateness:
-    """Runs that began, and those of them that began too late, in decayed sums of about a day."""
+    """Started runs, and those that missed the queue-wait target, as sums that decay over about a day."""
 
     runs: float = 0.0
     late: float = 0.0
@@ -51,7 +52,7 @@ class Lateness:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """Runs that ended, and those of them that failed, in decayed sums of about an hour."""
+    """Completed runs, and those that failed, as sums that decay over about an hour."""
 
     runs: float = 0.0
     failed: float = 0.0
@@ -59,18 +60,19 @@ class Ended:
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """The work at one scrape, counted in runs that each hold one worker."""
+    """The load at one scrape, in runs. Each run occupies one worker."""
 
     running: float
     queued: float
     lasting: float
-    """Mean of the last scrapes, or what has surely jumped above it. A queue does not last: it goes when pods come."""
+    """The sustained load: the mean of the last scrapes, or a significant jump above it. It excludes the backlog of a
+    surge, which new pods clear."""
     ahead: float
-    """What is expected when new pods are ready; above `lasting` only in a surge, and while its runs go on."""
+    """The load expected when new pods are ready. It exceeds `lasting` only during a surge and while its runs last."""
     surge: bool
-    """Whether the queue would take longer than was promised."""
+    """Whether the queue takes longer to drain than the queue-wait objective allows."""
     certain: bool
-    """False where a part was not reported: then it is a lower bound, good for growing only."""
+    """False if part of the load was not reported. The values are then lower bounds, and only justify scale-out."""
     at: float = 0.0
     pods: float = 1.0
     """The pods that reported these runs."""
@@ -91,33 +93,33 @@ class MemoryResponse:
 
 @dataclass(frozen=True)
 class Learned:
-    """What holds for the service and not for the moment."""
+    """Long-term properties of the service."""
 
     start_up_seconds: float = 30.0
-    """From a pod's creation to Ready: a slow-moving high estimate."""
+    """Time from a pod's creation until it is ready. The estimate moves slowly and errs high."""
     start_up_seen_at: float = 0.0
     """Ready time of the newest pod that has been counted."""
     lateness: Lateness = Lateness()
     memory: Moments = Moments()
     """x: runs in flight per pod, y: bytes per pod without its cache."""
     run_bytes: float = 0.0
-    """What a run holds, as last learned, for while the load is too steady to tell it; 0 while it is not known."""
+    """The last estimate of the memory per run, used while the load is too steady to measure it; 0 if unknown."""
     memory_excess_bytes: float = 0.0
-    """How far the worst pod stood above the line through memory: a slowly decaying maximum (the tail)."""
+    """The tail: a slowly decaying maximum of how far the largest pod was above the memory line."""
     memory_response: MemoryResponse = MemoryResponse()
 
 
 @dataclass(frozen=True)
 class PodLimit:
-    """What kills for memory have taught."""
+    """The worker cap that OOM kills have caused."""
 
     most_workers: float = 1000.0
-    """Runs of a pod that they allow: each kill takes a part of it, runs that end give it back."""
+    """The cap. Each kill lowers it by a share, and completed runs raise it again."""
     may_lose: float = 0.0
-    """Runs that kills may take before workers go."""
+    """The kill budget: the runs that OOM kills may still cost before the cap is lowered."""
     killed_at: float = 0.0
     cut_at: float = 0.0
-    """The last kill that has been counted, and the last one that took workers."""
+    """`killed_at` is the time of the last counted kill, and `cut_at` that of the last kill that lowered the cap."""
 
 
 @dataclass(frozen=True)
@@ -193,13 +195,16 @@ class Routing:
 
 @dataclass(frozen=True)
 class ControllerState:
-    """Carried from one decision to the next. It stands in status, but for the fields of `LAST_MINUTES`."""
+    """The state carried from one decision to the next. It is stored in status, except for `TRANSIENT_FIELDS`.
+
+    Field names are stored too, so renaming one needs a migration step in `kube/stored/memory_versions.py`.
+    """
 
     settings: Settings | None = None
-    """What the last decision set; None before the first one."""
+    """The settings of the last decision; None before the first one."""
     decided_at: float = 0.0
     tuned_at: float = 0.0
-    """When workers were last added, or the cache was changed: pods take a while to show what that does."""
+    """When workers were last added or the cache was changed. The pods take a while to show the effect."""
     changes: tuple[Change, ...] = ()
     learned: Learned = Learned()
     pod_limit: PodLimit = PodLimit()
@@ -207,40 +212,42 @@ class ControllerState:
     routing: Routing = Routing()
     ended: Ended = Ended()
     cut_tokens: float = 0.0
-    """Runs that scale-in may cut now."""
+    """The number of runs that scale-in may currently interrupt."""
 
     manual_replicas: int | None = None
-    """`spec.replicas` as last heeded: a change of it restarts from that size once."""
+    """The last processed `spec.replicas`. When that field changes, scaling restarts once from the new count."""
     manual_is_law: bool = False
-    """Whether somebody wrote `spec.replicas` for a mode that is not Auto. What the API server filled in, or what stood
-    there while the operator decided, is nobody's order: whoever switches the mode keeps the pods that there are."""
+    """Whether the user wrote `spec.replicas` for a mode other than Auto, so that it is applied as is. The API server's
+    default and a value left over from Auto mode do not count, so switching the mode keeps the current pods."""
     open_order: int | None = None
-    """A smaller size that a person named for pods with state, and that demand has not let them go down to yet."""
+    """A lower replica count that the user requested for stateful pods, and that the load has not allowed yet."""
     stopped: bool = False
-    """Whether somebody scaled the Deployment itself to zero, where it stays until somebody writes another size."""
+    """Whether the Deployment was scaled to zero by hand. It stays there until the user sets another count."""
 
     known_since: float | None = None
     partial_since: float | None = None
-    """Since when demand has been known without a break, and since when in part only; None while it is not so."""
+    """Since when the load has been known without interruption (`known_since`), or only in part; otherwise None."""
     recalled_since: float | None = None
-    """Since when Prometheus had counted runs at a restart, which makes no rate young; None after the next break."""
+    """Since when Prometheus had data at the last restart, which shows that rates cover their full window. It is None
+    after the next gap."""
     blind_observations: int = 0
-    """How many in a row have not told the demand, not even in part."""
+    """The number of consecutive observations without even a lower bound of the load."""
     upstream_bad_since: float | None = None
     upstream_calm_since: float | None = None
-    """Since when the provider has been failing, and since when it has been seen well; None while it is not so."""
+    """Since when the provider has been failing (`upstream_bad_since`), or has been seen healthy; otherwise None."""
     replicas_before_outage: int = 0
-    """The pods that work kept before a failing provider began to hide it; 0 while none does."""
+    """The replicas that the load needed before a failing provider began to distort it; 0 without an outage."""
 
     work: tuple[Work, ...] = ()
     peaks: tuple[Sample, ...] = ()
-    """Slots that the work needed; each holds from its time to that of the next one."""
+    """The worker slots that the load needed. Each sample applies until the time of the next one."""
     needs: tuple[Sample, ...] = ()
-    """Sizes that hold like needs of the work: of external demand, of calls that hang, or there or named at a start."""
+    """Replica counts that are stabilized like `peaks`. They come from external demand, the latency objective, hanging
+    calls, a changed `spec.replicas`, or the count found at startup."""
     called_at: float = 0.0
-    """When a call to the provider last ended."""
+    """When a call to the provider last completed."""
     grown: Sample | None = None
-    """Since when pods have held more than their runs explain, and the bytes of a run once that is sure; else 0."""
+    """Since when pods have used more memory than their runs explain, and the bytes per run (0 until confirmed)."""
     starting_pods: tuple[str, ...] = ()
     """Names of the pods that had never been ready at the last decision."""
     measurement: Measurement | None = None
@@ -258,9 +265,9 @@ TRANSIENT_FIELDS = (
     "starting_pods",
     "measurement",
 )
-"""What a restart reads from Prometheus again, or begins anew."""
+"""The fields that are not stored. After a restart, they are rebuilt from Prometheus or start empty."""
 
 
 def with_transient_fields(memory: ControllerState, source: ControllerState) -> ControllerState:
-    """The memory with the last minutes of another one."""
+    """Return `memory` with the transient fields of `source`."""
     return replace(memory, **{name: getattr(source, name) for name in TRANSIENT_FIELDS})

@@ -1,4 +1,4 @@
-"""What people say of the knobs: sizes that they name, modes, and the ranges that no limit moves."""
+"""The user's direct control over settings: replica requests, modes, and the ranges that no limit overrides."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _Values = TypeVar("_Values", Cache, Breaker)
 
 
 def requested_replicas(policy: Policy, memory: ControllerState) -> int | None:
-    """`spec.replicas`, where it has been changed since the last decision in mode Auto: that starts from it, once."""
+    """Return `spec.replicas` if it changed since the last decision in Auto mode. Scaling restarts from it once."""
     replicas = policy.replicas
     return (
         replicas.manual
@@ -27,10 +27,10 @@ def requested_replicas(policy: Policy, memory: ControllerState) -> int | None:
 
 
 def track_replica_requests(ctx: DecisionContext) -> ControllerState:
-    """Take note of `spec.replicas`, and of a Deployment that somebody has scaled to zero.
+    """Record `spec.replicas`, and whether the Deployment was scaled to zero by hand.
 
-    It is somebody's zero where the last decision left pods and no schedule takes them, or where an adopted Deployment
-    is found so. A zero of our own is none, also where the decision was lost on its way into status.
+    Zero counts as manual if the last decision kept pods and no schedule allows zero, or if a Deployment is adopted at
+    zero. A zero that the operator wrote does not count, even if that decision never reached status.
     """
     memory, policy, target, requested = (
         ctx.memory,
@@ -38,30 +38,30 @@ def track_replica_requests(ctx: DecisionContext) -> ControllerState:
         ctx.target,
         requested_replicas(ctx.policy, ctx.memory),
     )
-    last = memory.settings if memory.decided_at else None  # without a decision they are those of a forerunner
+    last = memory.settings if memory.decided_at else None  # without a decision, they come from an earlier object
     manual = (last.replicas > 0 if last else target.adopted) and policy.min > 0 and not target.sized_by_us
     stopped = ctx.current.replicas == 0 and (memory.stopped or (manual and not target.conflict))
     memory = replace(memory, stopped=stopped)
     if requested is not None:
         memory = replace(memory, needs=(Sample(ctx.now, float(requested)),))
-        if requested != target.replicas:  # what was there before counts no more
+        if requested != target.replicas:  # the earlier load no longer keeps pods
             memory = replace(memory, work=(), peaks=())
         if requested and (ctx.is_paused or target.workers_pending):
             return memory  # the request stays open until it can be applied. A request for zero does not wait.
         memory = replace(memory, open_order=max(requested, policy.min))
-    # Of an object that is new only the schema's default may be a number that nobody wrote.
+    # For a new object, any value except the schema default must have been written by the user.
     written = policy.manual != (ReplicaPolicy.manual if memory.manual_replicas is None else memory.manual_replicas)
     takes_precedence = policy.mode is not Mode.AUTO and (memory.manual_is_law or written)
     return replace(memory, manual_replicas=policy.manual, manual_is_law=takes_precedence)
 
 
 def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
-    """What is to be in force: in mode Auto the advice; else what the user wrote, or what is in force.
+    """Return the settings to apply: the recommendation in Auto mode, else the user's value, else the live value.
 
-    So whoever switches a knob off in the middle of a load keeps what carries it.
+    Switching a mode to Off under load therefore keeps the capacity that serves it.
     """
     policy, live = ctx.policy, ctx.live
-    if ctx.is_stopped:  # but the pods of another autoscaler, or of an older object, are not ours to take
+    if ctx.is_stopped:  # never remove pods that another autoscaler or an older object controls
         return live if ctx.target.conflict and not ctx.target.may_grow else replace(live, replicas=0)
     replicas = (
         min(max(live.replicas, policy.replicas.min), policy.replicas.max) if ctx.is_paused else recommended.replicas
@@ -69,7 +69,7 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
     if policy.replicas.mode is not Mode.AUTO:
         replicas = policy.replicas.manual if ctx.memory.manual_is_law else live.replicas
     if ctx.target.conflict:
-        # Two hands on one size: nothing is taken away, and what demand needs comes back when its time has come.
+        # Another controller also sets the count. Never scale in, and scale out only when the conflict allows it.
         replicas = max(replicas, live.replicas) if ctx.target.may_grow else live.replicas
     workers = recommended.workers if policy.workers.mode is Mode.AUTO else policy.workers.initial or live.workers
     cache = recommended.cache if policy.cache.mode is Mode.AUTO else map_values(live.cache, policy.cache, _configured)
@@ -84,7 +84,7 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
 def manual_overrides(
     ctx: DecisionContext, recommended: Settings, settings: Settings, kept: tuple[Kept, ...]
 ) -> Iterator[Kept]:
-    """What stands above all limits, also where those have `kept` the same: other hands, and modes that do not act."""
+    """Yield the conflicts and modes that override all limits, even if a limit in `kept` gives the same value."""
     for knob, mode in ((Knob.REPLICAS, ctx.policy.replicas.mode), (Knob.WORKERS, ctx.policy.workers.mode)):
         manual = mode is not Mode.AUTO or (knob is Knob.REPLICAS and ctx.target.conflict)
         value, limited = size_of(settings, knob), any(each.knob is knob for each in kept)
@@ -96,7 +96,7 @@ def manual_overrides(
 def map_values(
     values: _Values, policy: CachePolicy | BreakerPolicy, rule: Callable[[Range, int | None], int | None]
 ) -> _Values:
-    """Each value after a rule, with the policy's range of the same name; without a range it is left to the agent."""
+    """Apply a rule to each value and the policy's range of the same name. A value without a range becomes None."""
     current = vars(values)
     return replace(
         values,
@@ -105,7 +105,7 @@ def map_values(
 
 
 def clamp_to_ranges(values: _Values, policy: CachePolicy | BreakerPolicy) -> _Values:
-    """The values inside the user's ranges."""
+    """Return the values clamped to the user's ranges."""
     return map_values(values, policy, lambda bounds, value: None if value is None else bounds.clamped(value))
 
 

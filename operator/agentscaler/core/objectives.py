@@ -1,7 +1,7 @@
-"""How far the objectives are kept: how many runs wait for too long, and how fast failed ones use up the error budget.
+"""Tracking of the objectives: how many runs wait too long, and how fast failed runs use up the error budget.
 
-The budget has two windows, as a burn-rate alert: the long one tells that it matters, the short one that it goes on. One
-failed run of a quiet minute is no reason to keep pods, and neither is an outage that is over.
+The budget has two windows, like a burn-rate alert. The long one shows that the failures matter, and the short one that
+they continue. Neither one failed run in a quiet minute nor an outage that has ended is a reason to keep pods.
 """
 
 from __future__ import annotations
@@ -14,15 +14,17 @@ from agentscaler.core.observation import SignalName
 from agentscaler.core.values import replace
 
 LATENESS_SECONDS = 24 * 3600.0
-"""Half-life of late runs: the bursts of a day are remembered through its night."""
+"""Half-life of the count of late runs, so that the bursts of a day are still remembered after the night."""
 AIM, PRIOR_SECONDS = 0.7, 3600.0
-"""Share of the promised lateness that is aimed at; the begin counts as an hour in which it was so."""
+"""Share of the allowed late runs that the operator aims for, which leaves the rest for unforeseen load. The count
+starts as if that aim had been met for this long, so that one bad first minute does not dominate it."""
 CAUTION = 2.0
-"""By so many times at most the room for chance grows after late runs, or shrinks where none was."""
+"""The largest factor by which headroom grows after many late runs. It shrinks by the same factor if no run is late,
+which makes a smooth load cheaper."""
 
 
 def caution(ctx: DecisionContext) -> float:
-    """Late runs over those that are aimed at. It is 1 at the begin, and where no wait is promised or told."""
+    """Return the ratio of late runs to the aim. It is 1 at first, and without a queue-wait objective or metric."""
     wait, lateness = ctx.policy.objectives.queue_wait, ctx.memory.learned.lateness
     if wait is None or not lateness.seconds:
         return 1.0
@@ -32,10 +34,10 @@ def caution(ctx: DecisionContext) -> float:
 
 
 def count_late(ctx: DecisionContext) -> Learned:
-    """Take in the runs that began since the last decision; no reserve helps those that wait for a failing provider.
+    """Count the runs that started since the last decision, except in a provider outage, when headroom does not help.
 
-    Where no bucket ends at the objective their late share is estimated from the quantile: below the objective next to
-    none were late; above it, the tail is taken for a power law. That is too little where a backlog made many late.
+    If no histogram bucket ends at the objective, the share of late runs is estimated from the quantile. It is zero
+    below the objective, and follows a power-law tail above it. That underestimates it if a backlog made many runs late.
     """
     learned, objective, share = ctx.memory.learned, ctx.policy.objectives.queue_wait, ctx.value(SignalName.LATE_RATIO)
     rate, wait = ctx.value(SignalName.REQUEST_RATE_60), ctx.value(SignalName.QUEUE_WAIT)
@@ -50,7 +52,7 @@ def count_late(ctx: DecisionContext) -> Learned:
 
 
 def budget_burns(ctx: DecisionContext) -> bool:
-    """Whether runs fail faster than the objective allows, in the window of the signals and over about an hour."""
+    """Return whether more runs fail than the objective allows, both in the metrics window and over about an hour."""
     objective, ended = ctx.policy.objectives.error_ratio, ctx.memory.ended
     if objective is None or ctx.amount(SignalName.ERROR_RATIO) <= objective:
         return False
@@ -58,7 +60,7 @@ def budget_burns(ctx: DecisionContext) -> bool:
 
 
 def count_ended(ctx: DecisionContext) -> ControllerState:
-    """Take in the runs that have ended since the last decision."""
+    """Count the runs that have completed since the last decision."""
     old, elapsed = ctx.memory.ended, min(ctx.elapsed, 2.0 * ctx.policy.interval_seconds)
     fade, runs = exp(-elapsed / LASTING_SECONDS), ctx.amount(SignalName.REQUEST_RATE_60) * elapsed
     failed = runs * min(ctx.amount(SignalName.ERROR_RATIO), 1.0)

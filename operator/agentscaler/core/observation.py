@@ -1,4 +1,4 @@
-"""What one tick saw of one object: each signal with its health, never a bare number."""
+"""The signals of one object in one pass. Each value comes with its health."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 RATE_SECONDS = 60.0
-"""So far the shortest rates look back."""
+"""The window of the shortest rates."""
 NOISE_SIGMAS = 2.0
-"""So many standard deviations of what is measured may be chance."""
+"""A measurement may be off by this many standard deviations by chance. Smaller changes add no pods, and no workers that
+would have to be removed again."""
 MAX_VALUE = 1e15
 """No real service has a signal above this value, or between zero and its inverse. Arithmetic would overflow."""
 
@@ -20,21 +21,21 @@ class Health(StrEnum):
     FRESH = "Fresh"
     """A finite value from a recent sample."""
     IDLE = "Idle"
-    """No traffic, and the targets are up: there is nothing to measure, which is not the same as not knowing."""
+    """The targets are up but have no traffic. There is nothing to measure, which differs from an unknown value."""
     STALE = "Stale"
     """The newest sample is older than the freshness limit."""
     EMPTY = "Empty"
-    """No series. Unknown: it may hold or raise capacity, never lower it."""
+    """The query returned no series. An unknown value may hold or raise capacity, but never lower it."""
     INVALID = "Invalid"
-    """NaN or Inf while there is traffic, or a value outside of what the signal can be."""
+    """The value is NaN or Inf although there is traffic, or it is outside the signal's range."""
     PARTIAL = "Partial"
-    """The server warned that data is missing, or truncated its answer, or some targets of the object are down."""
+    """The server warned of missing data or truncated its response, or some of the object's targets are down."""
     ERROR = "Error"
     """The query failed."""
 
 
 class SignalName(StrEnum):
-    """Every signal, as status and records call it. `frameworks.catalogue` says what each one is."""
+    """The names of the signals in status and in decision records. `frameworks.catalogue` defines each one."""
 
     QUEUE_WAIT = "queueWait"
     LATE_RATIO = "lateRatio"
@@ -79,9 +80,9 @@ class SignalName(StrEnum):
 class Signal:
     """One measured quantity of one object.
 
-    `value` is None unless health is Fresh, Stale or Partial. A Stale one is for display, a Partial one a lower bound by
-    which capacity may grow; else the core goes by `Observation.value`, which answers for trusted signals alone.
-    `observed_at` is the Unix time of the newest sample.
+    `value` is None unless the health is Fresh, Stale or Partial. A Stale value is only for display. A Partial value is
+    a lower bound, which may raise capacity. Otherwise the core uses `Observation.value`, which returns only trusted
+    values. `observed_at` is the Unix time of the newest sample.
     """
 
     value: float | None
@@ -89,7 +90,7 @@ class Signal:
     observed_at: float | None = None
     detail: str = ""
     derived: bool = False
-    """Made of runs that have ended, for lack of a gauge: it may raise capacity at once, and lower it late."""
+    """Estimated from completed runs, because there is no gauge. It raises capacity at once, but lowers it late."""
 
 
 UNKNOWN = Signal(None, Health.EMPTY)
@@ -98,15 +99,15 @@ _FRESH, _IDLE = Health.FRESH, Health.IDLE
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """All signals of one object in one tick."""
+    """All signals of one object in one pass."""
 
     evaluated_at: float
-    """The one evaluation time of all queries, Unix seconds."""
+    """The evaluation time that all queries share, in Unix seconds."""
     signals: Mapping[SignalName, Signal] = field(default_factory=dict)
     service_buckets: tuple[tuple[float, float], ...] = ()
-    """Run durations as (upper bound in seconds, share of runs at or below it), rising; empty when not known."""
+    """Run durations as (upper bound in seconds, cumulative share of runs), in ascending order; empty if unknown."""
     problems: tuple[tuple[str, str], ...] = ()
-    """(reason, message) of what makes signals untrusted, for the condition MetricsAvailable; reasons are `Reason`s."""
+    """Why signals are not trusted, as (`Reason` value, message) pairs for the MetricsAvailable condition."""
     rate_seconds: float = RATE_SECONDS
     """The window of the shortest rates, which is longer than usual if Prometheus scrapes rarely."""
 
@@ -120,16 +121,16 @@ class Observation:
         return replace(self, signals={**self.signals, **absurd}) if absurd else self
 
     def signal(self, name: SignalName) -> Signal:
-        """The signal, or an Empty one."""
+        """Return the signal, or an Empty one if it is absent."""
         return self.signals.get(name, UNKNOWN)
 
     def value(self, name: SignalName) -> float | None:
-        """The value if it can be trusted: that of a Fresh signal, 0.0 for an Idle one, else None."""
-        # Asked a hundred times a decision: no call, and no look-up in an enum, more than it takes.
+        """Return the value of a Fresh signal, 0.0 for an Idle one, and None for any other."""
+        # This runs about a hundred times per decision, so it avoids extra calls and enum lookups.
         signal = self.signals.get(name, UNKNOWN)
         return signal.value if signal.health is _FRESH else 0.0 if signal.health is _IDLE else None
 
     def at_least(self, name: SignalName) -> float | None:
-        """The value, or the part of it that was told: enough to grow, and never to shrink."""
+        """Return the trusted value, or the lower bound of a Partial signal. Use it only to raise capacity."""
         signal = self.signal(name)
         return signal.value if signal.health is Health.PARTIAL else self.value(name)

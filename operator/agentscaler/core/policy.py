@@ -1,6 +1,7 @@
 """The effective policy of one object: its spec with every default filled in, in the core's units.
 
-Units: seconds, bytes, ratios 0..1, percent as integers where resilience4j and autoscaling/v2 use percent.
+The units are seconds, bytes and ratios from 0 to 1. Percentages are integers, and are used only where resilience4j and
+autoscaling/v2 use them.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from agentscaler.core.settings import Knob
 
 
 class Mode(StrEnum):
-    """What the operator may do with one knob."""
+    """What the operator may do with one setting."""
 
     AUTO = "Auto"
     RECOMMEND = "Recommend"
@@ -27,7 +28,7 @@ class PolicyType(StrEnum):
 
 
 class SelectPolicy(StrEnum):
-    """Which of several scaling policies counts, as in autoscaling/v2."""
+    """Which of several scaling policies applies, as in autoscaling/v2."""
 
     MAX = "Max"
     MIN = "Min"
@@ -45,7 +46,7 @@ class ScalingPolicy:
 
 @dataclass(frozen=True, slots=True)
 class ScalingRules:
-    """Limits of one direction, with the HPA's meaning. No policies: no rate limit."""
+    """The rules for one direction, as in the HPA. Without policies, there is no rate limit."""
 
     stabilization_window_seconds: int = 0
     select_policy: SelectPolicy = SelectPolicy.MAX
@@ -71,36 +72,36 @@ class QuantileObjective:
 
 @dataclass(frozen=True, slots=True)
 class Objectives:
-    """What the user promised. None: not promised, so that nothing acts for it."""
+    """The user's SLOs. The operator does not act on an objective that is None."""
 
     queue_wait: QuantileObjective | None = None
     latency: QuantileObjective | None = None
     error_ratio: float | None = None
     memory_ratio: float | None = None
-    """Worst pod: working set over its memory limit."""
+    """The target for the working set of the largest pod, as a share of its memory limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """Other bounds of replicas between two times of a day; where `end` is not later, until that of the next day."""
+    """Replica bounds that apply between two times of day. If the end is not after the start, it is on the next day."""
 
     name: str
-    """What messages call it."""
+    """The name that appears in messages."""
     days: tuple[int, ...]
-    """Days on which it begins, Monday is 0."""
+    """The weekdays on which the window starts. Monday is 0."""
     start_minute: int
-    """First minute of the day, 0 to 1439."""
+    """The first minute of the window, from 0 to 1439."""
     end_minute: int
-    """First minute after it, 0 to 1440."""
+    """The first minute after the window, from 0 to 1440."""
     time_zone: str
     min: int | None = None
-    """None: the ordinary bound."""
+    """If this or `max` is None, the regular bound applies."""
     max: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Fallback:
-    """At least `replicas` after `failure_threshold` observations in a row without a known demand."""
+    """Run at least `replicas` pods after `failure_threshold` consecutive observations without load metrics."""
 
     failure_threshold: int
     replicas: int
@@ -108,7 +109,11 @@ class Fallback:
 
 @dataclass(frozen=True)
 class ReplicaPolicy:
-    """Replicas. `manual` is `spec.replicas`: the law when the mode is not Auto, a restart size when it changes."""
+    """The policy for replicas.
+
+    `manual` is `spec.replicas`. Outside Auto mode, it is applied as is. In Auto mode, scaling restarts from it when it
+    changes.
+    """
 
     mode: Mode = Mode.AUTO
     min: int = 1
@@ -118,12 +123,12 @@ class ReplicaPolicy:
     schedules: tuple[Schedule, ...] = ()
     fallback: Fallback | None = None
     external_target: float | None = None
-    """External demand that one replica is there for. None: there is no external demand."""
+    """The external demand that one replica handles; None if no external demand is configured."""
 
 
 @dataclass(frozen=True)
 class WorkerPolicy:
-    """Concurrent runs in one pod."""
+    """The policy for workers, the concurrency limit per pod."""
 
     mode: Mode = Mode.AUTO
     min: int = 1
@@ -133,24 +138,24 @@ class WorkerPolicy:
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """A knob value's bounds, and where it starts. `initial` is also what mode Off renders."""
+    """The bounds and the initial value of a setting. In Off mode, `initial` is the value that pods receive."""
 
     min: int
     max: int
     initial: int | None = None
 
     def clamped(self, value: int) -> int:
-        """The value inside of it."""
+        """Return the value clamped to this range."""
         return min(max(value, self.min), self.max)
 
     def start(self, otherwise: int) -> int:
-        """Where the value starts."""
+        """Return `initial`, or the clamped default if it is not set."""
         return self.clamped(otherwise) if self.initial is None else self.initial
 
 
 @dataclass(frozen=True)
 class CachePolicy:
-    """Cache of one pod: size in bytes and lifetime in seconds. None: that value is never rendered."""
+    """The policy for each pod's cache size and TTL. A value without a range is never sent to the pods."""
 
     mode: Mode = Mode.AUTO
     max_bytes: Range | None = None
@@ -159,7 +164,7 @@ class CachePolicy:
 
 @dataclass(frozen=True)
 class BreakerPolicy:
-    """Circuit breaker. None: that value is never rendered."""
+    """The policy for the circuit breaker. A value without a range is never sent to the pods."""
 
     mode: Mode = Mode.AUTO
     failure_rate_threshold_percent: Range | None = None
@@ -168,7 +173,7 @@ class BreakerPolicy:
 
 @dataclass(frozen=True)
 class Policy:
-    """Everything `decide` may use of the resource."""
+    """The parts of the resource that `decide` uses."""
 
     interval_seconds: int = 15
     window_seconds: int = 120
@@ -178,13 +183,13 @@ class Policy:
     cache: CachePolicy = CachePolicy()
     breaker: BreakerPolicy = BreakerPolicy()
     state_in_memory: bool = False
-    """Pods keep state that goes with them: replicas never shrink by themselves."""
+    """Pods hold state that is lost when they terminate, so automatic scale-in is disabled."""
     paused_scale_in: bool = False
-    """No knob is moved in the direction of less capacity (memory safety excepted)."""
+    """No setting changes toward less capacity, except to protect memory."""
     paused_scale_out: bool = False
-    """No knob is moved in the direction of more capacity. `paused: true` sets both."""
+    """No setting changes toward more capacity. `paused: true` sets both flags."""
 
     @property
     def modes(self) -> dict[Knob, Mode]:
-        """Of each knob."""
+        """The mode of each setting."""
         return dict(zip(Knob, (self.replicas.mode, self.workers.mode, self.cache.mode, self.breaker.mode), strict=True))

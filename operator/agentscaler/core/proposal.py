@@ -1,4 +1,4 @@
-"""A decision while it is made: what the work needs of each knob, and what the limits leave of that."""
+"""A decision in progress: the value that the load needs for each setting, and what the limits make of it."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from agentscaler.core.values import replace
 
 @dataclass(frozen=True)
 class Proposal:
-    """The proposal so far."""
+    """The settings proposed so far, and the steps that led to them."""
 
     settings: Settings
     steps: tuple[Step, ...] = ()
     needed: int | None = None
-    """Replicas that the work asks for, before any limit; None while that is not known."""
+    """The replicas that the load needs before any limit applies; None if that is unknown."""
     limits: tuple[Limit, ...] = ()
-    """Weak ones, which whoever sized the knob knows of: the guards' come after them."""
+    """Low-priority limits from the sizing functions. The limits of the guards override them."""
     kept: tuple[Kept, ...] = ()
     limiting: tuple[Limit, ...] = ()
-    """Those that have moved a knob."""
+    """The limits that have changed a setting."""
 
     def set(self, rule: str, knob: Knob, value: int | Cache | Breaker, reason: Reason, message: str) -> Proposal:
-        """The draft with another value of one knob, and the step that says why; the same value leaves no trace."""
+        """Return the proposal with a new value for one setting, and a step that explains it if the value differs."""
         settings = with_value(self.settings, knob, value)
         if settings == self.settings:
             return self
@@ -36,7 +36,7 @@ class Proposal:
 
 
 def apply_limits(proposal: Proposal, knob: Knob, limits: tuple[Limit, ...]) -> Proposal:
-    """The draft with one knob inside its limits; where two disagree, the later one wins."""
+    """Return the proposal with one setting clamped to its limits. If two limits conflict, the later one wins."""
     wanted = size_of(proposal.settings, knob)
     if wanted is None:
         return proposal
@@ -47,10 +47,11 @@ def apply_limits(proposal: Proposal, knob: Knob, limits: tuple[Limit, ...]) -> P
     for limit, value in acts:
         proposal = proposal.set(limit.cause.label, knob, value, limit.cause.reason, limit.why)
     kept, limiting = [], [limit for limit, _ in acts]
-    # The limit that has the last word, then the one that would have it without that one, and so on.
+    # Record the binding limit, then the limit that would bind without it, and so on.
     while acts and acts[-1][1] != wanted:
         mover, value = acts[-1]
-        # Of several that say the same it is the strongest: nobody is to wait for a window to end while a pause holds.
+        # Of limits with the same value, name the strongest, so that the user does not wait for a stabilization window
+        # to end while a pause applies.
         last = next(x for x in reversed(found) if x is mover or value == (x.min if value > wanted else x.max))
         kept.append(Kept(knob, last.cause.label, value, last.cause.reason, last.why))
         found = [limit for limit in found if limit.cause is not last.cause]
@@ -59,7 +60,7 @@ def apply_limits(proposal: Proposal, knob: Knob, limits: tuple[Limit, ...]) -> P
 
 
 def _clamp_steps(value: int, limits: list[Limit]) -> Iterator[tuple[Limit, int]]:
-    """Each limit that moves the value, and to where."""
+    """Yield each limit that changes the value, with the new value."""
     for limit in limits:
         if limit.min is not None and value < limit.min:
             yield limit, (value := limit.min)

@@ -1,4 +1,4 @@
-"""The model provider: what becomes of the calls to it, and whether its failures hide the demand."""
+"""The health of the model provider, and whether its failures distort the measured load."""
 
 from __future__ import annotations
 
@@ -8,34 +8,38 @@ from agentscaler.core.observation import RATE_SECONDS, Health, SignalName
 from agentscaler.core.values import replace
 
 DEGRADED_SHARE, DOWN_SHARE = 0.05, 0.5
-"""Of the calls: from the first on failures hide the demand, from the second on breakers trip early."""
+"""Shares of failed calls. From the first, the measured load is unreliable. From the second, breakers are tuned to open
+sooner."""
 MIN_CALLS, MIN_FAILURES = 10, 3
-"""Fewer calls, or fewer failures in a minute, tell nothing of the provider."""
+"""Fewer calls, or fewer failures per minute, are no evidence of an outage. The first is also the breaker's minimum
+number of calls, which is low enough for its window to fill at an agent's call rate."""
 REJECTED_SHARE = 0.25
-"""Share of the runs that open breakers refuse from which it is the provider and not one pod."""
+"""Share of runs that open breakers must reject to indicate a provider outage, so that the breaker of one pod does not
+tighten those of all others."""
 HYSTERESIS = 0.1
-"""So far the failing share has to be from one half to turn a breaker from early to late, or back."""
+"""Distance from one half that the share of failed calls needs to switch the breaker between opening early and late. It
+prevents flapping when about half of the calls fail."""
 OPEN = 2
-"""The state of a breaker, as the contract counts it."""
+"""The value of `agent_breaker_state` for an open breaker."""
 _FAILURES = (SignalName.UPSTREAM_5XX_RATE, SignalName.UPSTREAM_TIMEOUT_RATE)
 _REJECTIONS = (SignalName.UPSTREAM_429_RATE, SignalName.BREAKER_STATE, SignalName.REJECTED_BREAKER_RATE)
 _OUTAGE_SIGNALS = (*_FAILURES, *_REJECTIONS, SignalName.UPSTREAM_CALL_RATE, SignalName.ERROR_RATIO)
 
 
 def failure_shares(ctx: DecisionContext) -> tuple[float, float]:
-    """Of the calls of the last minute, those that failed and those that were answered 429; 0 where they are few."""
+    """Return the shares of the last minute's calls that failed and that got HTTP 429. Very few calls count as 0."""
     failing, throttled = sum(map(ctx.amount, _FAILURES)), ctx.amount(SignalName.UPSTREAM_429_RATE)
-    # Without a counter of all calls, runs stand in: a run makes one call at least.
+    # Without a call counter, the run rate is a lower bound, because each run makes at least one call.
     calls = max(ctx.amount(SignalName.UPSTREAM_CALL_RATE), ctx.amount(SignalName.REQUEST_RATE_60), failing + throttled)
-    min_rate = 0.9 * MIN_FAILURES / RATE_SECONDS  # rates are extrapolated, and may miss a whole number by a little
+    min_rate = 0.9 * MIN_FAILURES / RATE_SECONDS  # rates are extrapolated, and can fall just short of a whole count
     return failing / calls if failing >= min_rate else 0.0, throttled / calls if throttled >= min_rate else 0.0
 
 
 def watch_provider(ctx: DecisionContext) -> ControllerState:
-    """Note since when calls fail, or breakers refuse a good part of the runs. What is not told is no calm.
+    """Track since when calls have failed or breakers have rejected many runs. Missing metrics are not a recovery.
 
-    The state of a breaker alone proves little: it is the worst of all pods, and half-open lasts until somebody calls.
-    With runs refused it does: a trial call that hangs is too little for a rate, and nothing is well meanwhile.
+    The breaker state alone is weak evidence: it is the worst state of all pods, and half-open lasts until the next
+    call. Together with rejected runs it does show an outage, even while a hanging trial call yields no failure rate.
     """
     since, healthy_since = ctx.memory.upstream_bad_since, None
     if ctx.value(SignalName.UPSTREAM_5XX_RATE) is not None or ctx.value(SignalName.BREAKER_STATE) is not None:
@@ -50,14 +54,14 @@ def watch_provider(ctx: DecisionContext) -> ControllerState:
 
 
 def is_unobservable(ctx: DecisionContext) -> bool:
-    """Whether a signal that would tell of an outage has failed. One without series has not: nothing was counted."""
+    """Return whether a signal that would show an outage has failed. An Empty one just has nothing to count."""
     return ctx.is_load_unknown or any(
         ctx.value(name) is None and ctx.observation.signal(name).health is not Health.EMPTY for name in _OUTAGE_SIGNALS
     )
 
 
 def is_throttled(ctx: DecisionContext) -> bool:
-    """Whether the provider refuses for rate: more runs at a time only buy more 429s."""
+    """Return whether the provider is rate limiting, so that more concurrency only causes more 429 responses."""
     return failure_shares(ctx)[1] >= DEGRADED_SHARE
 
 
@@ -67,7 +71,7 @@ def is_failing(ctx: DecisionContext) -> bool:
 
 
 def breakers_reject(ctx: DecisionContext, seconds: float) -> bool:
-    """Whether breakers have refused a good part of the runs for so long; where nobody counts, whether one is open."""
+    """Return whether breakers have rejected many runs for this long, or, without that counter, whether one is open."""
     rejected, ended = ctx.value(SignalName.REJECTED_BREAKER_RATE), ctx.amount(SignalName.REQUEST_RATE_60)
     if rejected is None:
         return ctx.amount(SignalName.BREAKER_STATE) >= OPEN
@@ -75,9 +79,10 @@ def breakers_reject(ctx: DecisionContext, seconds: float) -> bool:
 
 
 def hides_demand(ctx: DecisionContext) -> bool:
-    """Whether so many calls fail that neither the work nor the queue tells the demand.
+    """Return whether so many calls fail that running and queued runs no longer reflect the real load.
 
-    Few 429s do not: they come with much work. Nor does a part that has been failing for long: that is how it is.
+    A few 429 responses do not count, because they accompany high load. A partial failure that has lasted long does not
+    count either, because it has become the normal state.
     """
     (failing, throttled), calls, since = (
         failure_shares(ctx),
@@ -88,18 +93,19 @@ def hides_demand(ctx: DecisionContext) -> bool:
     if throttled >= DOWN_SHARE or (most_refused and ctx.amount(SignalName.BREAKER_STATE) >= OPEN):
         return True
     if calls == 0 and ctx.now - ctx.memory.called_at < RECENT_SECONDS and ctx.amount(SignalName.IN_FLIGHT) >= MIN_CALLS:
-        return True  # calls that hang have no outcome yet
+        return True  # hanging calls have no outcome yet
     if calls is None and not failing:
-        # An agent that says nothing of its calls: where few of its runs fail, the errors may be its own.
+        # The agent reports no calls. If only a few of its runs fail, the errors may be its own.
         return ctx.amount(SignalName.ERROR_RATIO) >= DOWN_SHARE
     return failing >= (DOWN_SHARE if since is not None and ctx.now - since > RECENT_SECONDS else DEGRADED_SHARE)
 
 
 def most_calls_succeed(ctx: DecisionContext) -> bool:
-    """Whether the provider fails in part only: then what it still does is worth having.
+    """Return whether the provider fails only in part, so that the remaining calls are worth making.
 
-    Rates look back a minute: before that is over, they hold the good time before, too, which is taken out of them. This
-    cannot be done once a breaker has tripped: the few calls that it lets through are lost among those of before.
+    In the first minute of an outage, rates still include the healthy time before it, and are corrected for that. The
+    correction does not work once a breaker has opened, because the earlier calls outnumber the few that it lets
+    through.
     """
     since, min_seconds = ctx.memory.upstream_bad_since, RATE_SECONDS if breakers_reject(ctx, 0.0) else RATE_SECONDS / 2
     if since is None or ctx.now - since < min_seconds or is_throttled(ctx):

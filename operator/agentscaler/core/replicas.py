@@ -1,10 +1,11 @@
-"""How many pods: they come when the work no longer fits, and every change leaves room for chance.
+"""The replica count: scale out when the load no longer fits, and leave headroom after every change.
 
-    needed  = the work that will be there when a new pod is ready and one standard deviation, over the runs of a pod
-    to stay = for the largest need of the last minutes and one standard deviation more
+    scale out to  (load expected when a new pod is ready + one standard deviation) / runs per pod
+    scale in to   (highest need of the last minutes + one more standard deviation) / runs per pod
 
-Runs that come by chance deviate by the root of their number, so a large service runs fuller than a small one. Between
-work that just fits and the size to stay nothing moves. With `behavior` its windows and tolerances stand for that gap.
+The standard deviation of random arrivals is the square root of their number, so a large service runs at a higher
+utilization than a small one. The count does not change between the load that barely fits and the scale-in target. If
+`behavior` is set, its windows and tolerances replace that gap.
 """
 
 from __future__ import annotations
@@ -32,22 +33,27 @@ from agentscaler.core.values import replace
 from agentscaler.core.workers import effective_workers, planned_runs
 
 RESERVE, RESERVE_WITHOUT_QUEUE = 0.03, 0.12
-"""Pods come when less than this share of the work is free. Where no queue is told, a full service has nothing but the
-second to grow by: it is more than the HPA's tolerance."""
+"""Scale-out starts when spare capacity is less than this share of the load. The first value makes fewer runs late,
+especially in outages, for about 1 % more pods. The second applies without a queue metric. It is then the only reason
+for a full service to grow, so it exceeds the HPA's tolerance."""
 SPARE, MAX_SPARE = 1.0, 0.25
-"""Standard deviations of the work that are kept free, and the most that this is of the work: one run is no crowd."""
+"""Headroom after a scale-out, in standard deviations of the load. Scale-in leaves twice as much, so that noise moves no
+pods. Headroom is capped at the second share of the load, which keeps a service with one or two runs small."""
 MAX_RISE = 0.25
-"""Work that rises is taken to go on, by up to this share."""
+"""The largest share by which a rising load is extrapolated. It adds pods ahead of a ramp, and bounds the overshoot
+after a step."""
 HOLD_SECONDS, HOLD_START_UPS = 180.0, 4.0
-"""For so long the largest work counts. What takes long to come back is given up later."""
+"""The scale-in stabilization window, in seconds, and its minimum in pod startup times. A burst that returns within it
+finds its pods, and pods that start slowly are kept longer."""
 BAND, MAX_BAND = 0.05, 0.25
-"""With each change of the last half hour a larger share of the pods has to go for it to be worth another one."""
+"""Each change in the last half hour adds the first share to the pods that must be spare before a scale-in, up to the
+second share. This keeps the number of changes low."""
 REVERSAL_BAND, REVERSAL_SECONDS = 0.5, 300.0
-"""So soon after pods came, they go only where this share of them may."""
+"""Within this time after a scale-out, a scale-in has to remove more than this share of the pods."""
 
 
 def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Replicas for the work that is ahead, and the weak limits that keep them from following each need at once."""
+    """Propose the replicas that the forecast load needs, and the low-priority limits that stabilize the count."""
     policy, work, current, external = ctx.policy.replicas, ctx.work, ctx.current.replicas, _external_replicas(ctx)
     proposal = proposal.set(
         "restart-from-size", Knob.REPLICAS, current, Reason.RESTARTED_FROM_SIZE, "spec.replicas was changed"
@@ -62,7 +68,7 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         proposal = proposal.set("plan", Knob.REPLICAS, max(current, external), Reason.EXTERNAL_DEMAND, why)
         return replace(proposal, needed=external or None)
     workers, each = effective_workers(ctx, proposal.settings.workers), planned_runs(ctx, proposal.settings.workers)
-    # Runs that have grown may do so again: fewer may fit when the pods are ready.
+    # Runs that have grown may grow again, so fewer may fit by the time that new pods are ready.
     growth = _rise(ctx) * (GROWN_FACTOR if grown_run_bytes(ctx) and ctx.policy.workers.mode is Mode.AUTO else 1.0)
     asked = slots(ctx, work) * growth
     need, with_headroom = max(_replicas_for(max(asked, work.ahead), workers), external), _replicas_for(asked, each)
@@ -99,13 +105,13 @@ def _replicas_for(runs: float, each: float, minimum: int = 1) -> int:
 
 
 def _external_replicas(ctx: DecisionContext) -> int | None:
-    """For demand that stands elsewhere than in the agent; 0 where there is none by the user's word."""
+    """Return the replicas for the external demand: 0 if none is configured, and None if it is unknown."""
     each, demand = ctx.policy.replicas.external_target, ctx.observation.at_least(SignalName.EXTERNAL_DEMAND)
     return 0 if each is None else None if demand is None else _replicas_for(demand, each, minimum=0)
 
 
 def slots(ctx: DecisionContext, work: Work) -> float:
-    """Slots that the work of now asks for."""
+    """Return the worker slots that the current load needs, including headroom."""
     return max(_with_spare(ctx, _with_reserve(ctx, work)), _for_separate_queues(ctx, work))
 
 
@@ -131,12 +137,15 @@ def _with_spare(ctx: DecisionContext, runs: float) -> float:
 
 
 def _headroom_factor(ctx: DecisionContext) -> float:
-    """So many times the usual room is kept: more after late runs, less for long ones. Against bursts the hold helps."""
+    """Return the multiplier for headroom: higher after late runs, and lower for long runs.
+
+    It is capped because the stabilization window handles bursts.
+    """
     return min(caution(ctx), CAUTION) * _turnover(ctx)
 
 
 def _turnover(ctx: DecisionContext) -> float:
-    """Share of the runs that end before a new pod is there: what runs long cannot have multiplied by then."""
+    """Return the share of runs that end before a new pod is ready. The number of long runs changes slowly."""
     service, lead = (
         ctx.value(SignalName.SERVICE_TIME),
         ctx.memory.learned.start_up_seconds + ctx.policy.interval_seconds,
@@ -145,10 +154,10 @@ def _turnover(ctx: DecisionContext) -> float:
 
 
 def _rise(ctx: DecisionContext) -> float:
-    """Runs of the last minute over those of the last five, less what chance explains; 1 where work does not rise."""
+    """Return the growth factor of the load: the 1-minute over the 5-minute rate, less noise, and at least 1."""
     minute, usual = ctx.value(SignalName.REQUEST_RATE_60), ctx.value(SignalName.REQUEST_RATE_300)
     age = ctx.now - (ctx.memory.recalled_since or ctx.memory.known_since or ctx.now)
-    if not minute or not usual or age < 300:  # the rate of a young series is too low
+    if not minute or not usual or age < 300:  # a series younger than its window underestimates the rate
         return 1.0
     return 1.0 + _turnover(ctx) * min(
         max(0.0, minute / usual - 1.0 - NOISE_SIGMAS / sqrt(RATE_SECONDS * usual)), MAX_RISE
@@ -156,14 +165,14 @@ def _rise(ctx: DecisionContext) -> float:
 
 
 def _stabilization_limits(ctx: DecisionContext, need: int, each: int, work: Work) -> Iterator[Limit]:
-    """What keeps replicas from following each need at once; `each`: runs of a pod."""
+    """Yield the limits that keep the count from following every change in load. `each` is the runs per pod."""
     current, (down, up) = ctx.current.replicas, _windows(ctx)
     peak = max((sample.value for sample in _peaks_within(ctx, down)), default=0.0)
     maximum = max(
         need, _replicas_for(peak, each), *(int(size.value) for size in ctx.memory.needs if ctx.now - size.at < down)
     )
     minimum = min(need, _replicas_for(min((sample.value for sample in _peaks_within(ctx, up)), default=inf), each))
-    # In a surge those that were ordered for it are on their way.
+    # During a surge, keep the pods that were requested for it.
     cause = Cause.WAITING_RUNS if maximum < current and work.surge else Cause.RECENT_WORK
     wanted = maximum if maximum < current and not work.surge else max(minimum, current)
     if wanted != need:
@@ -175,14 +184,14 @@ def _stabilization_limits(ctx: DecisionContext, need: int, each: int, work: Work
 
 
 def _replicas_to_keep(ctx: DecisionContext, peak: float, each: int) -> int:
-    """Of the pods that there are, those that so much work keeps."""
+    """Return how many of the current replicas this peak load keeps."""
     return min(
         _replicas_for(peak if ctx.policy.replicas.behavior else _with_spare(ctx, peak), each), ctx.current.replicas
     )
 
 
 def _tolerance(ctx: DecisionContext, *, up: bool) -> float:
-    """Share of the pods up to which a change is not worth it."""
+    """Return the share of the replicas up to which a change is skipped."""
     behavior, changes = ctx.policy.replicas.behavior, ctx.memory.changes
     if behavior is not None:
         tolerance = (behavior.scale_up if up else behavior.scale_down).tolerance
@@ -192,9 +201,10 @@ def _tolerance(ctx: DecisionContext, *, up: bool) -> float:
 
 
 def _windows(ctx: DecisionContext) -> tuple[float, float]:
-    """Seconds for which the largest need holds pods, and the smallest one holds them back."""
+    """Return the stabilization windows for scale-in and for scale-out, in seconds."""
     behavior, unseen = ctx.policy.replicas.behavior, 0.0
-    if ctx.observation.signal(SignalName.IN_FLIGHT).derived:  # a run shows when it has ended: so long it goes on unseen
+    # A run is only visible once it ends, so the window has to cover the longest runs.
+    if ctx.observation.signal(SignalName.IN_FLIGHT).derived:
         bounds = (bound for bound, share in ctx.observation.service_buckets if share >= 0.99 and bound < inf)
         longest = next(bounds, 5.0 * ctx.amount(SignalName.SERVICE_TIME) or RECENT_SECONDS)
         unseen = min(longest + RATE_SECONDS, 2.0 * RECENT_SECONDS)
@@ -205,16 +215,16 @@ def _windows(ctx: DecisionContext) -> tuple[float, float]:
 
 
 def _peaks_within(ctx: DecisionContext, seconds: float) -> tuple[Sample, ...]:
-    """The peaks that held at some time of so many last seconds."""
+    """Return the peaks that applied at any time in the last `seconds`."""
     older = bisect_right(ctx.memory.peaks, ctx.now - seconds, key=lambda sample: sample.at)
     return ctx.memory.peaks[max(older - 1, 0) :] if seconds else ()
 
 
 def note_outage(ctx: DecisionContext) -> ControllerState:
-    """Note the pods that work kept before a failing provider began to hide it. Unknown is not over."""
+    """Record the replicas that the load needed before a provider outage. Missing metrics do not end the outage."""
     memory, hidden = ctx.memory, provider.hides_demand(ctx)
     if memory.replicas_before_outage and not hidden and not provider.is_unobservable(ctx):
-        return replace(memory, replicas_before_outage=0, work=())  # calls that hung in the last minute are no demand
+        return replace(memory, replicas_before_outage=0, work=())  # calls that hung in the last minute are not load
     if memory.replicas_before_outage or not hidden:
         return memory
     peak = max((sample.value for sample in _peaks_within(ctx, RECENT_SECONDS)), default=0.0)
@@ -223,7 +233,7 @@ def note_outage(ctx: DecisionContext) -> ControllerState:
 
 
 def note_needs(ctx: DecisionContext) -> ControllerState:
-    """Keep what the work of the last minutes needed; equal amounts in a row are one."""
+    """Record what the load needs now, for the stabilization windows. Consecutive equal values are merged."""
     memory, work, longest = ctx.memory, ctx.work, max(RECENT_SECONDS, *_windows(ctx))
     if work is None:
         return memory
@@ -233,17 +243,19 @@ def note_needs(ctx: DecisionContext) -> ControllerState:
         _peaks_within(ctx, longest),
     )
     if ctx.knowledge is Knowledge.PARTIAL and peaks and asked < peaks[-1].value:
-        return memory  # a lower bound is no smaller need
+        return memory  # a lower bound does not show that the need has fallen
     if ctx.policy.replicas.behavior is not None:
-        # Its windows hold all that was asked for. Without them, pods for a rise go when it has not come.
+        # Its windows cover the whole request. Without `behavior`, pods for a forecast rise are removed if the rise does
+        # not happen.
         asked = max(asked * _rise(ctx), float(size * planned_runs(ctx, ctx.current.workers)))
     if memory.replicas_before_outage and peaks and provider.hides_demand(ctx):
-        # Calls that hang keep their pods while a part succeeds. They are no work for the next outage to start from.
+        # Hanging calls keep their pods while most calls succeed. They are not recorded as load, which would inflate the
+        # baseline of the next outage.
         if provider.most_calls_succeed(ctx):
             size = max(size, _replicas_for(asked, planned_runs(ctx, ctx.current.workers)))
         asked = min(asked, peaks[-1].value)
     needs = tuple(each for each in memory.needs if ctx.now - each.at < longest) or memory.needs[-1:]
-    if size:  # it counts in pods, however many workers they get meanwhile
+    if size:  # this need is counted in pods, regardless of their workers
         needs = (*(each for each in needs if each.value > size), Sample(ctx.now, float(size)))
     peaks = peaks if peaks and peaks[-1].value == asked else (*peaks, Sample(ctx.now, asked))
     return replace(memory, peaks=peaks, needs=needs)

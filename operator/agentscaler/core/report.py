@@ -22,7 +22,7 @@ from agentscaler.core.settings import Settings, changed_knobs, describe
 from agentscaler.core.trials import can_add_pods
 
 IDLE_SHARE = 0.4
-"""Of the slots: with fewer runs the service is oversized."""
+"""The diagnosis is Oversized if less than this share of the workers is busy. It does not affect scaling."""
 NO_CHANGE_SUMMARIES = {
     Diagnosis.IDLE: "no traffic",
     Diagnosis.STEADY: "capacity matches the load",
@@ -38,7 +38,7 @@ NO_CHANGE_SUMMARIES = {
 
 
 def diagnose(ctx: DecisionContext) -> Diagnosis:
-    """What limits the service now: the first that fits."""
+    """Return the first diagnosis that applies."""
     work, workers = ctx.work, ctx.applied_workers or 1
     if ctx.bytes_above_objective > 0:
         return Diagnosis.MEMORY_BOUND
@@ -62,7 +62,7 @@ def diagnose(ctx: DecisionContext) -> Diagnosis:
 
 
 def conditions(ctx: DecisionContext, proposal: Proposal, memory: ControllerState) -> tuple[Condition, ...]:
-    """The conditions that follow from the decision alone. Messages hold no number that drifts."""
+    """Return the conditions that follow from the decision alone. Their messages contain no numbers that drift."""
     found: tuple[Condition, ...] = (
         _scaling_active(ctx, proposal),
         _metrics_available(ctx),
@@ -136,7 +136,8 @@ def _metrics_available(ctx: DecisionContext) -> Condition:
     if ctx.knowledge is Knowledge.UNKNOWN:
         why = "No metric of in-flight runs was found. Check that Prometheus scrapes the agent's pods."
         return Condition(kind, False, Reason.SIGNALS_EMPTY, why)
-    unlimited = ctx.target.memory_limit_bytes is None and ctx.target.ready_replicas > 0  # pods tell it, not templates
+    # The memory limit is read from the pods, not from the template.
+    unlimited = ctx.target.memory_limit_bytes is None and ctx.target.ready_replicas > 0
     if unlimited and ctx.policy.objectives.memory_ratio is not None:
         why = "The container has no memory limit, so the memory objective is ignored. Set resources.limits.memory."
         return Condition(kind, True, Reason.NO_MEMORY_LIMIT, why)
@@ -178,13 +179,13 @@ def _uneven_load(ctx: DecisionContext) -> Condition:
 def reason_and_summary(
     ctx: DecisionContext, proposal: Proposal, settings: Settings, diagnosis: Diagnosis
 ) -> tuple[Reason, str]:
-    """Why the most weighty knob moved, and `replicas 2 -> 5, workers 8 -> 16: 40 runs and 3 waiting need 5 (...)`."""
+    """Return the reason for the most important change, and a summary such as `replicas 2 -> 5: ...`."""
     moves: list[str] = []
     causes: list[tuple[Reason, str]] = []
     for knob in changed_knobs(ctx.live, settings):
         before, after = (describe(each, knob) for each in (ctx.live, settings))
         moves.append(f"{knob} {'-' if before is None else before} -> {'-' if after is None else after}")
-        # In another mode than Auto the steps are advice, and what moves is a person's doing.
+        # Outside Auto mode, the steps are only recommendations, so any change comes from the user.
         acts = ctx.policy.modes[knob] is Mode.AUTO or ctx.is_stopped
         steps = _causes([step for step in proposal.steps if acts and step.knob is knob], before, after)
         causes += [(step.reason, step.message) for step in steps] or [(Reason.MANUAL, "set in the spec")]
@@ -197,7 +198,7 @@ def reason_and_summary(
 
 
 def _hold_reason(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis) -> Reason:
-    """The first that fits."""
+    """Return the first reason that explains why nothing changes."""
     holds = (
         (ctx.policy.replicas.manual == 0, Reason.SCALED_TO_ZERO),
         (ctx.is_paused, Reason.PAUSED),
@@ -211,7 +212,7 @@ def _hold_reason(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis)
 
 
 def _causes(steps: list[Step], before: int | str | None, after: int | str | None) -> list[Step]:
-    """Of a knob's steps the first that moved it the way it went in the end, and the last one, which may have cut it."""
+    """Return a setting's first step in the direction of its final change, and its last step, which may cap it."""
     if not isinstance(before, int) or not isinstance(after, int):
         return steps[-1:]
     same_way = [step for step in steps if isinstance(step.after, int) and (step.after > before) == (after > before)]
@@ -219,7 +220,7 @@ def _causes(steps: list[Step], before: int | str | None, after: int | str | None
 
 
 def hpa_replicas(ctx: DecisionContext, workers: int) -> int | None:
-    """Replicas by autoscaling/v2 on a pods metric of running work, target 70 % of the workers: a comparison."""
+    """Return the replicas that an HPA would request for 70 % busy workers. This is only for comparison."""
     running, ready, bounds = ctx.value(SignalName.IN_FLIGHT), ctx.target.ready_replicas, ctx.policy.replicas
     if running is None or ready < 1:
         return None if running is None else ctx.target.replicas

@@ -1,8 +1,8 @@
-"""Bounds of replicas that hold at certain times, and a service that rests without pods.
+"""Replica bounds that apply at certain times of the week, including scale to zero.
 
-Times are those of the clock on the wall. Each window is worked out as two instants, by the rule of calendars
-(RFC 5545): a time that the clock skips counts by the offset before the change, of one that comes twice the first
-counts. So no window flickers when the clock changes.
+Schedules use wall-clock time. Each window is converted to two instants by the rules of RFC 5545: a time that daylight
+saving skips uses the offset before the change, and a time that occurs twice means its first occurrence. A window
+therefore does not flap when the clock changes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from agentscaler.core.values import replace
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """The bounds that the schedules of a moment set together, and their names."""
+    """The combined bounds of the active schedules, and their names."""
 
     min: int
     max: int
@@ -28,7 +28,7 @@ class Window:
 
 @lru_cache(maxsize=64)
 def zone(name: str) -> tzinfo | None:
-    """The time zone of that name; None when there is none. UTC needs no database of time zones."""
+    """Return the time zone with this name, or None if it is unknown. UTC needs no time zone database."""
     if name == "UTC":
         return UTC
     try:
@@ -38,7 +38,7 @@ def zone(name: str) -> tzinfo | None:
 
 
 def is_active(schedule: Schedule, now: float) -> bool:
-    """Whether the schedule holds, also one that began yesterday; never in a time zone that is not known."""
+    """Return whether the schedule is active, even if it started yesterday. With an unknown time zone, it never is."""
     time_zone = zone(schedule.time_zone)
     if time_zone is None:
         return False
@@ -49,15 +49,15 @@ def is_active(schedule: Schedule, now: float) -> bool:
 
 
 def _instant(day: date, minute: int, time_zone: tzinfo) -> float:
-    """Unix seconds of a time of day. Adding to an aware time moves the clock on the wall, whatever its offset."""
+    """Return the Unix time of a time of day. Arithmetic on an aware datetime uses wall-clock time."""
     return (datetime(day.year, day.month, day.day, tzinfo=time_zone) + timedelta(minutes=minute)).timestamp()
 
 
 def window(replicas: ReplicaPolicy, now: float) -> Window | None:
-    """The bounds of now; None while no schedule holds.
+    """Return the bounds that the active schedules set, or None if no schedule is active.
 
-    Of several schedules the highest `min` and the lowest `max` count; where these cross, `min` wins. A bound that no
-    schedule gives is the ordinary one, and gives way to the one that is given.
+    The highest `min` and the lowest `max` apply, and `min` wins if they conflict. A bound that no schedule sets keeps
+    its regular value, unless that conflicts with the scheduled bound.
     """
     active = [schedule for schedule in replicas.schedules if is_active(schedule, now)]
     if not active:
@@ -75,10 +75,10 @@ def _given(values: Iterable[int | None]) -> list[int]:
 
 
 def apply_schedules(policy: Policy, replicas: int, now: float) -> Policy:
-    """The policy with the bounds of now in the place of the ordinary ones.
+    """Return the policy with the scheduled bounds in place of the regular ones.
 
-    A pause stretches them to the present `replicas` as far as any window reaches: what begins or ends in a pause moves
-    nothing in the direction that is paused.
+    A pause extends the bounds to the current `replicas`, as far as any schedule allows. A window that starts or ends
+    during a pause therefore moves nothing in the paused direction.
     """
     bounds = policy.replicas
     if not bounds.schedules:
@@ -97,7 +97,7 @@ def apply_schedules(policy: Policy, replicas: int, now: float) -> Policy:
 
 
 def unknown_zone(policy: Policy) -> str:
-    """What to mend where a schedule cannot be read; empty when all can."""
+    """Return the error message for the first schedule with an unknown time zone, or an empty string."""
     for index, schedule in enumerate(policy.replicas.schedules):
         if zone(schedule.time_zone) is None:
             return (

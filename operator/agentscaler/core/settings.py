@@ -1,4 +1,4 @@
-"""The values of all knobs of one object at one moment."""
+"""The values of all settings of one object at one moment."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agentscaler.core.values import replace
 
 
 class Knob(StrEnum):
-    """The four knob families."""
+    """The four settings that the operator tunes."""
 
     REPLICAS = "replicas"
     WORKERS = "workers"
@@ -20,13 +20,13 @@ class Knob(StrEnum):
 
 @dataclass(frozen=True)
 class Cache:
-    """Size and lifetime of the cache of one pod. None leaves a value to the agent."""
+    """The size and TTL of one pod's cache. None leaves a value to the agent."""
 
     max_bytes: int | None = None
     ttl_seconds: int | None = None
 
     def __str__(self) -> str:
-        """`256Mi, 900s`."""
+        """Format the size and TTL, such as `256Mi, 900s`."""
         return f"{in_mebibytes(self.max_bytes)}, {_shown(self.ttl_seconds, 's')}"
 
 
@@ -41,7 +41,7 @@ class Breaker:
     permitted_calls_in_half_open_state: int | None = None
 
     def __str__(self) -> str:
-        """`50%, 30s, 3 trials`: failure rate threshold, wait in the open state, calls while half-open."""
+        """Format the threshold, the wait while open and the calls while half-open, such as `50%, 30s, 3 trials`."""
         threshold, wait = self.failure_rate_threshold_percent, self.wait_duration_in_open_state_seconds
         shown, trials = f"{_shown(threshold, '%')}, {_shown(wait, 's')}", self.permitted_calls_in_half_open_state
         return shown if trials is None else f"{shown}, {trials} {'trial' if trials == 1 else 'trials'}"
@@ -49,7 +49,7 @@ class Breaker:
 
 @dataclass(frozen=True)
 class Settings:
-    """All knobs. `replicas` counts pods of the target; the others hold for each pod."""
+    """All settings. `replicas` applies to the Deployment, and the others apply to each pod."""
 
     replicas: int
     workers: int | None = None
@@ -57,41 +57,41 @@ class Settings:
     cache: Cache = Cache()
     breaker: Breaker = Breaker()
     calls: int | None = None
-    """Calls to model providers at a time in one pod: its part of the service's share, which is not decided here."""
+    """Concurrent provider calls in one pod. This is the pod's part of the service's limit, set outside the core."""
 
 
 _FIELDS = {Knob.REPLICAS: "replicas", Knob.WORKERS: "workers", Knob.CACHE: "cache", Knob.CIRCUIT_BREAKER: "breaker"}
 
 
 def with_value(settings: Settings, knob: Knob, value: int | Cache | Breaker | None) -> Settings:
-    """The settings with another value of one knob; of the cache a number is its size."""
+    """Return the settings with a new value for one of them. For the cache, a number sets its size."""
     new: Any = replace(settings.cache, max_bytes=value) if knob is Knob.CACHE and isinstance(value, int) else value
     return replace(settings, **{_FIELDS[knob]: new})
 
 
 def without(settings: Settings, knob: Knob) -> Settings:
-    """The settings with one knob left to the agent."""
+    """Return the settings with one of them left to the agent."""
     return with_value(settings, knob, getattr(Settings(settings.replicas), _FIELDS[knob]))
 
 
 def size_of(settings: Settings, knob: Knob) -> int | None:
-    """The number that limits bound: replicas, workers, or the bytes of the cache."""
+    """Return the number that limits apply to: replicas, workers, or the cache size in bytes."""
     return {Knob.REPLICAS: settings.replicas, Knob.WORKERS: settings.workers}.get(knob, settings.cache.max_bytes)
 
 
 def changed_knobs(before: Settings, after: Settings) -> list[Knob]:
-    """The knobs in which they differ, the most weighty first."""
+    """Return the settings that differ, the most important first."""
     return [knob for knob, name in _FIELDS.items() if getattr(before, name) != getattr(after, name)]
 
 
 def describe(settings: Settings, knob: Knob) -> int | str | None:
-    """The value of one knob, for people and records."""
+    """Return the value of one setting for messages and decision records."""
     value = getattr(settings, _FIELDS[knob])
     return value if value is None or isinstance(value, int) else str(value)
 
 
 def in_mebibytes(size: int | None) -> str:
-    """`256Mi`, of so many bytes."""
+    """Format a number of bytes, such as `256Mi`."""
     return _shown(size and size / 2**20, "Mi")
 
 

@@ -1,21 +1,22 @@
-"""Changed copies of frozen values."""
+"""Fast copies of frozen dataclasses."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from dataclasses import replace  # which knows the fields and their types
+    from dataclasses import replace  # the type checker validates field names and types only for this one
 else:
 
     def replace(value: Any, /, **changes: Any) -> Any:
-        """The value with some fields changed: `dataclasses.replace` for values without slots and `__post_init__`.
+        """Return a copy with some fields changed, like `dataclasses.replace`.
 
-        An eighth of the time, since nothing goes through `__init__`, which in a frozen class sets each field by a call.
-        A decision makes a dozen copies of its memory.
+        The class must not use slots or `__post_init__`. This takes an eighth of the time because it skips `__init__`,
+        which sets each field of a frozen class through a call. A decision copies the controller state about a dozen
+        times.
 
         Raises:
-            TypeError: there is no such field.
+            TypeError: A field does not exist.
         """
         fields = value.__dict__ | changes
         if len(fields) > len(value.__dict__):

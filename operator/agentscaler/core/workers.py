@@ -1,4 +1,4 @@
-"""How many runs a pod lets in: the most that surely fit, reached in steps. An idle slot costs nothing."""
+"""The concurrency limit per pod: the most runs that safely fit, reached in steps. An idle worker costs nothing."""
 
 from __future__ import annotations
 
@@ -12,16 +12,18 @@ from agentscaler.core.proposal import Proposal
 from agentscaler.core.settings import Knob
 
 MIN_GAIN, MIN_GAIN_WITH_RESTART = 1.08, 1.25
-"""More workers are set from so many times those of now on; the second where only a restart brings them."""
+"""Workers are only raised if this multiple of the current workers fits, so that the setting settles. The second factor
+applies if the change needs a restart, so that pods are not rolled for a few more workers."""
 STEP, SURGE_STEP = 1.35, 2.0
-"""Workers grow by so much at a time, since what more runs take is seen before still more come: when a run has ended, or
-after a minute. They grow by the second number with each scrape where runs wait."""
+"""Factor by which workers grow in one step, one run time or at most a minute apart. The memory use of each step is seen
+before the next, because an agent may have no memory check of its own. During a surge, the second factor applies with
+each scrape."""
 DEFAULT_WORKERS = 8
-"""Where neither the user nor the agent names any."""
+"""The workers that a pod is assumed to have if neither the user nor the agent specifies them."""
 
 
 def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Workers grow to the most runs that surely fit. Only limits take them away; what nobody sees is held."""
+    """Grow workers toward the most runs that safely fit. Only limits lower them, and missing metrics hold them."""
     policy, work = ctx.policy.workers, ctx.work
     if policy.mode is Mode.OFF:
         return proposal
@@ -37,20 +39,21 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         min(max(fits, policy.min), policy.max),
         MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN,
     )
-    settle_seconds = (
-        ctx.value(SignalName.SERVICE_TIME) if effective_workers(ctx, current) == current else None
-    )  # once pods have the last step
+    # One run time is enough to see the effect of a step, but only once the pods have applied it.
+    settle_seconds = ctx.value(SignalName.SERVICE_TIME) if effective_workers(ctx, current) == current else None
     pause = 0.0 if work.surge else min(settle_seconds or RATE_SECONDS, RATE_SECONDS)
-    unsure = ctx.memory.grown is not None and not ctx.memory.grown.value  # runs may have grown
+    # Runs may have grown, which is not confirmed yet.
+    unsure = ctx.memory.grown is not None and not ctx.memory.grown.value
     may_grow = ctx.scraped_at > ctx.memory.tuned_at + pause and not unsure
     step = max(int((SURGE_STEP if work.surge else STEP) * current), current + 1) if may_grow else current
-    wanted = min(fits, step) if policy.mode is Mode.AUTO else fits  # advice does not wait for what is not done
+    # A recommendation is not applied, so it does not grow in steps.
+    wanted = min(fits, step) if policy.mode is Mode.AUTO else fits
     why = f"a pod has room for {fits} concurrent runs"
     return proposal.set("plan", Knob.WORKERS, wanted, Reason.ECONOMY, why) if fits >= min_gain * current else proposal
 
 
 def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
-    """Workers that replicas may count on: what has not reached the pods does no work."""
+    """Return the workers to size replicas for. Workers that have not reached the pods yet do not count."""
     policy, reported = ctx.policy.workers, ctx.value(SignalName.WORKER_LIMIT)
     fixed = policy.mode is Mode.OFF or (policy.mode is Mode.RECOMMEND and ctx.policy.replicas.mode is Mode.AUTO)
     found = (None if fixed else workers) or ctx.applied_workers or policy.initial or DEFAULT_WORKERS
@@ -58,9 +61,10 @@ def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
 
 
 def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
-    """Runs of a pod that lasting work is sized for: its workers, or fewer where a rare run needs room.
+    """Return the runs per pod that sustained load is sized for: its workers, or fewer to leave memory for a large run.
 
-    That takes nothing of `workers.initial` away: it was one pod that held so much, and kills tell what is too much.
+    The reserve never goes below `workers.initial`. It is based on a single pod, and OOM kills show whether that value
+    is too high.
     """
     each, policy = effective_workers(ctx, workers), ctx.policy.workers
     fits = fit_with_outlier(ctx) if policy.mode is Mode.AUTO else None

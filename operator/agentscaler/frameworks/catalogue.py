@@ -1,7 +1,7 @@
-"""Every signal: its unit, the metric that carries it, and how the values of many pods become one number.
+"""The definition of every signal: its unit, its metric, and how the values of all pods are aggregated.
 
-Queries, readings, history, status, the simulator's rates and the signal reference follow from it. Only what is
-made of several metrics has a template of its own, in `signals.templates`.
+Queries, readings, history, status, the simulator's rates and the signal reference are derived from this table. Only
+signals that combine several metrics have their own template, in `signals.templates`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from agentscaler.core.observation import SignalName as S
 from agentscaler.frameworks.preset import Metrics, counter, gauge, histogram
 
 _REAL_CONTAINERS = (("container", "~.+"),)
-"""Not the series of the whole pod, which have no container. Which of the others is the agent's, its object says."""
+"""Excludes the pod-level series, which have no container label. Each object selects its agent container from the
+rest."""
 
 CONTRACT: Final = Metrics(
     requests=counter("agent_requests_total"),
@@ -49,21 +50,21 @@ CONTRACT: Final = Metrics(
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Where a signal comes from."""
+    """The source of a signal."""
 
     unit: str
     metric: str = ""
-    """Field of `Metrics` that carries it; empty: it is made of several."""
+    """The field of `Metrics` that provides the signal; empty if it combines several metrics."""
     pods: Literal["sum", "min", "max", "avg", "count"] = "sum"
-    """How the values of all pods become that of the object."""
+    """The aggregation across the pods of an object."""
     series: Literal["sum", "min", "max"] = "sum"
-    """How the series of one pod become its value."""
+    """The aggregation across the series of one pod."""
     window: int = 0
-    """Seconds that a rate covers; 0: it is a last value, or covers the window of the object."""
+    """The window of a rate in seconds; 0 for a last value, or for a signal that uses the object's metrics window."""
     query: Literal["", "running", "waiting", "knobs", "rates", "refusals", "cache"] = ""
-    """The query of a tick that it is part of; empty: `signals.templates` has a template for it."""
+    """The shared query that includes the signal; empty if it has its own template in `signals.templates`."""
     past: bool = False
-    """Whether history holds it: what is read back after a start, and for a backtest."""
+    """Whether the signal is part of the history that is read after a restart and for a backtest."""
     about: str = ""
     """Text for the signal reference, in addition to the metric."""
 
@@ -117,11 +118,11 @@ CATALOGUE: Final[Mapping[S, Source]] = {
         "`tuning.replicas.externalDemand` is set",
     ),
 }
-"""In the order in which records list them."""
+"""In the order in which decision records list the signals."""
 
 
 def carried_by(metric: str) -> tuple[S, ...]:
-    """The signals of one field of `Metrics`: what holds for a metric holds for each of them."""
+    """Return the signals that one field of `Metrics` provides. A property of that metric applies to all of them."""
     return tuple(name for name, source in CATALOGUE.items() if source.metric == metric)
 
 
@@ -145,4 +146,4 @@ IN_STATUS: Final = (
     S.UPSTREAM_429_RATE,
     S.TARGETS_UP,
 )
-"""What `status.signals` shows, in its order."""
+"""The signals in `status.signals`, in order."""

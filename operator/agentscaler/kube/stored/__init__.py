@@ -1,1 +1,1 @@
-"""What later versions have to read: the settings file, what was learned, and records of decisions."""
+"""Stored formats that later versions must be able to read: the settings file, controller state and decision records."""

@@ -1,4 +1,4 @@
-"""Full records of decisions: enough to make each of them once more, bit for bit."""
+"""Decision records, which hold enough to replay each decision bit for bit."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from agentscaler.logs import JsonText
 
 MAX_PER_OBJECT: Final = 64
 MAX_TOTAL: Final = 5000
-"""About 10 MB: a record is about 2 KB compressed."""
+"""About 10 MB, because a compressed record is about 2 KB."""
 
 log = logging.getLogger(__name__)
 
@@ -32,30 +32,30 @@ log = logging.getLogger(__name__)
 @with_config(ConfigDict(ser_json_inf_nan="strings"))
 @dataclass(frozen=True, slots=True)
 class DecisionRecord:
-    """One decision with everything that went into it."""
+    """One decision with all of its inputs."""
 
     namespace: str
     name: str
     uid: str
     generation: int
-    """Of the spec."""
+    """The generation of the spec."""
     now: float
-    """The time that `decide` was given, Unix seconds."""
+    """The time that was passed to `decide`, in Unix seconds."""
     spec: Mapping[str, Any]
-    """As the user wrote it."""
+    """The spec as the user wrote it."""
     policy: Policy
     target: Target
     observation: Observation
     memory: ControllerState
-    """What `decide` started from."""
+    """The controller state that was passed to `decide`."""
     decision: Decision
     memory_version: int = memory_versions.VERSION
-    """The form of both memories."""
+    """The format version of `memory` and `decision.memory`."""
     held: str = ""
-    """Why replicas stayed as they were although the decision moves them; empty where nothing held them."""
+    """Why the decided replica count was not applied; empty if nothing prevented it."""
 
     def inputs(self) -> tuple[Policy, Target, Observation, ControllerState, float]:
-        """The arguments of `decide`, in its order."""
+        """Return the arguments of `decide`, in order."""
         return self.policy, self.target, self.observation, self.memory, self.now
 
 
@@ -63,15 +63,15 @@ _ADAPTER: Final = TypeAdapter(DecisionRecord)
 
 
 def to_json(record: DecisionRecord) -> dict[str, Any]:
-    """The record as plain JSON; infinite bucket bounds as the text `Infinity`, which JSON has no number for."""
+    """Return the record as plain JSON. JSON has no infinite numbers, so such bucket bounds become `"Infinity"`."""
     return with_legacy_keys(json.loads(_ADAPTER.dump_json(record)), record)
 
 
 def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
-    """The record that `to_json` wrote, in this version or an older one.
+    """Parse a record that `to_json` wrote, in this version or an older one.
 
     Raises:
-        pydantic.ValidationError: It is none.
+        pydantic.ValidationError: The input is not a decision record.
     """
     version, decision = plain.get("memory_version"), plain.get("decision")
     migrated = {**plain, "memory_version": memory_versions.VERSION, **_migrated_memory(plain, version)}
@@ -81,14 +81,14 @@ def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
 
 
 def _migrated_memory(holder: Mapping[str, Any], version: object) -> dict[str, Any]:
-    """Its memory in the form of now."""
+    """Return the `memory` entry of `holder`, migrated to the current format."""
     memory = holder.get("memory")
     return {"memory": memory_versions.current(memory, version)} if isinstance(memory, Mapping) else {}
 
 
 @dataclass(frozen=True, slots=True)
 class _Kept:
-    """Of the record that was kept last."""
+    """What the next record is compared with: the essentials of the last retained one."""
 
     now: float
     signature: tuple[Any, ...]
@@ -96,7 +96,7 @@ class _Kept:
 
 
 class Records:
-    """The last records of each object, and the newest tick of each, whether it moved something or not."""
+    """The recent records of each object, plus the record of its latest pass even if that changed nothing."""
 
     def __init__(self, max_per_object: int = MAX_PER_OBJECT, max_total: int = MAX_TOTAL) -> None:
         self._max_per_object = max_per_object
@@ -107,12 +107,12 @@ class Records:
         self._count = 0
 
     def add(self, record: DecisionRecord) -> bool:
-        """Take in the record of a tick; whether it is kept and logged, because it moved or says something new."""
+        """Add the record of a pass. Return whether it was retained and logged, which needs a change or a new reason."""
         key, decision = (record.namespace, record.name), record.decision
         self._latest[key] = record
         kept = self._kept.get(key)
         move = (decision.current, decision.settings) if decision.changed else None
-        # The same move once more is one that is held: it is told once, and once more when it is carried out.
+        # A repeated change is one that could not be applied. It is logged once, and again when it is applied.
         if kept is not None and kept.signature == _signature(record) and move in (None, kept.move):
             return False
         self._kept[key] = _Kept(record.now, _signature(record), move)
@@ -131,7 +131,7 @@ class Records:
         return True
 
     def of(self, namespace: str, name: str) -> list[dict[str, Any]]:
-        """The records of one object, oldest first; the last one is its newest tick."""
+        """Return the records of one object, oldest first. The last one is its latest pass."""
         key = (namespace, name)
         records = [from_bytes(each) for each in self._rings.get(key, ())]
         latest = self._latest.get(key)
@@ -140,14 +140,14 @@ class Records:
         return [to_json(record) for record in records]
 
     def forget(self, namespace: str, name: str) -> None:
-        """Drop the records of an object that is gone."""
+        """Drop the records of a deleted object."""
         key = (namespace, name)
         self._count -= len(self._rings.pop(key, ()))
         self._latest.pop(key, None)
         self._kept.pop(key, None)
 
     def _drop_oldest(self) -> None:
-        """Take one from the object that has been quiet for longest, but never its last one."""
+        """Drop a record of the object that has been quiet for the longest time. Last records are dropped last."""
         for ring in self._rings.values():
             if len(ring) > 1:
                 ring.popleft()
@@ -157,13 +157,13 @@ class Records:
 
 
 def from_bytes(packed: bytes) -> DecisionRecord:
-    """A record out of the ring."""
+    """Parse a compressed record from the ring buffer."""
     return _ADAPTER.validate_json(zlib.decompress(packed))
 
 
 def _signature(record: DecisionRecord) -> tuple[Any, ...]:
-    """What makes it different from the one that was kept before, even if it moves nothing."""
+    """Return the values whose change makes a record worth retaining, even if no setting changes."""
     decision = record.decision
     conditions = tuple((each.type, each.status, each.reason) for each in decision.conditions)
-    cause = decision.kept[0].limit if decision.kept else None  # several have the same reason
+    cause = decision.kept[0].limit if decision.kept else None  # several causes share one reason
     return record.uid, record.generation, decision.reason, cause, conditions, bool(record.held)

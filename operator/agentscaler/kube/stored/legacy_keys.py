@@ -1,4 +1,4 @@
-"""Keys that records of the first version had, and that the core no longer needs: programs may read them."""
+"""Keys that decision records had in the first version. The core no longer uses them, but other programs may."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ _LEGACY_DEFAULTS: Final = """{
         "hold_seconds": 120.0, "busy_level": null, "busy_level_at": 0.0, "present_run_bytes": 0.0
     }
 }"""
-"""As the first version has them where it remembers nothing. JSON, so that each record gets lists of its own."""
+"""The first version's values for an empty state. They are JSON text, so that each record gets its own lists."""
 
 
 def with_legacy_keys(plain: dict[str, Any], record: DecisionRecord) -> dict[str, Any]:
-    """The JSON of a record with these keys beside its own."""
+    """Return the JSON of a record with the legacy keys added."""
     decision = {**plain["decision"], "memory": _memory(plain["decision"]["memory"]), "forecast": _forecast(record)}
     return {**plain, "memory": _memory(plain["memory"]), "decision": decision}
 
@@ -39,7 +39,7 @@ def _memory(plain: dict[str, Any]) -> dict[str, Any]:
 
 
 def _forecast(record: DecisionRecord) -> dict[str, Any] | None:
-    """The work of a decision in the words of the first version, which programs may read."""
+    """Return the load of a decision under the keys of the first version."""
     decision, observation = record.decision, record.observation
     work, service = decision.work, observation.value(SignalName.SERVICE_TIME) or 0.0
     if work is None:

@@ -1,9 +1,8 @@
-"""Older forms of the core's memory, and the way from each to the next. Objects and records hold it for years.
+"""Migrations of the controller state from each stored format to the next. Objects and records keep it for years.
 
-**A change of `core.memory` that older data has to follow belongs here**: a field that is renamed, dropped or split, or
-that changes its type, unit or meaning. Append one step to `STEPS`; a new field with a default needs none. A name that
-was given up is never used again for something else: after a roll-back an older operator reads by the names that it
-knows, and the first one forgets everything where a single value is of another type.
+Append a step to `STEPS` when a field in `core.memory` is renamed, dropped or split, or changes its type, unit or
+meaning. A new field with a default needs no step. Never reuse a retired name: after a rollback, an older operator reads
+the names that it knows, and the first version discards the whole state if a single value has another type.
 """
 
 from __future__ import annotations
@@ -15,11 +14,14 @@ from typing import Any, Final
 
 Plain = dict[str, Any]
 Step = Callable[[Plain], None]
-"""Changes the memory in place. Any field may be missing: status leaves out what has its default."""
+"""A migration, which changes the state in place. Any field may be missing, because status omits defaults."""
 
 
 def _migrate_manual_replicas(plain: Plain) -> None:
-    """`manual_heeded` held in mode Auto, too. Where `spec.replicas` was in force as law, the size was that number."""
+    """Replace `manual_heeded`, which was also true in Auto mode.
+
+    `spec.replicas` took precedence only if the replica count was equal to it.
+    """
     heeded = plain.pop("manual_heeded", False)
     if heeded and plain["settings"]["replicas"] == plain["manual_replicas"]:
         plain["manual_is_law"] = True
@@ -36,7 +38,7 @@ _REMOVED_FROM_LEARNED: Final = (
 
 
 def _merge_worker_caps(plain: Plain) -> None:
-    """What pods can bear stood in two caps."""
+    """Merge the two worker caps into `pod_limit`, and drop the fields that are no longer used."""
     learned = plain.get("learned") or {}
     caps = [plain.get("worker_cap"), (plain.get("kill_cap") or {}).get("workers")]
     if found := [float(cap) for cap in caps if cap is not None]:
@@ -47,9 +49,9 @@ def _merge_worker_caps(plain: Plain) -> None:
 
 
 def _flatten_last_minutes(plain: Plain) -> None:
-    """They were a value of their own, which records hold; workers and cache had a time each."""
+    """Move the fields of `last_minutes` in records to the top level, and merge the worker and cache change times."""
     last = plain.pop("last_minutes", {})
-    plain.pop("breaker_tripped", None)  # the signals tell it
+    plain.pop("breaker_tripped", None)  # now read from the signals
     if tuned_at := max(plain.pop("cache_changed_at", 0.0), last.get("opened_at", 0.0)):
         plain["tuned_at"] = tuned_at
     plain.update({name: last[name] for name in ("peaks", "called_at") if name in last})
@@ -63,21 +65,21 @@ def _flatten_last_minutes(plain: Plain) -> None:
 
 
 STEPS: Final[tuple[Step, ...]] = (_migrate_manual_replicas, _merge_worker_caps, _flatten_last_minutes)
-"""The first one leads from what was written before there were versions to version 2."""
+"""The first step migrates the unversioned format to version 2."""
 VERSION: Final = len(STEPS) + 1
 
 
 def current(plain: Mapping[str, Any], version: object, steps: Sequence[Step] = STEPS) -> Plain:
-    """A copy of the memory in the form of now. What a newer operator wrote stays as it is.
+    """Return a copy of the state in the current format. State that a newer operator wrote is unchanged.
 
     Args:
-        plain: As it was written.
-        version: Under which; anything but a number: before there were versions.
-        steps: From each version to the next.
+        plain: The state as it was stored.
+        version: Its format version. Anything but a positive integer means the unversioned format.
+        steps: The migrations from each version to the next.
     """
     migrated = deepcopy(dict(plain))
     first = version if type(version) is int and version > 0 else 1
     for step in steps[first - 1 :]:
-        with suppress(LookupError, TypeError, ValueError, AttributeError):  # somebody's edit costs this step alone
+        with suppress(LookupError, TypeError, ValueError, AttributeError):  # hand-edited state fails only this step
             step(migrated)
     return migrated

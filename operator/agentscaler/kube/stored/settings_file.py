@@ -1,4 +1,4 @@
-"""Settings on the wire: `tuning.json` as agents read it (docs/contract.md is normative), and their form in status."""
+"""The serialized forms of settings: `tuning.json`, as the agent contract specifies it, and `status.settings`."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _GETTERS: Final = {section: {v.key: attrgetter(v.field) for v in values} for sec
 
 
 def text(settings: Settings, generation: int) -> str:
-    """The canonical file: keys in the order of the contract, none for what is left to the agent."""
+    """Return the canonical file. Keys are in the contract's order, and values left to the agent are omitted."""
     content = {"generation": generation, **{section: _written(settings, section) for section in SECTIONS}}
     return json.dumps(_given(content), separators=(",", ":"))
 
 
 @lru_cache(maxsize=4096)
 def settings_of(file: str) -> Settings | None:
-    """The settings that a file of ours holds (replicas, which are in no file, as 0); None for any other text."""
+    """Parse a file that the operator wrote, with replicas set to 0. Return None for any other text."""
     try:
         content = json.loads(file)
         settings = _read(content)
@@ -34,15 +34,15 @@ def settings_of(file: str) -> Settings | None:
 
 
 def has_any(settings: Settings) -> bool:
-    """Whether there is anything to tell the agent."""
+    """Return whether any setting has to be sent to the agent."""
     return replace(settings, replicas=0) != Settings(replicas=0)
 
 
 def frees_first(current: Settings, wanted: Settings) -> Settings:
-    """The first of two steps where `wanted` frees memory with one knob and uses it with the other.
+    """Return the first of two steps if `wanted` frees memory with one setting and uses it with the other.
 
-    A pod gives memory back over seconds and uses more at once, so what frees goes first. Returns `wanted` itself where
-    one step is enough.
+    A pod takes seconds to release memory, but uses more at once, so the reduction is applied first. If one step is
+    enough, the result is `wanted`.
     """
     workers = _smaller(current.workers, wanted.workers)
     max_bytes = _smaller(current.cache.max_bytes, wanted.cache.max_bytes)
@@ -54,12 +54,12 @@ def frees_first(current: Settings, wanted: Settings) -> Settings:
 
 
 def _smaller(current: int | None, wanted: int | None) -> int | None:
-    """The smaller one; a value that the agent chooses or chose itself cannot be compared, and is not waited for."""
+    """Return the smaller value. A value that is left to the agent cannot be compared, so `wanted` then applies."""
     return wanted if current is None or wanted is None else min(current, wanted)
 
 
 def to_status(settings: Settings, generation: int | None = None) -> dict[str, Any]:
-    """The form that settings have in `status`: without what is left to the agent."""
+    """Return the settings as they appear in status. Values left to the agent are omitted."""
     cache = _written(settings, "cache")
     size = cache.pop("maxBytes", None)
     parts: dict[str, Any] = {
@@ -74,7 +74,7 @@ def to_status(settings: Settings, generation: int | None = None) -> dict[str, An
 
 
 def from_status(status: Mapping[str, Any]) -> tuple[Settings, int]:
-    """Settings (replicas as 0) and generation out of `status.settings`; generation 0 where there is none."""
+    """Parse `status.settings` into settings, with 0 replicas, and their generation, which is 0 if it is absent."""
     settings = _read({**status, "workers": {"maxConcurrent": status.get("workers")}, "providers": status})
     size = (status.get("cache") or {}).get("size")
     cache = replace(settings.cache, max_bytes=None if size is None else parse_size(size))

@@ -1,7 +1,7 @@
-"""`Memory` as it stands in `status.memory`: only what Prometheus cannot give back after a restart.
+"""The controller state in `status.memory`: only the part that cannot be rebuilt from Prometheus after a restart.
 
-Every version reads what an older or a newer one wrote, see `memory_versions`; a value that cannot be read costs itself
-alone.
+Every version reads what an older or a newer one wrote (see `memory_versions`). An unreadable value is dropped without
+affecting the others.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from agentscaler.core.memory import TRANSIENT_FIELDS, ControllerState, with_tran
 from agentscaler.kube.stored import memory_versions
 
 MAX_CHANGES: Final = 40
-"""Newest changes of replicas that are kept; older ones are folded into the oldest of them."""
+"""The number of replica changes that are stored. Older ones are merged into the oldest stored change."""
 _REQUEST_FIELDS: Final = ("manual_replicas", "manual_is_law", "open_order", "stopped")
-"""A size counts as named where it differs from these: with stale ones a restart repeats an order, or misses one."""
+"""The fields that detect a new replica request. If they are stale, a restart repeats a request or misses one."""
 _OPEN_SLOTS: Final = 1.3
-"""Workers over the runs that version 1 sized a pod for."""
+"""The ratio of workers to the runs that version 1 sized a pod for."""
 _VERSION: Final = "version"
 _ADAPTER: Final = TypeAdapter(ControllerState)
 _DEFAULT: Final = ControllerState()
 
 
 def encode(memory: ControllerState) -> dict[str, Any]:
-    """Plain JSON without what is rebuilt and what has its default; numbers to six digits."""
+    """Return the state as plain JSON, without transient fields and defaults, and with numbers rounded to six digits."""
     changes = memory.changes
     if len(changes) > MAX_CHANGES:
-        # Folded into the oldest one that stays: later than they were, so that policies allow less, never more.
+        # Merged changes appear later than they happened, so scaling policies can only become stricter.
         folded, kept = changes[:-MAX_CHANGES], changes[-MAX_CHANGES:]
         amount = kept[0].amount + sum(each.amount for each in folded)
         changes = (replace(kept[0], amount=amount), *kept[1:])
@@ -39,30 +39,30 @@ def encode(memory: ControllerState) -> dict[str, Any]:
         replace(memory, changes=changes), mode="json", include=kept_fields, exclude_defaults=True
     )
     if memory.settings is not None and memory.settings.workers:
-        # An older operator sizes pods by this: without it, it would take workers away before it has more pods.
+        # An older operator sizes pods by this value. Without it, it would remove workers before it has added pods.
         plain.setdefault("learned", {})["busy_level"] = max(int(memory.settings.workers / _OPEN_SLOTS), 1)
     return {_VERSION: memory_versions.VERSION, **_rounded(plain)}
 
 
 def stored(status: Mapping[str, Any]) -> ControllerState:
-    """The memory that a status holds; an empty one where it holds none."""
+    """Return the controller state in a status, or an empty state if there is none."""
     core = (status.get("memory") or {}).get("core")
     return decode(core) if isinstance(core, Mapping) else _DEFAULT
 
 
 def replica_requests(memory: ControllerState) -> dict[str, Any]:
-    """The part of `encode` that tells which sizes people have named."""
+    """Return the part of `encode` that records the user's replica requests."""
     return {name: value for name in _REQUEST_FIELDS if (value := getattr(memory, name)) != getattr(_DEFAULT, name)}
 
 
 def stored_replica_requests(status: Mapping[str, Any]) -> dict[str, Any]:
-    """The same as a status holds it, without the time that it takes to read all of the memory."""
+    """Return the same fields from a status, without the cost of decoding the whole state."""
     core = (status.get("memory") or {}).get("core")
     return {name: core[name] for name in _REQUEST_FIELDS if name in core} if isinstance(core, Mapping) else {}
 
 
 def decode(plain: Mapping[str, Any]) -> ControllerState:
-    """The memory that `encode` wrote, in whatever version; a default for each part that cannot be read."""
+    """Parse what any version of `encode` wrote. Each unreadable part gets its default."""
     rest = memory_versions.current(plain, plain.get(_VERSION))
     while True:
         try:
@@ -74,7 +74,7 @@ def decode(plain: Mapping[str, Any]) -> ControllerState:
 
 
 def _drop(plain: dict[str, Any], place: tuple[int | str, ...]) -> None:
-    """Take out the smallest part around a broken value that stands for itself."""
+    """Remove the smallest self-contained part that includes an invalid value."""
     name, *inner = place
     part = plain[str(name)]
     if isinstance(part, list) and inner:
@@ -87,7 +87,7 @@ def _drop(plain: dict[str, Any], place: tuple[int | str, ...]) -> None:
 
 def _rounded(value: Any) -> Any:
     if isinstance(value, float):
-        # Times need their seconds, everything else six digits.
+        # Timestamps are rounded to milliseconds, and other numbers to six significant digits.
         return round(value, 3) if value > 1e8 else float(f"{value:.6g}")
     if isinstance(value, dict):
         return {key: _rounded(each) for key, each in value.items()}
