@@ -38,11 +38,6 @@ RETIRED_TERMS: Final = {
     r"anew": "again",
 }
 """Nonstandard terms, and what to write instead. They may appear as API names, in code or in quotation marks."""
-TERMS_NOT_CHECKED: Final = {
-    "docs/development/constants.md",
-    "docs/reference/conditions.md",
-}
-"""Pages that still contain retired terms. Remove a page from this set when you rewrite it."""
 _LINK: Final = re.compile(r"\]\(([^)\s]+)\)")
 _SOURCE: Final = re.compile(r"`([a-z_/0-9]+\.py)`")
 _QUOTED: Final = re.compile(r'`[^`]*`|"[^"]*"')
@@ -73,8 +68,6 @@ def _line_problems(root: Path, page: Path, line: str) -> Iterator[str]:
     for name in _SOURCE.findall(line):
         if not (root / name).exists() and not any((root / "operator" / "agentscaler").rglob(name)):
             yield f"The file {name} does not exist."
-    if page.relative_to(root).as_posix() in TERMS_NOT_CHECKED:
-        return
     for term, replacement in RETIRED_TERMS.items():
         if found := re.search(rf"\b({term})\b", _QUOTED.sub("_", text), re.IGNORECASE):
             yield f'"{found[0]}" is not a standard term. Use: {replacement}.'

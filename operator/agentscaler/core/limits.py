@@ -120,7 +120,7 @@ class Cause(Enum):
     )
     UNKNOWN_POD_RUNS = (
         Reason.HOLDING_UNKNOWN,
-        "scale-in waits until the in-flight runs of every ready pod are known, so that the idlest pods go first",
+        "scale-in waits until the in-flight runs of every ready pod are known, so that the idlest are removed first",
         "Scale-in waits until the in-flight runs of every ready pod are known. Check that Prometheus scrapes all pods.",
     )
     PAUSED_SCALE_IN = Reason.PAUSED, "scale-in is paused"
