@@ -199,3 +199,15 @@ def test_a_latency_objective_is_unreachable_only_after_more_pods_did_not_help() 
     assert service.figures(0, reported).max_pods > 1
     assert service.last.settings.replicas == 1
     assert condition(service.last, ConditionType.OBJECTIVE_UNREACHABLE).reason is Reason.SERVICE_TIME
+
+
+def test_a_retest_removes_pods_in_steps_although_they_have_been_full_before() -> None:
+    service = steady(POOL, 4, pods=1).run(1200)
+    due = replace(service.memory.capacity, proven_concurrency=5.0, retest_at=0.0)
+    service.memory, before = replace(service.memory, capacity=due), service.last.settings.replicas
+    assert service.run(90).figures(1200).min_pods >= 0.6 * before
+
+
+def test_an_overloaded_service_is_not_diagnosed_as_oversized_during_a_trial() -> None:
+    service = steady(POOL, 4, pods=1).run(400)
+    assert {decision.diagnosis for _, decision in service.decisions if decision.memory.capacity.trial} == {"Slow"}

@@ -267,7 +267,9 @@ def _schedule_retest(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     if work.surge:
         # At the maximum of pods only more workers can end a surge, so an unconfirmed ceiling does not wait its turn.
         due = ctx.target.ready_replicas >= ctx.policy.replicas.max and (due or not capacity.retest_interval)
-    return replace(capacity, retesting=True) if due else capacity
+    # Full pods were fast only because the gate queued the excess, so the steps start from the current concurrency.
+    proven = min(capacity.proven_concurrency, fmean(each.running / max(each.pods, 1.0) for each in ctx.memory.work))
+    return replace(capacity, retesting=True, proven_concurrency=proven) if due else capacity
 
 
 def _end_retest(ctx: DecisionContext, capacity: Capacity) -> Capacity:

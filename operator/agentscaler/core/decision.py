@@ -23,6 +23,7 @@ class Diagnosis(StrEnum):
     MEMORY_BOUND = "MemoryBound"
     OVERSIZED = "Oversized"
     UNEVEN = "Uneven"
+    SLOW = "Slow"
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,6 +33,7 @@ NO_CHANGE_SUMMARIES = {
     Diagnosis.REPLICA_BOUND: "all workers of all replicas are busy",
     Diagnosis.DEPENDENCY_BOUND: "the model provider is failing or rate limiting",
     Diagnosis.UNEVEN: "runs are queued at some pods while others are idle",
+    Diagnosis.SLOW: "runs may be waiting inside the agent",
     Diagnosis.MEMORY_BOUND: "memory use is above the objective",
 }
 
@@ -50,11 +51,11 @@ def diagnose(ctx: DecisionContext) -> Diagnosis:
         return Diagnosis.DEPENDENCY_BOUND
     if ctx.memory.routing.uneven:
         return Diagnosis.UNEVEN
+    if ctx.memory.capacity.trial is not None:
+        return Diagnosis.SLOW
     if work.surge:
-        more = (
-            min(fit(ctx, conservative=True) or 0, ctx.policy.workers.max, worker_cap(ctx) or ctx.policy.workers.max)
-            > workers
-        )
+        allowed = min(ctx.policy.workers.max, worker_cap(ctx) or ctx.policy.workers.max)
+        more = min(fit(ctx, conservative=True) or 0, allowed) > workers
         return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
     if work.running == 0 and ctx.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
         return Diagnosis.IDLE

@@ -67,6 +67,8 @@ def safe_concurrency(ctx: DecisionContext, workers: int) -> float | None:
     run_seconds = ctx.value(SignalName.SERVICE_TIME)
     if objective is None or not run_seconds or not has_separate_queues(ctx):
         return None
+    if ctx.memory.capacity.ceiling is not None:  # the mean may still include the overload that revealed the ceiling
+        run_seconds = min(run_seconds, ctx.memory.capacity.baseline_seconds or run_seconds)
     late = min(max((1.0 - objective.quantile) / min(caution(ctx), MAX_CAUTION) ** 2, 1e-6), 0.5)
     # The formula assumes exponential durations. Waits scale with their variance (Allen-Cunneen approximation).
     patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + ctx.duration_variance), 1e-3), 1e3)
