@@ -31,7 +31,7 @@ def test_the_hpa_stays_within_its_bounds(
 
 
 @given(REPLICAS, PROPOSALS)
-def test_the_hpa_goes_below_no_proposal_of_the_last_five_minutes(first: int, proposals: list[int | None]) -> None:
+def test_hpa_does_not_scale_below_recent_proposals(first: int, proposals: list[int | None]) -> None:
     controller, current, seen = Controller(), first, [(0.0, first)]
     for tick, proposal in enumerate(proposals):
         now = 15.0 * tick
@@ -44,7 +44,7 @@ def test_the_hpa_goes_below_no_proposal_of_the_last_five_minutes(first: int, pro
 
 
 @given(REPLICAS, PROPOSALS)
-def test_the_hpa_grows_by_default_to_no_more_than_double_or_four_more(first: int, proposals: list[int | None]) -> None:
+def test_hpa_grows_by_at_most_double_or_four_pods_by_default(first: int, proposals: list[int | None]) -> None:
     controller, current = Controller(), first
     for tick, proposal in enumerate(proposals):
         after = controller.step(current, proposal, 15.0 * tick)
@@ -53,7 +53,7 @@ def test_the_hpa_grows_by_default_to_no_more_than_double_or_four_more(first: int
 
 
 @given(st.integers(1, 300), st.integers(0, 1000), RULES, RULES)
-def test_limits_never_turn_the_direction(current: int, wanted: int, up: ScalingRules, down: ScalingRules) -> None:
+def test_limits_never_reverse_the_direction(current: int, wanted: int, up: ScalingRules, down: ScalingRules) -> None:
     got = limited(current, wanted, (), 0.0, minimum=0, maximum=1000, up=up, down=down)
     assert min(current, wanted) <= got <= max(current, wanted)
 
@@ -65,7 +65,7 @@ def test_limits_never_turn_the_direction(current: int, wanted: int, up: ScalingR
     st.integers(1, 10_000),
     st.booleans(),
 )
-def test_a_pod_that_tells_nothing_never_makes_the_hpa_bolder(
+def test_missing_pod_metrics_make_the_hpa_more_conservative(
     current: int, ready: list[int], silent: tuple[int, int], target: int, requests: bool
 ) -> None:
     unready, missing = silent
@@ -87,7 +87,7 @@ def test_a_pod_that_tells_nothing_never_makes_the_hpa_bolder(
 
 
 @given(st.integers(1, 100), st.floats(0, 800), st.floats(0, 800), st.integers(1, 64))
-def test_more_running_work_never_asks_for_fewer_pods(pods: int, one: float, other: float, workers: int) -> None:
+def test_more_in_flight_runs_never_request_fewer_pods(pods: int, one: float, other: float, workers: int) -> None:
     low, high = sorted((one, other))
 
     value, target = round(1000 * high), round(700 * workers)
@@ -104,7 +104,7 @@ LOADS = st.lists(st.tuples(st.integers(0, 100), st.floats(0, 2000), st.floats(0,
 
 @examples(50)
 @given(LOADS, st.floats(0.1, 20))
-def test_the_kpa_shrinks_nothing_while_it_panics_and_keeps_to_its_rates(
+def test_kpa_does_not_scale_in_during_panic_and_respects_its_rates(
     loads: list[tuple[int, float, float]], target: float
 ) -> None:
     decider = Decider(target)
@@ -123,7 +123,7 @@ def test_the_kpa_shrinks_nothing_while_it_panics_and_keeps_to_its_rates(
 
 @examples(50)
 @given(LOADS)
-def test_the_kpas_delay_never_wants_less_than_it_wanted_within_it(loads: list[tuple[int, float, float]]) -> None:
+def test_kpa_delay_keeps_the_maximum_of_its_window(loads: list[tuple[int, float, float]]) -> None:
     plain, delayed = Decider(1.0), Decider(1.0, delay_seconds=30.0)
     wanted: list[int] = []
     for tick, (ready, stable, panic) in enumerate(loads):

@@ -34,7 +34,7 @@ DECISION = TypeAdapter(Decision)
 
 @given(stories())
 @examples(30)
-def test_no_knob_leaves_the_users_bounds(
+def test_settings_stay_within_the_users_bounds(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     for decision, policy, target, _, _, now in story:
@@ -132,7 +132,7 @@ def test_a_queue_that_becomes_a_surge_gets_no_fewer_pods(service_seconds: float,
     assert sizes == sorted(sizes)
 
 
-def law(base_bytes: float, per_run_bytes: float) -> Learned:
+def learned_line(base_bytes: float, per_run_bytes: float) -> Learned:
     """A service that holds exactly this: pairs of 0, 2 and 4 runs, ten of each."""
     n, x, xx, b, m = 30.0, 60.0, 200.0, base_bytes, per_run_bytes
     return Learned(memory=Moments(n, x, n * b + x * m, xx, x * b + xx * m, n * b * b + 2 * b * m * x + m * m * xx))
@@ -167,7 +167,7 @@ def test_base_and_workers_and_cache_fit_the_objective(
         cache_bytes=0.0,
     )
     memory = ControllerState(
-        learned=law(base, per_run), known_since=START - 9999, manual_replicas=1, decided_at=START - 5
+        learned=learned_line(base, per_run), known_since=START - 9999, manual_replicas=1, decided_at=START - 5
     )
     decision = decide(policy, Target(1, 1, memory_limit_bytes=limit), seen, memory, START)
     workers, cache = decision.settings.workers, decision.settings.cache.max_bytes or 0
@@ -200,7 +200,7 @@ def test_a_restart_between_any_two_ticks_never_gives_less_capacity(
 
 @given(stories())
 @examples(30)
-def test_a_decision_survives_being_written_down_and_is_the_same_again(
+def test_decision_round_trips_through_json(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     memories, observed = TypeAdapter(ControllerState), TypeAdapter(Observation)
@@ -213,7 +213,7 @@ def test_a_decision_survives_being_written_down_and_is_the_same_again(
 
 @given(stories())
 @examples(30)
-def test_a_full_pause_moves_nothing_inside_the_bounds(
+def test_full_pause_changes_nothing_within_the_bounds(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     for _, policy, target, observation, memory, now in story:
@@ -232,7 +232,7 @@ LOADS = st.tuples(st.floats(0.5, 80), st.floats(0, 0.3), st.floats(0.5, 80), st.
 @given(LOADS, st.integers(120, 1500), st.booleans())
 @example(load=(3.0, 0.009765625, 1.0, 613), seconds=661, status_lost=False)
 @examples(30)
-def test_a_restart_under_a_rising_load_orders_no_fewer(
+def test_restart_under_a_rising_load_requests_no_fewer_pods(
     load: tuple[float, float, float, int], seconds: int, status_lost: bool
 ) -> None:
     """The restart comes where it would cost most: just before pods are ordered."""
@@ -257,7 +257,7 @@ def test_a_restart_under_a_rising_load_orders_no_fewer(
 
 @given(stories())
 @examples(20)
-def test_what_is_remembered_stays_small(
+def test_controller_state_stays_small(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     decision, policy, target, _, memory, now = story[-1]
@@ -287,7 +287,7 @@ def test_deciding_changes_none_of_its_inputs(
 
 @given(stories())
 @examples(20)
-def test_names_and_words_of_steps_are_for_people_alone(
+def test_step_names_and_messages_do_not_affect_decisions(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     def wordless(_rule: str, knob: Knob, before: int, after: int, reason: Reason, _message: str) -> Step:

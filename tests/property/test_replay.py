@@ -41,7 +41,7 @@ def record_of(story: tuple[Decision, Policy, Target, Observation, ControllerStat
 
 @given(stories(), st.booleans())
 @examples(30)
-def test_a_recorded_decision_is_made_again_bit_for_bit(
+def test_recorded_decision_replays_bit_for_bit(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]], indented: bool
 ) -> None:
     for each in story:
@@ -56,7 +56,7 @@ def test_a_recorded_decision_is_made_again_bit_for_bit(
 
 @given(stories())
 @examples(20)
-def test_what_the_operator_keeps_replays_in_the_order_it_was_decided(
+def test_retained_records_replay_in_order(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     ring = Records()

@@ -57,12 +57,12 @@ def pods(value: int, period_seconds: int = 60) -> ScalingPolicy:
         (10, 9, pods(4), 9),
     ],
 )
-def test_a_policy_allows_exactly_so_many(current: int, wanted: int, policy: ScalingPolicy, allowed: int) -> None:
+def test_scaling_policy_limit(current: int, wanted: int, policy: ScalingPolicy, allowed: int) -> None:
     assert limited(current, wanted, ScalingRules(policies=(policy,)), (), NOW) == allowed
 
 
 @pytest.mark.parametrize(("age_seconds", "allowed"), [(0, 110), (59.9, 110), (60, 121)])
-def test_what_moved_within_the_period_is_part_of_the_allowance(age_seconds: float, allowed: int) -> None:
+def test_changes_within_the_period_count_against_the_policy(age_seconds: float, allowed: int) -> None:
     changes = (Change(NOW - age_seconds, 10),)
     assert limited(110, 500, ScalingRules(policies=(percent(10),)), changes, NOW) == allowed
 
@@ -71,7 +71,7 @@ def test_what_moved_within_the_period_is_part_of_the_allowance(age_seconds: floa
     ("select", "up", "down"),
     [(SelectPolicy.MAX, 20, 5), (SelectPolicy.MIN, 14, 6), (SelectPolicy.DISABLED, 10, 10)],
 )
-def test_of_several_policies_the_selected_one_counts(select: SelectPolicy, up: int, down: int) -> None:
+def test_select_policy(select: SelectPolicy, up: int, down: int) -> None:
     rules = ScalingRules(select_policy=select, policies=(pods(4), percent(100)))
     assert limited(10, 99, rules, (), NOW) == up
     rules = ScalingRules(select_policy=select, policies=(pods(4), percent(50)))
@@ -79,7 +79,7 @@ def test_of_several_policies_the_selected_one_counts(select: SelectPolicy, up: i
 
 
 @pytest.mark.parametrize(("wanted", "amount"), [(50, 30), (2, -30)])
-def test_an_allowance_that_is_used_up_turns_nothing_round(wanted: int, amount: int) -> None:
+def test_exhausted_policy_does_not_reverse_the_direction(wanted: int, amount: int) -> None:
     rules = ScalingRules(policies=(pods(4),))
     assert limited(10, wanted, rules, (Change(NOW - 1, amount),), NOW) == 10
 
@@ -111,16 +111,14 @@ def at(age_seconds: float, value: float) -> Sample:
         (5, 2, [at(59, 8)], 5),
     ],
 )
-def test_windows_hold_to_the_highest_and_the_lowest_of_them(
-    current: int, wanted: int, samples: list[Sample], result: int
-) -> None:
+def test_stabilization_windows(current: int, wanted: int, samples: list[Sample], result: int) -> None:
     held = stabilized(
         current, wanted, ups=samples, downs=samples, up_window_seconds=60, down_window_seconds=300, now=NOW
     )
     assert held == result
 
 
-def test_every_knob_that_was_outside_comes_back_inside_the_bounds() -> None:
+def test_settings_are_clamped_to_their_bounds() -> None:
     loop = Loop()
     loop.ticks(5)
     assert loop.memory.settings is not None
@@ -135,7 +133,7 @@ def test_every_knob_that_was_outside_comes_back_inside_the_bounds() -> None:
     ) == (80, 300)
 
 
-def test_a_knob_without_bounds_is_left_to_the_agent() -> None:
+def test_setting_without_bounds_is_left_to_the_agent() -> None:
     bare = replace(POLICY, cache=CachePolicy(max_bytes=None, ttl_seconds=Range(60, 600)), breaker=BreakerPolicy())
     settings = Loop(bare).ticks(5).settings
     assert settings.cache.max_bytes is None
@@ -147,7 +145,7 @@ def test_a_knob_without_bounds_is_left_to_the_agent() -> None:
     ("mode", "initial", "applied"),
     [(Mode.AUTO, None, 5), (Mode.RECOMMEND, None, 4), (Mode.RECOMMEND, 6, 6), (Mode.OFF, None, 4), (Mode.OFF, 6, 6)],
 )
-def test_what_is_applied_of_a_recommendation_of_workers(mode: Mode, initial: int | None, applied: int | None) -> None:
+def test_applied_workers_by_mode(mode: Mode, initial: int | None, applied: int | None) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=mode, min=2, max=32, initial=initial))
     loop = Loop(policy, memory=ControllerState(Settings(2, 4), learned=LEARNED))
     assert loop.tick().settings.workers == applied

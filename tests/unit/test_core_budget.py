@@ -18,7 +18,7 @@ def large(errors: float = 0.0, minutes: int = 10) -> Loop:
     return loop
 
 
-def test_while_both_windows_burn_nothing_shrinks() -> None:
+def test_scale_in_is_blocked_while_both_windows_burn() -> None:
     loop = large(errors=0.02)
     before = loop.target.replicas
     decision = loop.ticks(60, error_ratio=0.02)  # until workers have stopped growing
@@ -33,34 +33,34 @@ def test_a_few_failures_after_a_good_hour_are_within_the_budget() -> None:
     assert loop.ticks(6, error_ratio=0.02).settings.replicas < before
 
 
-def test_a_burst_of_failures_burns_it_in_time() -> None:
+def test_burst_of_failures_exhausts_the_budget() -> None:
     loop = large(minutes=60)
     before = loop.target.replicas
     loop.ticks(24, **BUSY, error_ratio=0.3)
     assert loop.ticks(10, error_ratio=0.3).settings.replicas == before
 
 
-def test_when_it_is_over_the_long_window_alone_holds_nothing() -> None:
+def test_long_window_alone_does_not_block_scale_in() -> None:
     loop = large(errors=0.3)
     before = loop.target.replicas
     assert loop.ticks(30, error_ratio=0.0).settings.replicas < before
 
 
 @pytest.mark.parametrize("errors", [Health.EMPTY, Health.STALE, Health.IDLE])
-def test_what_is_not_known_burns_no_budget(errors: Health) -> None:
+def test_unknown_error_ratio_does_not_block_scale_in(errors: Health) -> None:
     loop = large(errors=0.3)
     before = loop.target.replicas
     assert loop.ticks(30, error_ratio=errors).settings.replicas < before
 
 
-def test_without_the_objective_there_is_no_budget() -> None:
+def test_no_error_budget_without_an_objective() -> None:
     loop = large(errors=0.02)
     before = loop.target.replicas
     loop.policy = replace(loop.policy, objectives=replace(loop.policy.objectives, error_ratio=None))
     assert loop.ticks(30, error_ratio=0.02).settings.replicas < before
 
 
-def test_a_long_gap_counts_for_no_more_than_two_intervals() -> None:
+def test_long_gap_counts_for_at_most_two_intervals() -> None:
     loop = large(minutes=60)
     runs = loop.memory.ended.runs
     loop.tick(seconds=3600.0, **BUSY, error_ratio=1.0)

@@ -45,7 +45,7 @@ def wave(seconds: float) -> float:
     return 6.0 + 4.0 * (1 if int(seconds) // 1200 % 2 else -1)
 
 
-def test_the_start_value_holds_until_the_memory_of_a_run_is_known() -> None:
+def test_initial_workers_stay_until_memory_per_run_is_known() -> None:
     loop = Loop(WIDE)
     assert workers(loop.ticks(30)) == 4, "a steady load tells a pod's base from nothing"
     loop.policy = replace(WIDE, workers=WorkerPolicy(min=2, max=32, initial=None))
@@ -53,7 +53,7 @@ def test_the_start_value_holds_until_the_memory_of_a_run_is_known() -> None:
     assert workers(loop.ticks(30, worker_limit=12.0)) == 12
 
 
-def test_workers_grow_in_steps_to_the_most_that_fit_and_stay_there_whatever_the_load() -> None:
+def test_workers_grow_in_steps_to_the_fit_and_stay_when_idle() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     grown = [workers(steady(loop, 1, 2.0)) for _ in range(130)]
     assert all(after <= 1.5 * before for before, after in pairwise(grown))
@@ -61,7 +61,7 @@ def test_workers_grow_in_steps_to_the_most_that_fit_and_stay_there_whatever_the_
     assert workers(steady(loop, 20, 0.0, request_rate_60=Health.IDLE)) == grown[-1]
 
 
-def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_objective() -> None:
+def test_larger_runs_lower_workers_before_the_objective_is_exceeded() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     steady(loop, 130, 2.0)
 
@@ -77,9 +77,7 @@ def test_runs_that_hold_more_get_fewer_workers_before_a_pod_stands_above_its_obj
 
 
 @pytest.mark.parametrize(("run_seconds", "reported", "steps"), [(0.5, 32, 6), (12, 32, 2), (600, 32, 1), (0.5, 4, 1)])
-def test_the_next_step_of_workers_waits_until_a_run_has_ended_under_the_last(
-    run_seconds: float, reported: float, steps: int
-) -> None:
+def test_next_worker_step_waits_for_one_run_time(run_seconds: float, reported: float, steps: int) -> None:
     loop = Loop(WIDE, memory=KNOWN)
     assert len({workers(loop.tick(service_time=run_seconds, worker_limit=reported)) for _ in range(6)}) == steps
 
@@ -95,7 +93,7 @@ def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **v
     return decision
 
 
-def test_memory_that_tells_of_a_spike_before_its_runs_do_takes_no_workers() -> None:
+def test_memory_sampled_ahead_of_a_spike_does_not_lower_workers() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     for runs in (2.0, 10.0, 3.0):
         before = workers(steady(loop, 100, runs))
@@ -105,7 +103,7 @@ def test_memory_that_tells_of_a_spike_before_its_runs_do_takes_no_workers() -> N
     assert min(map(workers, decisions)) >= before - 1
 
 
-def test_runs_that_have_grown_count_at_once_where_a_pod_is_above_its_objective() -> None:
+def test_grown_runs_count_at_once_above_the_objective() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     for runs in (2.0, 10.0, 5.0):
         steady(loop, 100, runs)
@@ -134,9 +132,7 @@ def small_pod() -> Loop:
 
 @pytest.mark.parametrize("ticks_a_step", [3, 8, 40])
 @pytest.mark.parametrize("seed", range(3))
-def test_workers_that_give_way_to_growing_runs_do_not_teach_that_runs_hold_nothing(
-    ticks_a_step: int, seed: int
-) -> None:
+def test_lowering_workers_for_growing_runs_does_not_flatten_the_line(ticks_a_step: int, seed: int) -> None:
     """While they keep memory level, a pod holds as much with three runs as it did with eight."""
     loop, chance, limit = small_pod(), random.Random(seed), 8
 
@@ -158,7 +154,7 @@ def test_workers_that_give_way_to_growing_runs_do_not_teach_that_runs_hold_nothi
     assert 3 <= limit <= 4
 
 
-def test_workers_that_follow_runs_down_and_up_again_do_not_teach_it_either() -> None:
+def test_shrinking_and_regrowing_runs_do_not_flatten_the_line() -> None:
     loop = small_pod()
     loop.policy = replace(loop.policy, workers=WorkerPolicy(min=1, max=32, initial=3))
     for runs in (0, 1, 2) * 10:
@@ -174,7 +170,7 @@ def test_workers_that_follow_runs_down_and_up_again_do_not_teach_it_either() -> 
     assert 3 <= limit <= 5, "a burst fills all of them; 4 runs fit, and 8 are killed"
 
 
-def test_pods_that_come_for_growing_runs_do_not_teach_it_either() -> None:
+def test_adding_pods_for_growing_runs_does_not_flatten_the_line() -> None:
     loop, chance = small_pod(), random.Random(0)
     loop.policy = replace(loop.policy, replicas=replace(WIDE.replicas, max=20), workers=WIDE.workers)
     for step in range(360):
@@ -186,13 +182,13 @@ def test_pods_that_come_for_growing_runs_do_not_teach_it_either() -> None:
     assert 3 <= workers(decision) <= 5, "a burst fills all of them; 4 runs fit, and 8 are killed"
 
 
-def test_without_a_line_workers_that_went_for_memory_do_not_come_back_with_the_start_value() -> None:
+def test_workers_lowered_without_a_line_do_not_return_to_initial() -> None:
     loop = small_pod()
     assert [full_pod(loop, 8, 120), full_pod(loop, 8, 240), full_pod(loop, 5, 160)] == [8, 5, 5]
     assert full_pod(loop, 5, 160) == 5
 
 
-def test_runs_that_seem_larger_get_no_more_workers_and_an_idle_scrape_does_not_clear_them() -> None:
+def test_unconfirmed_growth_of_runs_holds_workers_across_an_idle_scrape() -> None:
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
     loop = Loop(policy, memory=KNOWN)
     for runs in (1.0, 8.0, 6.0):
@@ -203,7 +199,7 @@ def test_runs_that_seem_larger_get_no_more_workers_and_an_idle_scrape_does_not_c
     assert list(map(workers, decisions)) == [8, 8, 6]
 
 
-def test_memory_that_lags_behind_a_lull_takes_few_workers() -> None:
+def test_memory_lagging_behind_a_lull_removes_few_workers() -> None:
     loop = Loop(replace(WIDE, replicas=replace(WIDE.replicas, max=1)), memory=KNOWN)
     for runs in (2.0, 15.0):
         before = workers(steady(loop, 100, runs))
@@ -211,7 +207,7 @@ def test_memory_that_lags_behind_a_lull_takes_few_workers() -> None:
     assert workers(steady(loop, 2, 3.0, memory_mean_bytes=held, memory_max_bytes=held)) >= 0.75 * before
 
 
-def test_room_for_a_rare_run_is_made_by_pods_and_the_workers_stay_open() -> None:
+def test_occasional_large_run_adds_pods_and_keeps_workers() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     before = steady(loop, 600, 36.0)
     after = steady(loop, 1, 36.0, rare_mebibytes=400.0)
@@ -220,7 +216,7 @@ def test_room_for_a_rare_run_is_made_by_pods_and_the_workers_stay_open() -> None
     assert steady(loop, 60, 36.0).kept[0].reason is Reason.MEMORY_LIMITED
 
 
-def test_pods_are_filled_only_when_a_rare_run_has_had_time_to_show() -> None:
+def test_new_service_reserves_memory_for_large_runs() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     young, old = steady(loop, 60, 100.0), steady(loop, 600, 100.0)
     assert workers(young) == workers(old)
@@ -232,43 +228,43 @@ FIXED = replace(WIDE, workers=WorkerPolicy(mode=Mode.OFF, initial=8))
 
 
 @pytest.mark.parametrize(("rate", "needed"), [(8.0, 15), (10.5, 15), (12.0, 16), (50.0, 18)])
-def test_pods_come_ahead_of_work_that_rises_by_more_than_chance(rate: float, needed: int) -> None:
+def test_significant_rise_in_load_is_extrapolated(rate: float, needed: int) -> None:
     assert steady(Loop(FIXED), 70, 100.0, request_rate_60=rate, request_rate_300=10.0).needed == needed
 
 
-def test_a_full_service_grows_although_it_tells_no_queue() -> None:
+def test_full_service_scales_out_with_an_empty_queue_metric() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40))
     assert steady(loop, 3, 320.0, service_time=120.0, queue_depth=Health.EMPTY).settings.replicas > 40
 
 
-def test_a_full_service_whose_framework_has_no_queue_grows_beyond_the_tolerance_of_a_behavior() -> None:
+def test_full_service_without_a_queue_metric_exceeds_the_behavior_tolerance() -> None:
     loop = Loop(without_hold(FIXED), replace(TARGET, replicas=40, ready_replicas=40))
     seen = observe(in_flight=320.0, service_time=600.0, worker_limit=8.0, pods_reporting=40.0)
-    told = dict(seen.signals)
-    del told[SignalName.QUEUE_DEPTH]
-    assert loop.tick(replace(seen, signals=told)).settings.replicas > 44
+    reported = dict(seen.signals)
+    del reported[SignalName.QUEUE_DEPTH]
+    assert loop.tick(replace(seen, signals=reported)).settings.replicas > 44
 
 
 @pytest.mark.parametrize("health", [Health.EMPTY, Health.ERROR])
-def test_a_queue_that_is_not_told_once_orders_no_pod(health: Health) -> None:
+def test_one_missing_queue_sample_adds_no_pod(health: Health) -> None:
     loop = Loop(FIXED)
     size = steady(loop, 20, 400.0).settings.replicas
     assert steady(loop, 1, 400.0, queue_depth=health).settings.replicas == size
 
 
 @pytest.mark.parametrize(("pods", "then"), [(2, 15), (12, 15), (13, 13), (16, 16), (40, 16)])
-def test_what_is_needed_does_not_depend_on_what_there_is(pods: int, then: int) -> None:
+def test_needed_replicas_do_not_depend_on_current_replicas(pods: int, then: int) -> None:
     decision = steady(Loop(FIXED, replace(TARGET, replicas=pods, ready_replicas=pods)), 60, 100.0)
     assert (decision.needed, decision.settings.replicas) == (15, then)
 
 
-def test_a_small_backlog_elsewhere_takes_no_spare_slots_from_the_runs() -> None:
+def test_small_external_demand_does_not_remove_headroom() -> None:
     policy = replace(FIXED, replicas=replace(FIXED.replicas, external_target=100.0))
     loop = Loop(policy, replace(TARGET, replicas=40, ready_replicas=40))
     assert steady(loop, 60, 100.0, external_demand=1.0).settings.replicas == 16
 
 
-def test_one_run_keeps_two_slots_however_many_were_late() -> None:
+def test_headroom_for_a_single_run_is_capped() -> None:
     learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=5e5, seconds=86400.0))
     policy = replace(FIXED, workers=WorkerPolicy(mode=Mode.OFF, initial=1))
     loop = Loop(policy, replace(TARGET, replicas=9, ready_replicas=9), ControllerState(learned=learned))
@@ -276,12 +272,12 @@ def test_one_run_keeps_two_slots_however_many_were_late() -> None:
 
 
 @pytest.mark.parametrize(("ending", "needed"), [(40.0, 12), (10.0, 30), (0.0, 55)])
-def test_a_queue_of_short_runs_needs_few_slots_unless_they_have_begun_to_hang(ending: float, needed: int) -> None:
+def test_queue_of_short_runs_needs_few_slots_unless_runs_hang(ending: float, needed: int) -> None:
     loop = Loop(replace(FIXED, replicas=replace(FIXED.replicas, min=5, max=5)))
     assert steady(loop, 20, 40.0, queue_depth=400.0, service_time=1.0, request_rate_60=ending).needed == needed
 
 
-def test_short_runs_that_come_to_an_idle_service_do_not_get_a_slot_each() -> None:
+def test_burst_of_short_runs_does_not_get_one_slot_per_run() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=1, ready_replicas=1))
     steady(loop, 20, 0.0, request_rate_60=Health.IDLE)
     # Forty runs of a second have ended since the last scrape, and as many were left: there is work for two pods.
@@ -289,22 +285,22 @@ def test_short_runs_that_come_to_an_idle_service_do_not_get_a_slot_each() -> Non
     assert 2 <= first.settings.replicas <= 4
 
 
-@pytest.mark.parametrize(("runs", "gives_way"), [(6.0, True), (1.0, False)])
-def test_the_cache_gives_way_to_runs_that_have_grown_and_not_to_a_single_one(runs: float, gives_way: bool) -> None:
+@pytest.mark.parametrize(("runs", "shrinks"), [(6.0, True), (1.0, False)])
+def test_cache_shrinks_for_grown_runs_but_not_for_a_single_run(runs: float, shrinks: bool) -> None:
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
     loop = Loop(policy, memory=KNOWN)
     before, held = cache_bytes(steady(loop, 400, runs)), (150 + 32 + runs * 100) * MEBIBYTE
     after = cache_bytes(steady(loop, 2, runs, memory_mean_bytes=held, memory_max_bytes=held))
-    assert after < before / 2 if gives_way else after == before
+    assert after < before / 2 if shrinks else after == before
 
 
-def test_a_queue_that_has_gone_needs_no_pod() -> None:
+def test_drained_queue_needs_no_pods() -> None:
     loop = Loop(FIXED)
     steady(loop, 1, 16.0, queue_depth=400.0)
     assert steady(loop, 1, 0.0).needed == 1
 
 
-def test_a_queue_that_grows_while_its_pods_are_on_their_way_does_not_order_them_again() -> None:
+def test_growing_queue_does_not_request_starting_pods_again() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
     steady(loop, 20, 32.0)
     sizes = [steady(loop, 1, 40.0, queue_depth=queued, seconds=15.0).settings.replicas for queued in (90, 180, 270)]
@@ -312,13 +308,13 @@ def test_a_queue_that_grows_while_its_pods_are_on_their_way_does_not_order_them_
     assert steady(loop, 1, 8.0 * sizes[0], queue_depth=360, seconds=15.0).settings.replicas > sizes[0], "too few came"
 
 
-def test_nothing_moves_between_the_work_that_no_longer_fits_and_that_which_leaves_pods_spare() -> None:
+def test_replicas_are_stable_between_the_scale_out_and_scale_in_thresholds() -> None:
     loop = Loop(FIXED)
     sizes = [steady(loop, 400, runs).settings.replicas for runs in (100.0, 115.0, 92.0, 100.0, 118.0, 70.0)]
     assert sizes == [15, 15, 15, 15, 17, 13]
 
 
-def test_with_a_behavior_a_steady_load_has_one_size_from_above_and_from_below() -> None:
+def test_behavior_converges_to_the_same_count_from_both_sides() -> None:
     rules = ScalingRules(tolerance=0.0)
     policy = replace(FIXED, replicas=replace(FIXED.replicas, behavior=Behavior(rules, rules)))
     for pods in (2, 40):
@@ -328,25 +324,25 @@ def test_with_a_behavior_a_steady_load_has_one_size_from_above_and_from_below() 
 
 
 @pytest.mark.parametrize(("late", "pods"), [(0.0, 14), (0.007, 16), (0.5, 19)])
-def test_the_more_runs_were_late_the_more_pods_stay(late: float, pods: int) -> None:
+def test_late_runs_increase_headroom(late: float, pods: int) -> None:
     learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=late * 1e6, seconds=86400.0))
     loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), ControllerState(learned=learned))
     assert steady(loop, 200, 100.0).settings.replicas == pods
 
 
 @pytest.mark.parametrize("pods", [0.0, 1e-300])
-def test_memory_of_less_than_one_pod_teaches_nothing(pods: float) -> None:
+def test_memory_sample_from_less_than_one_pod_is_ignored(pods: float) -> None:
     assert Loop(WIDE, memory=KNOWN).tick(pods_reporting=pods).memory.learned.memory == LEARNED.memory
 
 
-def test_a_cache_of_unknown_size_is_not_taken_for_runs_that_have_grown() -> None:
+def test_unknown_cache_size_is_not_mistaken_for_grown_runs() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     before, held = workers(steady(loop, 60, 10.0)), 500.0 * MEBIBYTE
     after = steady(loop, 1, 10.0, cache_bytes=Health.EMPTY, memory_mean_bytes=held, memory_max_bytes=held)
     assert workers(after) >= before
 
 
-def test_a_pod_stays_where_the_others_would_be_full_by_chance() -> None:
+def test_scale_in_keeps_headroom() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=5, ready_replicas=5))
     decision = steady(loop, 100, 25.0)
     assert (decision.needed, decision.settings.replicas) == (4, 5)
@@ -355,15 +351,13 @@ def test_a_pod_stays_where_the_others_would_be_full_by_chance() -> None:
 
 
 @pytest.mark.parametrize(("before", "running", "needed"), [(0.0, 40.0, 25), (48.0, 32.0, 10)])
-def test_a_surge_needs_slots_for_its_queue_and_for_what_it_grows_by_until_pods_are_ready(
-    before: float, running: float, needed: int
-) -> None:
+def test_surge_forecast_includes_the_queue_and_its_growth(before: float, running: float, needed: int) -> None:
     loop = Loop(replace(FIXED, replicas=replace(FIXED.replicas, min=5, max=5)))
     steady(loop, 20, 32.0, queue_depth=before)
     assert steady(loop, 1, running, queue_depth=48.0).needed == needed
 
 
-def test_while_runs_wait_workers_double_with_each_scrape() -> None:
+def test_workers_double_with_each_scrape_during_a_surge() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     steady(loop, 1, 2.0)
     assert [workers(steady(loop, 1, 2.0, queue_depth=200.0)) for _ in range(3)] == [10, 20, FITS]
@@ -374,14 +368,14 @@ def test_while_runs_wait_workers_double_with_each_scrape() -> None:
     assert [workers(loop.tick(scrape, seconds=1.0)) for _ in range(3)] == [10, 10, 10]
 
 
-def test_without_a_line_workers_go_when_the_mean_pod_is_above_its_objective() -> None:
+def test_workers_shrink_without_a_line_when_mean_memory_exceeds_the_objective() -> None:
     loop = Loop(WIDE)
     loop.ticks(3)
     full: dict[str, Any] = {"memory_mean_bytes": 1000.0 * MEBIBYTE, "memory_max_bytes": 1000.0 * MEBIBYTE}
     assert workers(loop.tick(in_flight=4.0 * loop.target.replicas, in_flight_max=4.0, **full)) == 3
 
 
-def test_the_cache_has_what_workers_leave() -> None:
+def test_cache_gets_the_memory_that_workers_leave() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     decision = steady(loop, 200, 2.0)
     line = fitted_line(decision.memory.learned)
@@ -390,7 +384,7 @@ def test_the_cache_has_what_workers_leave() -> None:
     assert 0.9 <= held / (0.8 * 1024 * MEBIBYTE) <= 1.01
 
 
-def test_without_a_memory_limit_more_runs_are_let_in_only_while_some_wait() -> None:
+def test_workers_without_a_memory_limit_grow_only_while_runs_are_queued() -> None:
     loop = Loop(WIDE, target=replace(TARGET, memory_limit_bytes=None), memory=KNOWN)
     assert workers(loop.ticks(80)) == 4
     grown = workers(loop.ticks(20, queue_depth=20.0))
@@ -398,7 +392,7 @@ def test_without_a_memory_limit_more_runs_are_let_in_only_while_some_wait() -> N
     assert workers(loop.ticks(80)) == grown
 
 
-def test_a_steady_load_does_not_keep_workers_at_their_start_for_ever() -> None:
+def test_workers_grow_under_a_steady_load() -> None:
     """It shows no line through memory; yet a run holds less than its whole pod."""
     loop = Loop(WIDE)
     steady = {"in_flight": 4.0, "in_flight_max": 2.0, "memory_mean_bytes": 200.0 * MEBIBYTE}
@@ -407,7 +401,7 @@ def test_a_steady_load_does_not_keep_workers_at_their_start_for_ever() -> None:
 
 
 @pytest.mark.parametrize(("mode", "times"), [(Mode.AUTO, 10.0), (Mode.OFF, 1.0)])
-def test_replicas_follow_a_load_that_comes_and_goes_and_nobody_waits_for_long(mode: Mode, times: float) -> None:
+def test_replicas_follow_a_periodic_load_with_short_waits(mode: Mode, times: float) -> None:
     policy = replace(WIDE, interval_seconds=15, workers=replace(WIDE.workers, mode=mode))
     flow = Flow(lambda t: times * wave(t), policy=policy)
     flow.run(7200)
@@ -418,7 +412,7 @@ def test_replicas_follow_a_load_that_comes_and_goes_and_nobody_waits_for_long(mo
     assert sum(wait > 5.0 for wait in flow.waits) <= 0.05 * len(flow.waits)
 
 
-def test_more_workers_make_fewer_pods() -> None:
+def test_more_workers_need_fewer_pods() -> None:
     def size(mode: Mode) -> int:
         flow = Flow(lambda _: 12.0, policy=replace(WIDE, interval_seconds=15, workers=replace(WIDE.workers, mode=mode)))
         flow.memory = KNOWN
@@ -428,7 +422,7 @@ def test_more_workers_make_fewer_pods() -> None:
     assert BASE_BYTES + FITS * RUN_BYTES <= 0.8 * 1024 * MEBIBYTE
 
 
-def test_work_of_the_last_minutes_keeps_its_pods_and_then_they_go() -> None:
+def test_scale_in_waits_for_stabilization() -> None:
     loop = Loop(WIDE)
     loop.ticks(20)
     size = loop.ticks(12, **BUSY).settings.replicas
@@ -437,7 +431,7 @@ def test_work_of_the_last_minutes_keeps_its_pods_and_then_they_go() -> None:
     assert loop.ticks(40).settings.replicas < size
 
 
-def test_a_kill_that_was_not_saved_up_for_takes_workers_and_runs_that_end_give_them_back() -> None:
+def test_oom_kill_over_budget_lowers_workers_until_runs_complete() -> None:
     loop = Loop(WIDE, memory=KNOWN)
     before = workers(loop.ticks(80, in_flight=20.0, in_flight_max=10.0))
     kill = Pod("a", START, START + 30, restarted=True, killed_at=loop.now)
@@ -449,7 +443,7 @@ def test_a_kill_that_was_not_saved_up_for_takes_workers_and_runs_that_end_give_t
     assert workers(loop.ticks(2000, in_flight=20.0, in_flight_max=10.0, request_rate_60=40.0)) > after
 
 
-def test_a_provider_that_fails_neither_adds_pods_nor_takes_them() -> None:
+def test_provider_outage_holds_replicas() -> None:
     loop = Loop(WIDE)
     loop.ticks(30)
     size = loop.ticks(30, **BUSY).settings.replicas
@@ -460,7 +454,7 @@ def test_a_provider_that_fails_neither_adds_pods_nor_takes_them() -> None:
     assert loop.decisions[-1].reason is Reason.HOLDING_DEPENDENCY
 
 
-def test_a_restart_in_the_middle_of_a_load_keeps_its_pods() -> None:
+def test_restart_under_load_keeps_replicas() -> None:
     flow = Flow(lambda t: 4.0 + t / 300, policy=replace(WIDE, interval_seconds=15))
     flow.run(2400)
     before = flow.decisions[-1]
@@ -469,7 +463,7 @@ def test_a_restart_in_the_middle_of_a_load_keeps_its_pods() -> None:
     assert flow.run(15).settings.replicas >= before.settings.replicas
 
 
-def test_workers_grow_no_further_than_the_cpu_feeds_and_busier_runs_take_none() -> None:
+def test_cpu_limit_stops_worker_growth_but_never_lowers_workers() -> None:
     loop = Loop(WIDE, replace(TARGET, cpu_limit_cores=1.0), KNOWN)
     assert workers(steady(loop, 130, 2.0, cpu_cores=0.17)) == 10, "0.085 cores each, in 90 % of one"
     assert workers(steady(loop, 20, 2.0, cpu_cores=0.5)) == 10
@@ -482,14 +476,14 @@ def test_pods_are_not_rolled_for_a_few_more_workers(by_restart: bool, opened: bo
     assert (workers(steady(loop, 60, 2.0)) > 25) is opened
 
 
-def test_a_rare_run_of_yesterday_keeps_no_pod() -> None:
+def test_reserve_for_a_large_run_decays_within_a_day() -> None:
     learned = replace(LEARNED, memory_excess_bytes=600.0 * MEBIBYTE)
     loop = Loop(WIDE, memory=ControllerState(learned=learned))
     wary = steady(loop, 120, 60.0, seconds=60.0).settings.replicas
     assert steady(loop, 24 * 60, 60.0, seconds=60.0).settings.replicas < wary
 
 
-def test_a_cache_that_evicts_grows_in_steps_that_have_time_to_fill_and_are_worth_a_delivery() -> None:
+def test_evicting_cache_grows_in_spaced_steps() -> None:
     loop = Loop(replace(WIDE, workers=WorkerPolicy(min=12, max=12, initial=12)), memory=KNOWN)
     steady(loop, 1, 2.0)
     steady(loop, 600, 2.0, cache_eviction_rate=1.0, cache_miss_rate=2.0, cache_hit_ratio=0.3)

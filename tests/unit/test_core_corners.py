@@ -19,7 +19,7 @@ IDLE: dict[str, Any] = dict.fromkeys(("request_rate_60", "request_rate_300", "qu
 WORK: dict[str, Any] = {"in_flight": 8.0, "in_flight_max": 3.0, "request_rate_60": 16.0, "request_rate_300": 16.0}
 
 
-def test_pods_that_do_not_report_are_not_taken_for_idle() -> None:
+def test_unreported_pods_do_not_count_as_idle() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(
         40, in_flight=24.0, request_rate_60=48.0, request_rate_300=48.0, pods_reporting=8.0, targets=8.0, targets_up=8.0
@@ -40,7 +40,7 @@ def test_a_half_open_breaker_without_traffic_is_not_a_failing_provider() -> None
     assert decision.settings.breaker == start
 
 
-def test_a_spike_is_met_although_one_of_the_breakers_is_trying_again() -> None:
+def test_spike_scales_out_despite_a_half_open_breaker() -> None:
     loop = Loop()
     loop.ticks(40)
     assert loop.ticks(10, **(SPIKE | {"queue_depth": 100.0, "breaker_state": 1.0})).settings.replicas > 2
@@ -52,7 +52,7 @@ def test_a_pod_that_becomes_ready_again_is_not_a_slow_start() -> None:
     assert loop.tick().memory.learned.start_up_seconds < 120
 
 
-def test_a_rollout_with_one_waiting_run_does_not_inflate_the_size() -> None:
+def test_rollout_with_one_queued_run_does_not_inflate_replicas() -> None:
     calm: dict[str, Any] = {"in_flight": 24.0, "request_rate_60": 6.0, "request_rate_300": 6.0, "service_time": 4.0}
     loop = Loop(
         replace(POLICY, replicas=ReplicaPolicy(min=1, max=100)), replace(TARGET, replicas=10, ready_replicas=10)
@@ -65,7 +65,7 @@ def test_a_rollout_with_one_waiting_run_does_not_inflate_the_size() -> None:
     assert after.workers == before.workers
 
 
-def test_one_pod_that_crashes_for_ever_does_not_stop_all_growth() -> None:
+def test_one_crash_looping_pod_does_not_block_scale_out() -> None:
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)), replace(TARGET, replicas=10, ready_replicas=10))
     loop.ticks(40, **BUSY)
     size = loop.target.replicas
@@ -76,7 +76,7 @@ def test_one_pod_that_crashes_for_ever_does_not_stop_all_growth() -> None:
 
 
 @pytest.mark.parametrize("own", [2, 12, 32])
-def test_the_agents_own_limit_is_the_start_also_when_it_is_reported_late(own: int) -> None:
+def test_late_reported_worker_limit_becomes_the_initial_value(own: int) -> None:
     loop = Loop(replace(POLICY, workers=WorkerPolicy(min=1, max=64)))
     loop.tick(worker_limit=Health.EMPTY)
     assert (
@@ -85,7 +85,7 @@ def test_the_agents_own_limit_is_the_start_also_when_it_is_reported_late(own: in
     )
 
 
-def test_the_cap_of_memory_pressure_goes_with_the_memory_limit() -> None:
+def test_removing_the_memory_limit_lifts_the_worker_cap() -> None:
     loop = Loop()
     loop.ticks(20)
     busy: dict[str, Any] = {"in_flight": 8.0, "request_rate_60": 16.0, "request_rate_300": 16.0, "in_flight_max": 4.0}
@@ -94,7 +94,7 @@ def test_the_cap_of_memory_pressure_goes_with_the_memory_limit() -> None:
     assert workers(loop.ticks(720, **busy)) >= 4
 
 
-def test_a_knob_switched_from_off_to_auto_gets_all_of_its_start_values() -> None:
+def test_switching_from_off_to_auto_sets_all_initial_values() -> None:
     off = replace(
         POLICY,
         cache=replace(POLICY.cache, mode=Mode.OFF),
@@ -109,7 +109,7 @@ def test_a_knob_switched_from_off_to_auto_gets_all_of_its_start_values() -> None
     assert settings.breaker.sliding_window_seconds == 60
 
 
-def test_a_pause_of_scale_out_stops_the_cache_from_growing() -> None:
+def test_paused_scale_out_stops_cache_growth() -> None:
     loop = Loop(replace(POLICY, paused_scale_out=True))
     loop.ticks(30)
     loop.memory = replace(loop.memory, learned=LEARNED)
@@ -117,14 +117,14 @@ def test_a_pause_of_scale_out_stops_the_cache_from_growing() -> None:
     assert cache_bytes(loop.tick(cache_bytes=float(size), cache_eviction_rate=1.0, cache_miss_rate=2.0)) == size
 
 
-def test_the_cache_does_not_give_way_to_workers_that_a_pause_refuses() -> None:
+def test_cache_does_not_shrink_for_workers_that_a_pause_blocks() -> None:
     loop = Loop()
     loop.ticks(30)
     loop.memory = replace(loop.memory, learned=LEARNED)
     size = cache_bytes(loop.decisions[-1])
     loop.policy = replace(POLICY, paused_scale_out=True)
-    law_kept = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
-    assert cache_bytes(loop.tick(**(SPIKE | law_kept | {"queue_depth": 200.0}))) == size
+    on_line = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
+    assert cache_bytes(loop.tick(**(SPIKE | on_line | {"queue_depth": 200.0}))) == size
 
 
 def test_without_history_nothing_shrinks_within_the_stabilization_window() -> None:
@@ -145,7 +145,7 @@ def test_errors_of_the_agent_itself_do_not_freeze_capacity() -> None:
     assert "provider" not in decision.summary
 
 
-def test_errors_of_an_overloaded_agent_are_not_taken_for_its_provider() -> None:
+def test_overload_errors_are_not_attributed_to_the_provider() -> None:
     """It says nothing of its calls, refuses when it is full, and runs into time-outs."""
     loop = Loop()
     calls = ("upstream_call_rate", "upstream_5xx_rate", "upstream_timeout_rate", "upstream_429_rate", "breaker_state")
@@ -157,7 +157,7 @@ def test_errors_of_an_overloaded_agent_are_not_taken_for_its_provider() -> None:
     assert loop.target.replicas == POLICY.replicas.max
 
 
-def test_what_holds_back_a_saving_is_said() -> None:
+def test_blocked_scale_in_is_explained() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     decision = loop.ticks(100, error_ratio=0.015)
     assert decision.settings.replicas == 8
@@ -165,7 +165,7 @@ def test_what_holds_back_a_saving_is_said() -> None:
     assert "error" in decision.summary
 
 
-def test_a_growth_that_is_cut_says_why_it_grew() -> None:
+def test_capped_scale_out_reports_the_reason_for_the_growth() -> None:
     loop = Loop()
     loop.ticks(30)
     decision = loop.tick(**(SPIKE | {"queue_depth": 8000.0}))
@@ -173,7 +173,7 @@ def test_a_growth_that_is_cut_says_why_it_grew() -> None:
     assert decision.reason is Reason.BURST
 
 
-def test_a_leak_in_one_pod_does_not_take_the_workers_of_all() -> None:
+def test_leak_in_one_pod_does_not_lower_workers() -> None:
     eight = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8))
     loop = Loop(eight, replace(TARGET, replicas=4, ready_replicas=4))
     loop.ticks(40, **WORK)
@@ -185,7 +185,7 @@ def test_a_leak_in_one_pod_does_not_take_the_workers_of_all() -> None:
     assert decision.settings.replicas <= 2 * size
 
 
-def test_one_heavy_minute_in_one_pod_is_forgotten_within_five() -> None:
+def test_workers_recover_within_five_minutes_of_a_memory_spike() -> None:
     loop = Loop(target=replace(TARGET, replicas=4, ready_replicas=4))
     loop.ticks(20, **WORK)
     loop.memory = replace(loop.memory, learned=LEARNED)
@@ -195,7 +195,7 @@ def test_one_heavy_minute_in_one_pod_is_forgotten_within_five() -> None:
     assert workers(loop.ticks(60, **WORK, **calm)) >= 4
 
 
-def test_a_burst_takes_no_more_cache_than_the_workers_that_it_needs() -> None:
+def test_small_burst_does_not_shrink_the_cache() -> None:
     loop = Loop()
     loop.ticks(20)
     loop.memory = replace(loop.memory, learned=LEARNED)
@@ -222,7 +222,7 @@ def test_a_burst_takes_no_more_cache_than_the_workers_that_it_needs() -> None:
     )
 
 
-def test_after_429s_workers_come_back_step_by_step() -> None:
+def test_workers_grow_in_steps_after_rate_limiting() -> None:
     loop = Loop(target=replace(TARGET, memory_limit_bytes=16 * 1024 * MEBIBYTE))
     loop.ticks(40, in_flight=8.0)
     throttled = loop.ticks(30, in_flight=4.0, queue_depth=30.0, upstream_429_rate=2.0)
@@ -248,7 +248,7 @@ def test_retries_against_an_open_breaker_are_not_demand() -> None:
     assert after.settings.replicas <= 2 * size
 
 
-def test_advice_on_workers_goes_beyond_what_is_in_force() -> None:
+def test_recommended_workers_can_exceed_applied_workers() -> None:
     advice = replace(
         POLICY,
         workers=replace(POLICY.workers, mode=Mode.RECOMMEND),
@@ -260,27 +260,27 @@ def test_advice_on_workers_goes_beyond_what_is_in_force() -> None:
     assert decision.recommended.workers > 4
 
 
-def test_advice_on_the_breaker_does_not_drift() -> None:
+def test_recommended_breaker_does_not_drift() -> None:
     loop = Loop(replace(POLICY, breaker=replace(POLICY.breaker, mode=Mode.RECOMMEND)))
     advice = {loop.tick(upstream_call_rate=rate).recommended.breaker for rate in (1.0, 2.0, 3.0, 8.0)}
     assert len(advice) == 1
 
 
-def test_work_that_the_rate_does_not_show_yet_counts() -> None:
+def test_in_flight_runs_count_before_the_rate_shows_them() -> None:
     loop = Loop()
     loop.ticks(70)
     before = loop.target.replicas
     assert loop.tick(in_flight=30.0, request_rate_60=10.0).settings.replicas > before
 
 
-def test_a_part_that_is_missing_for_a_moment_does_not_restart_the_window() -> None:
+def test_briefly_partial_metrics_do_not_restart_the_window() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(80, **BUSY)
     since = loop.memory.known_since
     assert loop.tick(**(BUSY | {"pods_reporting": 1.0})).memory.known_since == since
 
 
-def test_a_changed_copy_refuses_a_field_that_does_not_exist_and_leaves_the_original() -> None:
+def test_replace_copies_and_rejects_unknown_fields() -> None:
     memory = ControllerState()
     assert values.replace(memory, decided_at=1.0) == replace(memory, decided_at=1.0) != memory
     unknown: dict[str, Any] = {"nothing": 1}

@@ -49,18 +49,18 @@ from tests.worlds import (
 
 
 class TestStart:
-    def test_every_knob_gets_its_start_value(self) -> None:
+    def test_every_setting_gets_its_initial_value(self) -> None:
         settings = Loop().tick().settings
         assert settings.workers == 4
         assert settings.cache == Cache(int((64 * 512) ** 0.5 * MEBIBYTE), 600)
         assert settings.breaker.failure_rate_threshold_percent == 50
         assert settings.breaker.wait_duration_in_open_state_seconds == 30
 
-    def test_without_initial_the_reported_limit_is_the_start(self) -> None:
+    def test_reported_limit_is_used_without_initial(self) -> None:
         policy = replace(POLICY, workers=WorkerPolicy(min=1, max=64))
         assert Loop(policy).tick(worker_limit=12.0).settings.workers == 12
 
-    def test_without_initial_and_report_workers_are_left_alone(self) -> None:
+    def test_workers_are_unset_without_initial_or_a_reported_limit(self) -> None:
         policy = replace(POLICY, workers=WorkerPolicy(min=1, max=64))
         assert Loop(policy).tick(worker_limit=Health.EMPTY).settings.workers is None
 
@@ -76,12 +76,12 @@ class TestDemand:
         assert decision.settings.replicas > before
         assert decision.reason is Reason.BURST
 
-    def test_a_short_queue_that_workers_end_in_time_orders_no_pods(self) -> None:
+    def test_short_queue_adds_no_pods(self) -> None:
         loop = Loop()
         loop.ticks(20)
         assert loop.tick(**(SPIKE | {"queue_depth": 1.0})).settings.replicas == 2
 
-    def test_a_new_service_of_short_runs_gets_no_pods_for_long_ones(self) -> None:
+    def test_new_service_with_short_runs_stays_small(self) -> None:
         loop = Loop(target=replace(TARGET, replicas=1, ready_replicas=1))
         short = {"in_flight": 1.0, "in_flight_max": 1.0, "request_rate_60": 1.0, "service_time": 1.0}
         decision = loop.ticks(3, **short)
@@ -94,7 +94,7 @@ class TestDemand:
         idle: dict[str, Any] = dict.fromkeys(("request_rate_60", "request_rate_300", "queue_wait"), Health.IDLE)
         assert loop.ticks(70, in_flight=0.0, in_flight_max=0.0, **idle).settings.replicas == 1
 
-    def test_a_spike_seen_by_part_of_the_pods_still_raises(self) -> None:
+    def test_partial_metrics_can_scale_out(self) -> None:
         loop = Loop(without_hold())
         loop.ticks(30)
         seen = observe(loop.now + 5, **SPIKE)
@@ -104,7 +104,7 @@ class TestDemand:
         }
         assert loop.tick(replace(seen, signals=signals)).settings.replicas > 1
 
-    def test_hpa_is_shown_beside_every_decision(self) -> None:
+    def test_decision_includes_the_hpa_comparison(self) -> None:
         assert Loop().ticks(3, **BUSY).hpa_replicas is not None
 
 
@@ -123,7 +123,7 @@ class TestCache:
         stray = {"cache_eviction_rate": 0.01, "cache_expired_rate": 0.5, "cache_miss_rate": 2.0, "cache_hit_ratio": 0.3}
         assert loop.ticks(1, **stray).settings.cache == before
 
-    def test_entries_that_expire_live_longer(self) -> None:
+    def test_expiring_entries_raise_the_ttl(self) -> None:
         loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)))
         loop.ticks(90)
         assert (
@@ -132,7 +132,7 @@ class TestCache:
         )
 
 
-class TestShape:
+class TestBoundsAndBehavior:
     def test_scale_down_waits_for_the_stabilization_window(self) -> None:
         loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
         loop.ticks(2, **BUSY)
@@ -156,28 +156,28 @@ class TestShape:
         loop = Loop(target=replace(TARGET, replicas=40, ready_replicas=40))
         assert loop.tick(blind()).settings.replicas == 10
 
-    def test_zero_means_zero_and_tuning_stops(self) -> None:
+    def test_zero_replicas_stop_tuning(self) -> None:
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, manual=0)))
         decision = loop.tick(**SPIKE)
         assert decision.settings.replicas == 0
         assert condition(decision, ConditionType.SCALING_ACTIVE).reason is Reason.SCALED_TO_ZERO
 
-    def test_zero_means_zero_also_after_somebody_has_kept_writing_the_size(self) -> None:
+    def test_zero_replicas_apply_after_a_write_conflict(self) -> None:
         zero = replace(POLICY, replicas=replace(POLICY.replicas, manual=0))
         assert Loop(zero, target=replace(TARGET, conflict=True, may_grow=True)).tick().settings.replicas == 0
 
-    def test_zero_takes_no_pod_of_a_target_that_another_one_scales(self) -> None:
+    def test_zero_replicas_do_not_apply_while_another_controller_scales(self) -> None:
         zero = replace(POLICY, replicas=replace(POLICY.replicas, manual=0))
         decision = Loop(zero, target=replace(TARGET, conflict=True)).tick()
         assert (decision.settings.replicas, decision.recommended.replicas) == (TARGET.replicas, 0)
         assert decision.kept[0].limit == "other-writer"
 
-    def test_zero_means_zero_also_while_paused(self) -> None:
+    def test_zero_replicas_apply_while_paused(self) -> None:
         paused = replace(POLICY, paused_scale_in=True, paused_scale_out=True)
         loop = Loop(replace(paused, replicas=replace(POLICY.replicas, manual=0)))
         assert loop.ticks(2).settings.replicas == 0
 
-    def test_a_changed_spec_replicas_restarts_from_that_size_once(self) -> None:
+    def test_changed_spec_replicas_restarts_scaling_once(self) -> None:
         loop = Loop()
         loop.ticks(40)
         loop.policy = replace(POLICY, replicas=replace(POLICY.replicas, manual=6))
@@ -209,13 +209,13 @@ class TestModes:
         assert settings.cache == Cache(None, 600)
         assert settings.breaker == Breaker(failure_rate_threshold_percent=50)
 
-    def test_manual_replicas_are_law(self) -> None:
+    def test_spec_replicas_takes_precedence(self) -> None:
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, mode=Mode.OFF, manual=7)))
         assert loop.tick(**SPIKE).settings.replicas == 7
 
     @pytest.mark.parametrize("mode", [Mode.OFF, Mode.RECOMMEND])
     @pytest.mark.parametrize("size", [1, 3])
-    def test_a_size_that_a_person_names_is_not_credited_to_the_advice(self, mode: Mode, size: int) -> None:
+    def test_manual_replica_change_is_reported_as_manual(self, mode: Mode, size: int) -> None:
         by_hand = replace(POLICY.replicas, mode=mode, manual=2)
         loop = Loop(replace(POLICY, replicas=by_hand, workers=replace(POLICY.workers, mode=Mode.OFF)))
         loop.ticks(20)
@@ -224,7 +224,7 @@ class TestModes:
         assert decision.recommended.replicas > 3
         assert (decision.reason, decision.summary) == (Reason.MANUAL, f"replicas 2 -> {size}: set in the spec")
 
-    def test_a_move_by_hand_and_one_by_a_bound_are_both_told_and_sizes_of_caches_have_their_unit(self) -> None:
+    def test_summary_lists_manual_and_bound_changes_with_cache_units(self) -> None:
         by_hand = replace(POLICY.workers, mode=Mode.OFF)
         loop = Loop(replace(POLICY, workers=by_hand))
         loop.tick()
@@ -234,7 +234,7 @@ class TestModes:
             "workers 4 -> 6, cache 181Mi, 600s -> 300Mi, 600s: set in the spec; the minimum is 300Mi"
         )
 
-    def test_adopting_without_auto_leaves_the_size_until_the_resource_names_one(self) -> None:
+    def test_adoption_outside_auto_keeps_replicas_until_spec_replicas_changes(self) -> None:
         manual = replace(POLICY.replicas, mode=Mode.RECOMMEND, manual=1)
         adopted = replace(TARGET, replicas=5, ready_replicas=5, adopted=True)
         loop = Loop(replace(POLICY, replicas=manual), adopted)
@@ -243,13 +243,13 @@ class TestModes:
         assert loop.tick().settings.replicas == 3
         assert loop.tick().settings.replicas == 3
 
-    def test_a_pause_of_scale_in_does_not_stop_memory_relief(self) -> None:
+    def test_paused_scale_in_does_not_stop_memory_relief(self) -> None:
         loop = Loop(replace(POLICY, paused_scale_in=True))
         loop.ticks(20)
         decision = loop.tick(memory_max_bytes=850.0 * MEBIBYTE, cache_bytes=180.0 * MEBIBYTE)
         assert cache_bytes(decision) < 180 * MEBIBYTE
 
-    def test_a_conflict_leaves_replicas_to_the_other(self) -> None:
+    def test_conflict_leaves_replicas_to_the_other_controller(self) -> None:
         loop = Loop(target=replace(TARGET, conflict=True))
         assert loop.ticks(10, **SPIKE).settings.replicas == 2
 
@@ -261,7 +261,7 @@ class TestModes:
         assert loop.ticks(5, **SPIKE).settings == before
         assert loop.tick(memory_max_bytes=2000.0 * MEBIBYTE).settings == before
 
-    def test_a_pause_of_one_direction_leaves_the_other(self) -> None:
+    def test_pausing_one_direction_allows_the_other(self) -> None:
         loop = Loop(replace(without_hold(), paused_scale_in=True))
         loop.ticks(20)
         high = loop.tick(**FLOOD).settings.replicas
@@ -273,8 +273,8 @@ class TestModes:
         assert loop.tick(**FLOOD).settings.replicas == low
 
 
-class TestPodsOnTheirWay:
-    def test_pods_that_do_not_come_stop_the_growth(self) -> None:
+class TestStartingPods:
+    def test_unschedulable_pods_block_scale_out(self) -> None:
         loop = Loop()
         loop.ticks(20)
         waiting = Pod("p3", loop.now, problem="Unschedulable: 0/3 nodes are available", problem_kind="Unschedulable")
@@ -287,31 +287,31 @@ class TestPodsOnTheirWay:
             assert "not becoming ready (Unschedulable)." in condition(decision, kind).message
 
     @pytest.mark.parametrize(("start_up_seconds", "grows"), [(30.0, False), (300.0, True)])
-    def test_pods_that_always_take_long_are_waited_for(self, start_up_seconds: float, grows: bool) -> None:
+    def test_pods_are_not_overdue_if_startup_is_usually_slow(self, start_up_seconds: float, grows: bool) -> None:
         loop = Loop(memory=ControllerState(learned=Learned(start_up_seconds=start_up_seconds)))
         loop.target = replace(TARGET, replicas=3, ready_replicas=2, pods=(Pod("p3", created_at=START - 400),))
         assert (loop.tick(**FLOOD).settings.replicas > 3) is grows
 
-    def test_start_up_is_learned_from_pods(self) -> None:
+    def test_startup_time_is_learned_from_pods(self) -> None:
         loop = Loop()
         loop.target = replace(TARGET, pods=(Pod("a", START, START + 90),))
         assert loop.tick().memory.learned.start_up_seconds == 60
 
-    def test_a_restarted_container_teaches_no_start_up(self) -> None:
+    def test_restarted_container_does_not_change_the_startup_time(self) -> None:
         loop = Loop()
         loop.target = replace(TARGET, pods=(Pod("a", START, START + 300, restarted=True),))
         assert loop.tick().memory.learned.start_up_seconds == 30
 
 
-def test_every_cause_stands_in_the_docs_in_its_order_and_with_its_reason() -> None:
+def test_docs_list_every_cause_in_order_with_its_reason() -> None:
     page = (Path(__file__).parents[2] / "docs" / "concepts/scaling.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (`[a-z].*?`) \| (`[A-Z]\w+`.*?) \|", page, re.MULTILINE)
-    told = {label.strip("`"): reasons for labels, reasons in rows for label in labels.split(", ")}
-    assert list(told) == [cause.label for cause in Cause]
-    assert [cause for cause in Cause if f"`{cause.reason}`" not in told[cause.label]] == []
+    reported = {label.strip("`"): reasons for labels, reasons in rows for label in labels.split(", ")}
+    assert list(reported) == [cause.label for cause in Cause]
+    assert [cause for cause in Cause if f"`{cause.reason}`" not in reported[cause.label]] == []
 
 
-def test_where_nothing_moves_the_cause_that_keeps_the_replicas_is_told_first() -> None:
+def test_replica_constraint_is_reported_first() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.policy = replace(POLICY, paused_scale_out=True)
     decision = loop.ticks(3, **BUSY)
@@ -335,9 +335,7 @@ SIX = replace(TARGET, replicas=6, ready_replicas=6)
         (POLICY, replace(SIX, conflict=True), Cause.OTHER_WRITER),
     ],
 )
-def test_of_limits_that_keep_the_same_size_the_strongest_has_the_last_word(
-    policy: Policy, target: Target, cause: Cause
-) -> None:
+def test_strongest_of_equal_limits_is_the_binding_one(policy: Policy, target: Target, cause: Cause) -> None:
     loop = Loop(policy, target)
     early, late = loop.ticks(3), loop.ticks(100)
     assert "recent-work" in [each.limit for each in early.kept[1:]]
@@ -345,7 +343,7 @@ def test_of_limits_that_keep_the_same_size_the_strongest_has_the_last_word(
         assert (decision.settings.replicas, decision.kept[0].limit, decision.reason) == (6, cause.label, cause.reason)
 
 
-def test_advice_that_is_not_followed_and_a_service_without_pods_are_called_so() -> None:
+def test_summary_names_recommend_mode_and_scale_to_zero() -> None:
     loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, mode=Mode.RECOMMEND, manual=2)))
     decision = loop.ticks(30, **BUSY, queue_depth=40.0)
     assert "the mode is Recommend" in decision.summary

@@ -36,7 +36,7 @@ def seconds_until_smaller(loop: Loop, runs: float, service_seconds: float, pace:
     return loop.now - since
 
 
-def test_runs_that_end_within_the_grace_period_keep_no_pod() -> None:
+def test_runs_within_the_grace_period_do_not_delay_scale_in() -> None:
     assert seconds_until_smaller(settled(), 12.0, 1.0, pace=5.0) <= WIDE.window_seconds + 10
 
 
@@ -47,12 +47,12 @@ def test_runs_that_outlive_the_grace_period_keep_their_pods() -> None:
     assert Reason.DRAINING in {step.reason for step in decision.steps if step.knob is Knob.REPLICAS}
 
 
-def test_a_longer_grace_period_lets_pods_go_sooner() -> None:
+def test_longer_grace_period_allows_earlier_scale_in() -> None:
     patient = replace(EIGHT, grace_seconds=1800.0)
     assert seconds_until_smaller(settled(patient), 12.0, 600.0) < seconds_until_smaller(settled(), 12.0, 600.0)
 
 
-def test_a_pod_goes_in_the_end_and_few_of_all_runs_are_cut() -> None:
+def test_scale_in_eventually_happens_within_the_budget() -> None:
     loop = settled()
     took = seconds_until_smaller(loop, 12.0, 1200.0)
     assert took < 24 * HOUR
@@ -60,7 +60,7 @@ def test_a_pod_goes_in_the_end_and_few_of_all_runs_are_cut() -> None:
     assert 8 - loop.target.replicas <= max(2 * CUT_SHARE * ended, 1)
 
 
-def test_runs_that_never_end_keep_a_pod_for_no_more_than_a_day() -> None:
+def test_endless_runs_block_scale_in_for_at_most_a_day() -> None:
     hung = work(12.0, 1200.0) | dict.fromkeys((f"request_rate_{window}" for window in (60, 120, 300, 600)), 0.0)
     loop = settled()
     since = loop.now
@@ -68,12 +68,12 @@ def test_runs_that_never_end_keep_a_pod_for_no_more_than_a_day() -> None:
         assert loop.now - since < 24 * HOUR
 
 
-def test_one_long_run_keeps_one_pod_and_no_other() -> None:
+def test_one_long_run_keeps_only_one_pod() -> None:
     loop = settled()
     assert loop.ticks(60, **work(1.0, 1200.0)).settings.replicas == 1
 
 
-def test_what_may_be_cut_does_not_add_up_without_end() -> None:
+def test_drain_budget_is_capped() -> None:
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=2, max=2)))
     for _ in range(200):
         loop.tick(seconds=60.0, **work(8.0, 20.0))
@@ -83,14 +83,14 @@ def test_what_may_be_cut_does_not_add_up_without_end() -> None:
     assert loop.memory.cut_tokens <= saved + 1e-6
 
 
-def test_the_users_bounds_go_before_the_runs() -> None:
+def test_user_bounds_override_the_drain_budget() -> None:
     loop = settled()
     loop.ticks(20, **work(12.0, 1200.0))
     loop.policy = replace(WIDE, replicas=replace(WIDE.replicas, max=5))
     assert loop.tick(**work(12.0, 1200.0)).settings.replicas == 5
 
 
-def test_the_histogram_of_durations_tells_how_many_outlive_their_pod() -> None:
+def test_duration_histogram_determines_interrupted_runs() -> None:
     """A mean of a minute each time: all alike, by no histogram an exponential law, or few that take very long."""
     alike = ((55.0, 0.0), (65.0, 1.0), (1000.0, 1.0))
     tail = ((1.0, 0.0), (10.0, 0.93), (600.0, 0.93), (1000.0, 1.0))
@@ -103,7 +103,7 @@ def test_the_histogram_of_durations_tells_how_many_outlive_their_pod() -> None:
     assert cut(alike) < 0.05 < cut(()) < cut(tail)
 
 
-def test_next_to_no_work_keeps_no_pod() -> None:
+def test_negligible_load_keeps_no_pod() -> None:
     loop = settled()
     loop.memory = replace(loop.memory, cut_tokens=1.0)
     assert loop.ticks(60, **work(1e-310, 1200.0)).settings.replicas == WIDE.replicas.min

@@ -26,7 +26,7 @@ def backlogged(per_replica: float = 20.0, policy: Policy = POLICY) -> Policy:
 
 
 @pytest.mark.parametrize(("backlog", "replicas"), [(0.0, 2), (40.0, 2), (41.0, 3), (100.0, 5), (1e12, 10)])
-def test_a_backlog_asks_for_its_share_of_replicas_within_the_bounds(backlog: float, replicas: int) -> None:
+def test_external_demand_sets_replicas_within_the_bounds(backlog: float, replicas: int) -> None:
     decision = Loop(backlogged()).tick(external_demand=backlog)
     assert decision.settings.replicas == replicas
     if replicas > 2:
@@ -34,13 +34,13 @@ def test_a_backlog_asks_for_its_share_of_replicas_within_the_bounds(backlog: flo
         assert "at 20 each" in decision.summary
 
 
-def test_the_larger_need_counts() -> None:
+def test_larger_of_load_and_external_demand_applies() -> None:
     with_none = Loop(POLICY).ticks(20, **BUSY).settings.replicas
     assert with_none > 3
     assert Loop(backlogged()).ticks(20, **BUSY, external_demand=60.0).settings.replicas == with_none
 
 
-def test_its_peak_is_held_like_any_other() -> None:
+def test_external_demand_is_stabilized() -> None:
     loop = Loop(backlogged())
     loop.ticks(3, external_demand=160.0)
     assert loop.ticks(20, external_demand=0.0).settings.replicas == 8
@@ -48,7 +48,7 @@ def test_its_peak_is_held_like_any_other() -> None:
 
 
 @pytest.mark.parametrize("health", [Health.EMPTY, Health.ERROR, Health.INVALID, Health.STALE])
-def test_while_it_is_not_known_nothing_shrinks_and_growth_goes_on(health: Health) -> None:
+def test_unknown_external_demand_blocks_only_scale_in(health: Health) -> None:
     loop = Loop(backlogged(policy=without_hold()))
     loop.ticks(30, external_demand=160.0)
     decision = loop.ticks(30, external_demand=health)
@@ -58,25 +58,25 @@ def test_while_it_is_not_known_nothing_shrinks_and_growth_goes_on(health: Health
     assert loop.ticks(20, external_demand=health, **(BUSY | {"in_flight": 60.0})).settings.replicas > 8
 
 
-def test_a_part_of_it_is_enough_to_grow() -> None:
+def test_partial_external_demand_can_scale_out() -> None:
     seen = observe(START)
     part = {**seen.signals, SignalName.EXTERNAL_DEMAND: Signal(100.0, Health.PARTIAL, START)}
     decision = decide(backlogged(), TARGET, replace(seen, signals=part), ControllerState(manual_replicas=1), START)
     assert decision.settings.replicas == 5
 
 
-def test_it_counts_although_the_services_own_signals_are_lost() -> None:
+def test_external_demand_applies_without_load_metrics() -> None:
     lost = blind(START)
     known = {**lost.signals, SignalName.EXTERNAL_DEMAND: Signal(100.0, Health.FRESH, START)}
     decision = decide(backlogged(), TARGET, replace(lost, signals=known), ControllerState(manual_replicas=1), START)
     assert decision.settings.replicas == 5
 
 
-def test_where_the_resource_does_not_ask_for_it_it_is_nothing() -> None:
+def test_external_demand_is_ignored_unless_configured() -> None:
     assert Loop(POLICY).tick(external_demand=1000.0).settings.replicas == 2
 
 
-def test_it_wakes_a_resting_service_and_keeps_one_from_resting() -> None:
+def test_external_demand_prevents_and_ends_scale_to_zero() -> None:
     resting = Schedule("all", tuple(range(7)), 0, 24 * 60, "UTC", min=0)
     policy = backlogged(policy=without_hold())
     loop = Loop(replace(policy, replicas=replace(policy.replicas, behavior=None, schedules=(resting,))))
@@ -95,7 +95,7 @@ def test_it_wakes_a_resting_service_and_keeps_one_from_resting() -> None:
 
 @given(stories(auto=True), st.floats(0.001, 1000), st.floats(0, 1e9))
 @examples(30)
-def test_it_only_ever_adds(
+def test_external_demand_never_lowers_replicas(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
     per_replica: float,
     backlog: float,

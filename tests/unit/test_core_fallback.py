@@ -18,7 +18,7 @@ def falling_back(replicas: int = 6, threshold: int = 3) -> Policy:
     return replace(policy, replicas=replace(policy.replicas, fallback=Fallback(threshold, replicas)))
 
 
-def test_so_many_failures_in_a_row_give_the_size_and_not_one_less() -> None:
+def test_fallback_applies_exactly_at_the_threshold() -> None:
     loop = Loop(falling_back())
     loop.ticks(30)
     before = loop.target.replicas
@@ -28,7 +28,7 @@ def test_so_many_failures_in_a_row_give_the_size_and_not_one_less() -> None:
     assert "3 consecutive observations" in fell.summary
 
 
-def test_one_observation_that_tells_the_demand_starts_the_count_anew() -> None:
+def test_one_good_observation_resets_the_count() -> None:
     loop = Loop(falling_back())
     loop.ticks(30)
     before = loop.target.replicas
@@ -38,13 +38,13 @@ def test_one_observation_that_tells_the_demand_starts_the_count_anew() -> None:
         assert loop.tick().settings.replicas == before
 
 
-def test_what_runs_already_is_never_reduced_to_it() -> None:
+def test_fallback_never_scales_in() -> None:
     loop = Loop(falling_back(replicas=1), target=replace(TARGET, replicas=8, ready_replicas=8))
     for _ in range(50):
         assert loop.tick(blind()).settings.replicas == 8
 
 
-def test_demand_that_is_known_in_part_is_no_failure() -> None:
+def test_partial_metrics_are_not_a_failure() -> None:
     loop = Loop(falling_back())
     loop.ticks(30)
     before = loop.target.replicas
@@ -52,21 +52,21 @@ def test_demand_that_is_known_in_part_is_no_failure() -> None:
 
 
 @pytest.mark.parametrize("health", [Health.STALE, Health.ERROR, Health.INVALID, Health.EMPTY])
-def test_every_way_not_to_know_counts(health: Health) -> None:
+def test_every_unhealthy_state_counts_as_a_failure(health: Health) -> None:
     loop = Loop(falling_back())
     for _ in range(3):
         decision = loop.tick(blind(health=health))
     assert decision.settings.replicas == 6
 
 
-def test_it_stays_within_the_bounds() -> None:
+def test_fallback_stays_within_the_bounds() -> None:
     loop = Loop(falling_back(replicas=60))
     for _ in range(3):
         decision = loop.tick(blind())
     assert decision.settings.replicas == POLICY.replicas.max
 
 
-def test_pods_that_do_not_come_are_not_ordered_again() -> None:
+def test_fallback_does_not_scale_out_while_pods_are_unschedulable() -> None:
     pods = tuple(Pod(f"p{i}", 0.0, None, "Unschedulable: no node") for i in range(2))
     loop = Loop(falling_back(), target=replace(TARGET, ready_replicas=0, pods=pods))
     for _ in range(3):
@@ -75,7 +75,7 @@ def test_pods_that_do_not_come_are_not_ordered_again() -> None:
     assert decision.settings.replicas == 2
 
 
-def test_when_demand_is_known_again_it_decides_after_a_full_window() -> None:
+def test_scale_in_resumes_one_window_after_recovery() -> None:
     loop = Loop(falling_back())
     for _ in range(3):
         loop.tick(blind())
@@ -85,7 +85,7 @@ def test_when_demand_is_known_again_it_decides_after_a_full_window() -> None:
     assert loop.ticks(30, **BUSY).settings.replicas > 3
 
 
-def test_a_service_without_pods_is_left_without() -> None:
+def test_fallback_does_not_apply_at_zero_replicas() -> None:
     loop = Loop(falling_back(), target=replace(TARGET, replicas=0, ready_replicas=0))
     loop.policy = replace(loop.policy, replicas=replace(loop.policy.replicas, manual=0))
     for _ in range(10):

@@ -24,7 +24,7 @@ def test_a_fixed_heap_near_or_above_the_objective_costs_no_runs_and_no_pods(perc
     assert percent < 80 or (limited.reason is Reason.MEMORY_PRESSURE and "Raise the container's" in limited.message)
 
 
-def test_the_condition_does_not_follow_each_scrape_when_runs_may_exceed_the_objective() -> None:
+def test_condition_is_stable_when_runs_may_exceed_the_objective() -> None:
     service = Service(Agent(base=740, per_run=5), SPEC, rate=lambda _: 6, pods=4).run(1800)
     assert service.share(ConditionType.SCALING_LIMITED, 900) == 1
     assert not service.kills
@@ -50,7 +50,7 @@ def test_memory_that_stays_level_while_runs_end_does_not_lower_workers() -> None
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_late_memory_samples_do_not_open_more_workers_than_fit(seed: int) -> None:
+def test_late_memory_samples_do_not_allow_more_workers_than_fit(seed: int) -> None:
     """A run holds 20 MiB: 30 runs reach the objective, and 41 the limit."""
     service = Service(Agent(per_run=20), SPEC, rate=lambda at: 3 if at < 1800 else 9, seed=seed, memory_lag=15)
     assert service.run(2100).figures(0, 1800).max_workers <= 37

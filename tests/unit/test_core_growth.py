@@ -42,7 +42,7 @@ def taught(pods: int = 10) -> Loop:
     return loop
 
 
-def test_runs_that_wait_beside_free_workers_for_another_reason_order_no_pod() -> None:
+def test_queued_runs_next_to_idle_workers_add_no_pod() -> None:
     loop = taught(pods=3)
     loop.policy = replace(EIGHT, replicas=ReplicaPolicy(min=1, max=30))
     before = loop.target.replicas
@@ -52,7 +52,7 @@ def test_runs_that_wait_beside_free_workers_for_another_reason_order_no_pod() ->
     assert decision.settings.replicas <= before
 
 
-def test_a_surplus_takes_no_more_than_half_of_what_a_pod_is_sized_for() -> None:
+def test_larger_runs_keep_at_least_half_of_the_workers() -> None:
     loop = taught()
     size = loop.target.replicas
     assert workers(feed(loop, 60, 130.0)) >= 4
@@ -71,13 +71,13 @@ class TestPartialOutage:
         loop.ticks(24, **BUSY, **CALLS, upstream_5xx_rate=40.0 * failing_share)
         return loop, before
 
-    def test_what_still_succeeds_is_not_refused_with_the_rest(self) -> None:
+    def test_breaker_opens_late_while_most_calls_succeed(self) -> None:
         loop, _ = self.begun(0.3)
         assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 80
         loop, _ = self.begun(0.8)
         assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 30
 
-    def test_a_breaker_that_trips_at_once_does_not_make_a_whole_outage_look_like_a_part(self) -> None:
+    def test_early_breaker_trip_does_not_make_a_full_outage_look_partial(self) -> None:
         """Two failures a second pass it in the first seconds; then it is open, and hardly a call is made."""
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
         thresholds = [
@@ -94,9 +94,7 @@ class TestPartialOutage:
         assert thresholds[-1] < thresholds[0]
 
     @pytest.mark.parametrize(("failing_share", "factor"), [(0.3, 4), (0.8, 1)])
-    def test_replicas_follow_work_up_to_four_times_their_number_while_most_calls_succeed(
-        self, failing_share: float, factor: int
-    ) -> None:
+    def test_replicas_grow_up_to_fourfold_while_most_calls_succeed(self, failing_share: float, factor: int) -> None:
         loop, before = self.begun(failing_share)
         hanging = BUSY | {"in_flight": 20.0 * before, "in_flight_max": 20.0}
         state = 2.0 if factor == 1 else 0.0
@@ -105,19 +103,19 @@ class TestPartialOutage:
         assert decision.settings.replicas == factor * before
 
     @pytest.mark.parametrize(("refused", "threshold"), [(0.5, 50), (10.0, 30)])
-    def test_one_breaker_of_many_that_trips_does_not_tighten_the_others(self, refused: float, threshold: int) -> None:
+    def test_one_open_breaker_does_not_tighten_the_others(self, refused: float, threshold: int) -> None:
         loop = Loop()
         loop.ticks(60, **BUSY, upstream_call_rate=40.0)
-        ill = BUSY | CALLS | {"upstream_5xx_rate": 8.0, "breaker_state": 2.0, "rejected_breaker_rate": refused}
-        assert loop.ticks(4, **ill).settings.breaker.failure_rate_threshold_percent == threshold
+        degraded = BUSY | CALLS | {"upstream_5xx_rate": 8.0, "breaker_state": 2.0, "rejected_breaker_rate": refused}
+        assert loop.ticks(4, **degraded).settings.breaker.failure_rate_threshold_percent == threshold
 
-    def test_pods_that_came_for_calls_that_hang_stay_through_a_lull(self) -> None:
+    def test_pods_added_for_hanging_calls_stay_through_a_lull(self) -> None:
         loop, before = self.begun(0.3)
         size = loop.ticks(70, **BUSY | {"in_flight": 60.0}, **CALLS, upstream_5xx_rate=12.0).settings.replicas
         assert size > 2 * before
         assert loop.ticks(24, **BUSY, **CALLS, upstream_5xx_rate=12.0).settings.replicas == size
 
-    def test_nothing_moves_in_the_first_half_minute_since_nobody_knows_yet_how_much_fails(self) -> None:
+    def test_replicas_are_held_in_the_first_half_minute(self) -> None:
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
         before = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
         for seconds in range(5, 30, 5):  # calls hang, and rates look back a minute
@@ -125,7 +123,7 @@ class TestPartialOutage:
             decision = loop.tick(**waiting, upstream_call_rate=40.0, upstream_timeout_rate=40.0 * seconds / 60.0)
             assert decision.settings.replicas == before
 
-    def test_memory_danger_does_not_hide_an_outage_while_a_breaker_is_open(self) -> None:
+    def test_memory_pressure_does_not_hide_an_outage_while_a_breaker_is_open(self) -> None:
         loop, before = self.begun(0.8)
         short = BUSY | {"in_flight": 20.0 * before, "in_flight_max": 20.0, "memory_max_bytes": 900.0 * MEBIBYTE}
         decision = loop.ticks(10, **short, **CALLS, upstream_5xx_rate=32.0, breaker_state=2.0)
@@ -147,20 +145,20 @@ class TestAfterAnOutage:
         assert decision.settings.replicas == before
         return loop, before
 
-    def test_calls_that_hung_until_its_end_order_no_pod(self) -> None:
+    def test_calls_that_hung_during_the_outage_add_no_pod(self) -> None:
         loop, before = self.down()
         decision = loop.tick(**BUSY, upstream_call_rate=40.0)
         assert decision.diagnosis is not Diagnosis.DEPENDENCY_BOUND
         assert decision.settings.replicas == before
 
-    def test_replicas_follow_work_while_only_few_429s_before_the_end_are_left_in_the_minute(self) -> None:
+    def test_few_remaining_429s_do_not_block_scale_out(self) -> None:
         loop, before = self.down(replace(POLICY, workers=replace(POLICY.workers, mode=Mode.OFF)))
         backlog = BACKLOG | {"in_flight": 20.0 * before, "error_ratio": 0.3, "upstream_call_rate": 44.0}
         loop.tick(**backlog, upstream_5xx_rate=8.0, upstream_429_rate=8.0)
         decision = loop.ticks(4, **backlog, upstream_5xx_rate=0.0, upstream_429_rate=6.0)
         assert decision.settings.replicas > before
 
-    def test_an_outage_that_comes_and_goes_grows_from_the_pods_before_the_first(self) -> None:
+    def test_repeated_outages_do_not_compound_scale_out(self) -> None:
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=200)))
         before = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
         backlog = BACKLOG | {"in_flight": 100.0 * before}
@@ -180,7 +178,7 @@ def test_a_stale_half_open_breaker_does_not_tighten_all_others() -> None:
         loop.ticks(2, upstream_call_rate=10.0, upstream_5xx_rate=0.4, breaker_state=1.0)
 
 
-def test_runs_that_have_come_to_hold_more_leave_a_pod_fewer_and_more_pods_do_the_work() -> None:
+def test_grown_runs_lower_workers_and_add_pods() -> None:
     loop = taught(pods=4)
     loop.policy = replace(EIGHT, replicas=ReplicaPolicy(min=1, max=30))
     before = workers(loop.decisions[-1])
@@ -191,7 +189,7 @@ def test_runs_that_have_come_to_hold_more_leave_a_pod_fewer_and_more_pods_do_the
     assert workers(calm) > workers(decision)
 
 
-def test_where_a_pod_without_runs_is_above_the_objective_half_of_the_workers_stay() -> None:
+def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None:
     """Fewer runs mend nothing there, and more pods would cost."""
     loop = taught(pods=4)
     heavy = LEARNED.memory
@@ -205,18 +203,21 @@ def test_where_a_pod_without_runs_is_above_the_objective_half_of_the_workers_sta
 
 
 @pytest.mark.parametrize(("own", "left"), [(32, 12), (10, 10), (2, 2)])
-def test_without_a_start_value_those_stay_with_which_a_pod_is_not_killed(own: int, left: int) -> None:
-    law, more = LEARNED.memory, 620.0 * MEBIBYTE  # no run fits beside the least cache; 770 + 12 * 20 of 1024 MiB
-    heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)
+def test_workers_without_initial_stay_as_far_as_they_fit_the_limit(own: int, left: int) -> None:
+    line_moments, more = (
+        LEARNED.memory,
+        620.0 * MEBIBYTE,
+    )  # no run fits beside the least cache; 770 + 12 * 20 of 1024 MiB
+    heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
     policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
     loop, held = Loop(policy, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
     loop.ticks(20, worker_limit=own, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
     assert {workers(decision) for decision in loop.decisions} == {left}
 
 
-def test_they_stay_while_nobody_knows_of_the_cache_that_leaves_no_room() -> None:
-    law, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the least cache
-    heavy = replace(law, y=law.y + more * law.n, xy=law.xy + more * law.x)
+def test_workers_stay_when_the_cache_size_becomes_unknown() -> None:
+    line_moments, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the least cache
+    heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
     loop, held = Loop(EIGHT, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
     assert workers(loop.tick(memory_mean_bytes=held, memory_max_bytes=held)) == 4
     assert workers(loop.tick(blind())) == 4

@@ -56,7 +56,7 @@ def live(loop: Loop, seconds: float, **values: Any) -> None:
     loop.ticks(int(seconds // 5), **BUSY, **values)
 
 
-def test_pods_that_die_get_fewer_workers_though_nothing_else_is_known() -> None:
+def test_oom_kills_lower_workers_without_metrics() -> None:
     loop = loop_of()
     before = loop.target.replicas
     decision = killed(loop, before)
@@ -67,26 +67,26 @@ def test_pods_that_die_get_fewer_workers_though_nothing_else_is_known() -> None:
 
 
 @pytest.mark.parametrize("pods", [2, 4, 40, 200])
-def test_they_get_fewer_and_fewer_until_they_live(pods: int) -> None:
+def test_repeated_kills_lower_workers_to_the_minimum(pods: int) -> None:
     loop = loop_of()
     loop.policy = replace(loop.policy, replicas=replace(loop.policy.replicas, max=200))
     loop.target = replace(loop.target, replicas=pods, ready_replicas=pods)
     counts = [die(loop) for _ in range(12)]
     assert counts == sorted(counts, reverse=True)
     assert (counts[1] < 20, counts[-1]) == (True, 2), "what was saved up pays the first; the least is by policy"
-    told = condition(loop.decisions[-1], ConditionType.SCALING_LIMITED)
-    assert told.status
-    assert "Raise the container's memory limit" in told.message
+    reported = condition(loop.decisions[-1], ConditionType.SCALING_LIMITED)
+    assert reported.status
+    assert "Raise the container's memory limit" in reported.message
 
 
-def test_a_kill_is_answered_once() -> None:
+def test_kill_is_counted_once() -> None:
     loop = loop_of()
     first = workers(killed(loop, 4))
     for seconds in (10.0, 15.0, 20.0):
         assert workers(killed(loop, 4, seconds_ago=seconds)) == first, "they had not begun with the cut"
 
 
-def test_kills_that_were_rare_take_nothing_later() -> None:
+def test_kills_within_the_budget_do_not_lower_workers_later() -> None:
     loop = loop_of(pods=8)
     loop.target = replace(loop.target, replicas=8, ready_replicas=8)
     assert workers(killed(loop, 3)) == 20
@@ -95,16 +95,16 @@ def test_kills_that_were_rare_take_nothing_later() -> None:
         assert workers(loop.tick(NO_SIGNALS)) == 20
 
 
-def test_kills_of_long_ago_take_nothing() -> None:
+def test_old_kills_are_ignored() -> None:
     loop = loop_of()
     assert workers(killed(loop, loop.target.replicas, seconds_ago=300)) == 20
 
 
-def test_a_clock_that_is_ahead_hides_no_kill() -> None:
+def test_kill_with_a_future_timestamp_counts() -> None:
     assert workers(killed(loop_of(), 4, seconds_ago=-60)) < 20
 
 
-def test_where_settings_come_by_a_restart_a_cut_waits_until_the_last_one_is_in_force() -> None:
+def test_restart_delivery_delays_the_next_reduction() -> None:
     loop = loop_of()
     loop.target = replace(loop.target, restart_delivery=True)
     assert [die(loop) for _ in range(3)] == [12, 12, 12]
@@ -113,7 +113,7 @@ def test_where_settings_come_by_a_restart_a_cut_waits_until_the_last_one_is_in_f
     assert die(loop) < 0.7 * recovered
 
 
-def test_workers_that_are_switched_off_stay() -> None:
+def test_kills_do_not_change_workers_in_off_mode() -> None:
     loop = loop_of()
     assert loop.memory.settings is not None
     before = loop.memory.settings.workers
@@ -121,7 +121,7 @@ def test_workers_that_are_switched_off_stay() -> None:
     assert killed(loop, loop.target.replicas).settings.workers == before
 
 
-def test_advice_stays_as_long_as_the_cap() -> None:
+def test_recommendation_keeps_the_kill_cap() -> None:
     loop = loop_of()
     loop.policy = replace(loop.policy, workers=replace(loop.policy.workers, mode=Mode.RECOMMEND, initial=20))
     killed(loop, loop.target.replicas)
@@ -131,13 +131,13 @@ def test_advice_stays_as_long_as_the_cap() -> None:
         assert (decision.settings.workers, decision.recommended.workers) == (20, 12)
 
 
-def test_a_full_pause_stops_this_too() -> None:
+def test_full_pause_overrides_the_kill_cap() -> None:
     loop = loop_of()
     loop.policy = replace(loop.policy, paused_scale_in=True, paused_scale_out=True)
     assert die(loop) == 20
 
 
-def test_pods_that_live_get_back_what_they_started_with() -> None:
+def test_workers_recover_without_further_kills() -> None:
     loop = loop_of(workers=4)
     assert die(loop) < 4
     live(loop, 3 * 3600)

@@ -33,17 +33,17 @@ def settings_over_time(runs: float, seed: int, hours: int = 1) -> list[tuple[int
 
 
 @pytest.mark.parametrize("runs", [2.0, 3.0, 4.0])
-def test_a_steady_load_that_has_slots_enough_changes_nothing(runs: float) -> None:
+def test_steady_load_with_enough_workers_changes_nothing(runs: float) -> None:
     [(limit, _)] = settings_over_time(runs, seed=0)
     assert limit == 8
 
 
-def test_a_young_service_whose_load_moves_has_workers_open_before_its_first_spike() -> None:
+def test_varying_load_raises_workers_before_the_first_spike() -> None:
     loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, min=2)))
     assert [workers(loop.tick(in_flight=runs, in_flight_max=runs / 2)) for runs in (2.0, 4.0)] == [4, 5]
 
 
-def test_advice_does_not_follow_each_scrape() -> None:
+def test_recommendation_does_not_follow_each_scrape() -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=Mode.RECOMMEND, min=1, max=64, initial=8))
     loop = Loop(policy, Target(1, 1, memory_limit_bytes=2048 * MEBIBYTE))
     for runs in (5.2, 5.8) * 20:
@@ -51,7 +51,7 @@ def test_advice_does_not_follow_each_scrape() -> None:
     assert (loop.tick(in_flight=8, worker_limit=8, queue_depth=4).recommended.workers or 0) > 8
 
 
-def test_workers_come_to_what_fits_from_below_and_settings_come_to_rest() -> None:
+def test_workers_approach_the_fit_from_below_and_settle() -> None:
     hours = [settings_over_time(12.0, seed) for seed in SEEDS]
     assert max(limit for hour in hours for limit, _ in hour) <= 1.15 * FITS
     assert min(hour[-1][0] for hour in hours) >= 0.8 * FITS

@@ -27,17 +27,17 @@ def late_share(**values: float | Health) -> float:
 
 
 @pytest.mark.parametrize(("wait", "share"), [(0.0, 0.0), (1.0, 0.0), (2.0, 0.04), (1000.0, 0.5)])
-def test_the_share_of_late_runs_follows_from_the_quantile(wait: float, share: float) -> None:
+def test_late_share_is_estimated_from_the_quantile(wait: float, share: float) -> None:
     assert late_share(queue_wait=wait) == pytest.approx(share)
 
 
-def test_the_share_of_late_runs_is_as_counted_where_it_is_known() -> None:
+def test_measured_late_share_takes_precedence() -> None:
     """Half of a minute's runs may wait for a backlog of four seconds: no tail of a power law."""
     assert late_share(queue_wait=4.0, late_ratio=0.5) == 0.5
     assert late_share(queue_wait=4.0, late_ratio=Health.EMPTY) == pytest.approx(0.16)
 
 
-def test_what_is_not_known_or_not_promised_teaches_nothing() -> None:
+def test_lateness_is_unchanged_without_metrics_or_an_objective() -> None:
     before = Lateness(runs=1000.0, late=100.0, seconds=HOUR)
     assert after_a_minute(before, queue_wait=9.0) != before
     assert after_a_minute(before, queue_wait=Health.STALE) == before
@@ -45,5 +45,5 @@ def test_what_is_not_known_or_not_promised_teaches_nothing() -> None:
     assert after_a_minute(before, replace(PROMISED, objectives=Objectives()), queue_wait=9.0) == before
 
 
-def test_what_is_remembered_of_years_is_finite() -> None:
+def test_lateness_sums_are_bounded() -> None:
     assert after_a_minute(Lateness(1e6, 0.0, 48 * HOUR), queue_wait=0.1).seconds < 48 * HOUR

@@ -23,7 +23,7 @@ def busy(runs: float, **more: Any) -> dict[str, Any]:
     return {"in_flight": runs, "in_flight_max": 4.0, "service_time": 2.0, **rates, **more}
 
 
-def test_an_operator_that_restarts_in_an_outage_keeps_the_pods_from_before() -> None:
+def test_restart_during_an_outage_keeps_the_earlier_replicas() -> None:
     loop = Loop(FOUR)
     before = loop.ticks(120, **busy(40, upstream_call_rate=20.0)).settings.replicas
     refused = busy(0.5, upstream_call_rate=0.2, upstream_5xx_rate=0.2, breaker_state=2.0, rejected_breaker_rate=20.0)
@@ -35,7 +35,7 @@ def test_an_operator_that_restarts_in_an_outage_keeps_the_pods_from_before() -> 
 
 
 @pytest.mark.parametrize("everything", [True, False])
-def test_queries_that_fail_in_a_long_outage_take_no_pod_and_stop_no_growth(everything: bool) -> None:
+def test_failed_queries_in_an_outage_block_only_scale_in(everything: bool) -> None:
     loop = Loop(FOUR)
     before = loop.ticks(120, **busy(40, upstream_call_rate=20.0)).settings.replicas
     refused = busy(0.5, upstream_call_rate=0.2, upstream_5xx_rate=0.2, breaker_state=2.0, rejected_breaker_rate=20.0)
@@ -50,14 +50,14 @@ def test_queries_that_fail_in_a_long_outage_take_no_pod_and_stop_no_growth(every
 
 
 @pytest.mark.parametrize("kind", ["upstream_5xx_rate", "upstream_429_rate"])
-def test_a_part_that_always_fails_neither_stops_growth_nor_keeps_pods_for_ever(kind: str) -> None:
+def test_permanent_partial_failure_does_not_block_scaling(kind: str) -> None:
     loop = Loop(FOUR, replace(TARGET, replicas=20, ready_replicas=20))
     small = loop.ticks(300, **busy(8, upstream_call_rate=4.0, **{kind: 0.3})).settings.replicas
     assert loop.ticks(60, **busy(120, upstream_call_rate=60.0, **{kind: 4.0})).settings.replicas >= 30
     assert loop.ticks(300, **busy(8, upstream_call_rate=4.0, **{kind: 0.3})).settings.replicas == small
 
 
-def test_pods_that_came_between_two_waves_of_429s_stay_until_those_are_over() -> None:
+def test_pods_added_between_waves_of_429s_stay_until_they_end() -> None:
     loop = Loop(FOUR)
     before = loop.ticks(120, **busy(20, upstream_call_rate=10.0)).settings.replicas
     size = loop.tick(**busy(20, upstream_call_rate=10.0, upstream_429_rate=3.0, queue_depth=200.0)).settings.replicas
@@ -66,14 +66,14 @@ def test_pods_that_came_between_two_waves_of_429s_stay_until_those_are_over() ->
     assert loop.ticks(120, **busy(5, upstream_call_rate=2.5)).settings.replicas < before
 
 
-def test_a_stray_error_of_an_agent_that_does_not_count_its_calls_is_no_outage() -> None:
+def test_stray_error_without_a_call_counter_is_not_an_outage() -> None:
     loop = Loop(FOUR)
     silent = {"upstream_call_rate": Health.EMPTY, "upstream_5xx_rate": 0.05}
     loop.ticks(60, **busy(8, **silent))
     assert loop.ticks(60, **busy(120, **silent)).settings.replicas >= 30
 
 
-def test_long_runs_of_which_none_has_ended_yet_are_not_cut() -> None:
+def test_long_runs_of_unknown_duration_are_not_interrupted() -> None:
     """There is no duration to go by: they may take hours."""
     policy = replace(FOUR, replicas=ReplicaPolicy(min=1, max=20))
     loop = Loop(policy, replace(TARGET, replicas=10, ready_replicas=10, grace_seconds=60))
@@ -81,7 +81,7 @@ def test_long_runs_of_which_none_has_ended_yet_are_not_cut() -> None:
     assert loop.ticks(80, in_flight=10.0, in_flight_max=1.0, **unknown).settings.replicas == 10
 
 
-def test_a_provider_that_hangs_gets_no_more_pods_however_long_clients_wait_for_it() -> None:
+def test_hanging_provider_does_not_cause_scale_out() -> None:
     loop = Loop(FOUR)
     loop.ticks(120, **busy(20, upstream_call_rate=10.0))
     hanging = {"request_rate_60": 0.0, "upstream_call_rate": 0.0, "queue_depth": 200.0}
@@ -89,7 +89,7 @@ def test_a_provider_that_hangs_gets_no_more_pods_however_long_clients_wait_for_i
     assert loop.ticks(60, **busy(4.0 * size) | hanging).settings.replicas == size
 
 
-def test_an_agent_whose_calls_nobody_counts_is_not_taken_for_one_that_hangs() -> None:
+def test_call_counter_at_zero_is_not_a_hanging_provider() -> None:
     """The counters are there, at zero: its calls go another way."""
     loop = Loop(FOUR)
     loop.ticks(60, **busy(12, upstream_call_rate=0.0))

@@ -30,13 +30,13 @@ from tests.worlds import (
 )
 
 
-def test_a_pod_that_nobody_scrapes_is_said() -> None:
+def test_unscraped_pod_is_reported() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     decision = loop.ticks(60, pods_reporting=7.0, targets=7.0, targets_up=7.0)
     assert condition(decision, ConditionType.METRICS_AVAILABLE).reason is Reason.SIGNALS_PARTIAL
 
 
-def test_a_batch_of_which_one_pod_came_is_still_late() -> None:
+def test_batch_with_only_one_ready_pod_is_overdue() -> None:
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
     loop.ticks(20)
     born = loop.now - 200
@@ -49,7 +49,7 @@ def test_a_batch_of_which_one_pod_came_is_still_late() -> None:
     assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING
 
 
-def test_after_a_restart_a_full_window_passes_although_the_load_fell_before_it() -> None:
+def test_scale_in_waits_a_full_window_after_a_restart() -> None:
     quick = Behavior(scale_up=ScalingRules(), scale_down=ScalingRules(stabilization_window_seconds=0))
     loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, behavior=quick)))
     loop.ticks(40, **BUSY)
@@ -62,7 +62,7 @@ def test_after_a_restart_a_full_window_passes_although_the_load_fell_before_it()
     assert loop.now - restarted > POLICY.window_seconds
 
 
-def test_an_unknown_cache_size_teaches_no_tail() -> None:
+def test_unknown_cache_size_does_not_count_as_excess_memory() -> None:
     twenty = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=20))
     loop = Loop(twenty)
     held: dict[str, Any] = {
@@ -76,16 +76,16 @@ def test_an_unknown_cache_size_teaches_no_tail() -> None:
     assert loop.tick(**(held | {"cache_bytes": Health.EMPTY})).settings.cache == before.cache
 
 
-def test_a_breaker_found_tight_comes_back_although_status_was_lost() -> None:
+def test_tightened_breaker_recovers_after_status_was_lost() -> None:
     loop = Loop()
     start = loop.ticks(40).settings.breaker
-    in_force = loop.ticks(60, upstream_5xx_rate=2.0).settings
-    loop.memory = restore(POLICY, loop.target, (), ControllerState(), applied=in_force)
+    applied = loop.ticks(60, upstream_5xx_rate=2.0).settings
+    loop.memory = restore(POLICY, loop.target, (), ControllerState(), applied=applied)
     now = loop.ticks(400).settings.breaker
     assert now.failure_rate_threshold_percent == start.failure_rate_threshold_percent
 
 
-def test_a_cache_that_nothing_hits_is_left_alone() -> None:
+def test_cache_without_hits_is_unchanged() -> None:
     loop = Loop()
     loop.ticks(30)
     before = loop.decisions[-1].settings.cache
@@ -93,7 +93,7 @@ def test_a_cache_that_nothing_hits_is_left_alone() -> None:
     assert loop.ticks(100, cache_miss_rate=2.0, cache_hit_ratio=0.0, **full).settings.cache == before
 
 
-def test_a_clock_that_goes_back_does_not_freeze_the_windows() -> None:
+def test_backward_clock_jump_does_not_freeze_the_windows() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(40, **BUSY)
     loop.now -= 3600
@@ -133,7 +133,7 @@ def test_a_cache_at_the_edge_of_memory_is_not_rewritten_for_noise() -> None:
     assert sum(a != b for a, b in itertools.pairwise(later)) <= 3
 
 
-def test_pods_that_start_slowly_are_held_longer() -> None:
+def test_slow_startup_extends_stabilization() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(40, **BUSY)
     loop.memory = replace(loop.memory, learned=replace(loop.memory.learned, start_up_seconds=300.0))
@@ -143,7 +143,7 @@ def test_pods_that_start_slowly_are_held_longer() -> None:
     assert loop.now - since > 300  # one start-up at least: what is taken now would not be back in time
 
 
-def test_after_half_known_signals_a_full_window_passes_before_anything_shrinks() -> None:
+def test_scale_in_waits_a_full_window_after_partial_metrics() -> None:
     for behavior in (NO_HOLD, None):
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, behavior=behavior)))
         loop.ticks(40, **BUSY)
@@ -156,7 +156,7 @@ def test_after_half_known_signals_a_full_window_passes_before_anything_shrinks()
         assert loop.now - recovered >= POLICY.window_seconds
 
 
-def test_the_cap_of_429s_does_not_outlive_their_counter() -> None:
+def test_rate_limit_hold_ends_when_its_counter_disappears() -> None:
     loop = Loop(target=replace(TARGET, memory_limit_bytes=16 * 1024 * MEBIBYTE))
     loop.ticks(40, in_flight=8.0)
     loop.ticks(60, in_flight=4.0, upstream_429_rate=2.0)
@@ -166,7 +166,7 @@ def test_the_cap_of_429s_does_not_outlive_their_counter() -> None:
     assert decision.settings.replicas > 2
 
 
-def test_a_spike_during_a_short_429_is_met_within_minutes() -> None:
+def test_spike_after_brief_rate_limiting_scales_out_within_minutes() -> None:
     loop = Loop(target=replace(TARGET, memory_limit_bytes=16 * 1024 * MEBIBYTE))
     loop.ticks(40, in_flight=8.0)
     loop.ticks(60, in_flight=4.0, upstream_429_rate=2.0)
@@ -174,16 +174,16 @@ def test_a_spike_during_a_short_429_is_met_within_minutes() -> None:
     assert loop.ticks(36, **spike, upstream_429_rate=0.0).settings.replicas > 3
 
 
-def test_what_fits_by_the_learned_law_is_kept_also_with_a_large_base() -> None:
+def test_settings_fit_the_objective_with_a_large_base() -> None:
     n = 30.0
     base, run = 620.0 * MEBIBYTE, 60.0 * MEBIBYTE
     x, xx = 60.0, 200.0  # pairs of 0, 2 and 4 runs, ten of each
-    law = Moments(
+    line_moments = Moments(
         n=n, x=x, y=n * base + x * run, xx=xx, xy=x * base + xx * run, yy=n * base**2 + 2 * base * run * x + run**2 * xx
     )
     loop = Loop(replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8)))
     loop.ticks(20)
-    loop.memory = replace(loop.memory, learned=Learned(memory=law))
+    loop.memory = replace(loop.memory, learned=Learned(memory=line_moments))
     held: dict[str, Any] = {
         "memory_mean_bytes": base + run,
         "memory_max_bytes": base + run,
@@ -195,14 +195,14 @@ def test_what_fits_by_the_learned_law_is_kept_also_with_a_large_base() -> None:
     assert base + settings.workers * run + (settings.cache.max_bytes or 0) <= 0.8 * 1024 * MEBIBYTE
 
 
-def test_a_provider_that_always_fails_a_little_does_not_hinder_growth() -> None:
+def test_low_provider_error_rate_does_not_block_scale_out() -> None:
     loop = Loop()
     loop.ticks(40, upstream_call_rate=10.0, upstream_5xx_rate=0.05)
     before = loop.target.replicas
     assert loop.tick(**SPIKE, upstream_call_rate=10.0, upstream_5xx_rate=0.05 + 2 / 60).settings.replicas > before
 
 
-def test_workers_that_never_reach_the_pods_are_made_up_for_by_replicas() -> None:
+def test_replicas_compensate_for_undelivered_workers() -> None:
     """Not mounted, refused, or waiting for a restart: what was ordered is not there, and the queue says so."""
     policy = replace(POLICY, replicas=ReplicaPolicy(min=1, max=40), workers=WorkerPolicy(min=2, max=32, initial=8))
     flow = Flow(lambda at: 4.0 if at < 900 else 24.0, policy=policy, delivers=False, own_workers=4)
@@ -211,7 +211,7 @@ def test_workers_that_never_reach_the_pods_are_made_up_for_by_replicas() -> None
     assert flow.target.replicas * flow.own_workers >= 24.0 * flow.service_seconds
 
 
-def test_after_minutes_without_a_decision_a_full_window_passes_before_anything_shrinks() -> None:
+def test_scale_in_waits_a_full_window_after_a_gap_in_decisions() -> None:
     """The API server was away: what was needed meanwhile nobody knows."""
     loop = Loop(without_hold(replace(POLICY, replicas=ReplicaPolicy(min=1, max=20))))
     size = loop.ticks(180, **BUSY).settings.replicas

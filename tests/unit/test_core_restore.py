@@ -29,9 +29,9 @@ def history(until: float, *, busy_seconds: float, quiet_seconds: float) -> tuple
     return tuple(observe(at, **(BUSY if at < until - quiet_seconds else {})) for at in times)
 
 
-def restarted(loop: Loop, past: tuple[Observation, ...], in_force: Settings | None) -> None:
+def restarted(loop: Loop, past: tuple[Observation, ...], applied: Settings | None) -> None:
     kept = replace(loop.memory, needs=(), known_since=None)
-    loop.memory = restore(loop.policy, loop.target, past, kept, applied=in_force)
+    loop.memory = restore(loop.policy, loop.target, past, kept, applied=applied)
 
 
 def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_window() -> None:
@@ -45,7 +45,7 @@ def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_wi
     assert loop.now - quiet_since >= HOLD_SECONDS - 15
 
 
-def test_a_size_whose_reason_nobody_remembers_is_held_for_the_whole_window() -> None:
+def test_replicas_found_at_startup_are_held_for_the_whole_window() -> None:
     loop = Loop(PATIENT, target=replace(TARGET, replicas=8, ready_replicas=8))
     restarted(loop, history(loop.now, busy_seconds=0, quiet_seconds=120), None)
     since = loop.now
@@ -70,20 +70,20 @@ def sees_a_rise(seen_before: Callable[[float, float], Observation | None], *, bl
     return needed(100.0) > needed(160.0)
 
 
-def test_a_rise_is_seen_at_once_also_where_pods_have_come_meanwhile() -> None:
+def test_rise_is_detected_after_a_restart_although_pods_were_added() -> None:
     assert sees_a_rise(lambda at, ago: observe(at, pods_reporting=8.0 if ago < 60 else 2.0))
 
 
-def test_rates_that_are_young_or_have_a_gap_are_no_rise() -> None:
+def test_young_or_interrupted_rates_are_not_a_rise() -> None:
     assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 120 else None)
     assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 90 else observe(at, request_rate_60=Health.EMPTY))
     assert not sees_a_rise(lambda at, ago: Observation(at, {}) if 180 < ago < 220 else observe(at))
     assert not sees_a_rise(lambda at, _: observe(at), blind_at_first=True)
 
 
-def test_what_pods_work_under_weighs_more_than_what_status_remembers() -> None:
+def test_applied_settings_take_precedence_over_status() -> None:
     loop = Loop()
     settings = loop.ticks(5).settings
-    in_force = replace(settings, workers=(settings.workers or 0) + 3)
-    assert restore(POLICY, loop.target, (), loop.memory, applied=in_force).settings == in_force
+    applied = replace(settings, workers=(settings.workers or 0) + 3)
+    assert restore(POLICY, loop.target, (), loop.memory, applied=applied).settings == applied
     assert restore(POLICY, loop.target, (), loop.memory).settings == loop.memory.settings

@@ -35,7 +35,7 @@ from tests.worlds import (
 
 class TestUnknown:
     @pytest.mark.parametrize("health", [h for h in Health if h not in {Health.FRESH, Health.IDLE}])
-    def test_what_is_not_known_is_held(self, health: Health) -> None:
+    def test_missing_metrics_hold_all_settings(self, health: Health) -> None:
         loop = Loop(without_hold())
         loop.ticks(30, **BUSY)
         before = loop.decisions[-1].settings
@@ -44,7 +44,7 @@ class TestUnknown:
             assert decision.settings == before
         assert condition(decision, ConditionType.SCALING_ACTIVE).status is False
 
-    def test_on_a_target_that_cannot_be_read_now_capacity_grows_and_never_shrinks(self) -> None:
+    def test_unreadable_target_blocks_only_scale_in(self) -> None:
         loop = Loop(without_hold())
         loop.ticks(30, **BUSY)
         before = loop.decisions[-1].settings
@@ -81,7 +81,7 @@ class TestUnknown:
 
 
 class TestDependency:
-    def test_an_outage_leaves_replicas_and_tightens_the_breaker(self) -> None:
+    def test_outage_holds_replicas_and_tightens_the_breaker(self) -> None:
         loop = Loop()
         loop.ticks(40)
         before = loop.target.replicas
@@ -95,7 +95,7 @@ class TestDependency:
         decision = loop.ticks(4, in_flight=8.0, upstream_5xx_rate=1.0, upstream_429_rate=3.0, breaker_state=2.0)
         assert decision.settings.breaker.permitted_calls_in_half_open_state == 3, "one lucky call closes nothing"
 
-    def test_the_wait_grows_with_the_outage_and_never_beyond_a_twentieth_of_it(self) -> None:
+    def test_open_wait_grows_up_to_a_twentieth_of_the_outage(self) -> None:
         loop = Loop()
         loop.ticks(40)
         began = loop.now + 5
@@ -107,14 +107,14 @@ class TestDependency:
             assert wait <= max(30, (loop.now - began) / 20)
         assert wait == 300
 
-    def test_after_two_calm_minutes_the_breaker_is_where_it_started(self) -> None:
+    def test_breaker_resets_after_two_healthy_minutes(self) -> None:
         loop = Loop()
         started = loop.ticks(40).settings.breaker
         loop.ticks(40, upstream_5xx_rate=2.0)
         assert loop.ticks(20).settings.breaker != started
         assert loop.ticks(10).settings.breaker == started
 
-    def test_failures_that_come_in_waves_move_the_breaker_once(self) -> None:
+    def test_intermittent_failures_change_the_breaker_once(self) -> None:
         loop = Loop()
         loop.ticks(40)
         tight = loop.ticks(30, upstream_5xx_rate=4.0).settings.breaker
@@ -122,11 +122,11 @@ class TestDependency:
             assert loop.ticks(18).settings.breaker == tight
             loop.ticks(30, upstream_5xx_rate=4.0)
 
-    def test_a_breaker_that_an_older_version_has_started_is_not_written_anew(self) -> None:
+    def test_breaker_from_an_older_version_is_not_rewritten(self) -> None:
         older = Breaker(50, 30, 60, minimum_number_of_calls=15, permitted_calls_in_half_open_state=3)
         assert Loop(memory=ControllerState(Settings(2, 4, breaker=older))).ticks(100).settings.breaker == older
 
-    def test_more_runs_and_pods_that_would_only_earn_429s_do_not_come(self) -> None:
+    def test_rate_limiting_blocks_more_workers_and_pods(self) -> None:
         loop = Loop(replace(POLICY, workers=WorkerPolicy(min=2, max=32, initial=10)))
         before = loop.ticks(40).settings
         waiting = BUSY | {"queue_depth": 50.0, "upstream_call_rate": 80.0, "upstream_429_rate": 60.0}
@@ -134,7 +134,7 @@ class TestDependency:
         assert (decision.settings.replicas, workers(decision)) == (before.replicas, before.workers)
         assert decision.kept[0].reason is Reason.RATE_LIMITED
 
-    def test_time_in_the_dark_is_no_calm(self) -> None:
+    def test_missing_metrics_do_not_count_as_recovery(self) -> None:
         loop = Loop()
         loop.ticks(40)
         loop.ticks(40, upstream_5xx_rate=2.0, breaker_state=2.0)
@@ -144,7 +144,7 @@ class TestDependency:
         assert loop.ticks(20).settings.breaker == tight
         assert loop.ticks(10).settings.breaker.failure_rate_threshold_percent == 50
 
-    def test_about_half_of_the_calls_failing_does_not_move_the_breaker_to_and_fro(self) -> None:
+    def test_breaker_does_not_flap_when_half_of_the_calls_fail(self) -> None:
         loop = Loop()
         loop.ticks(40)
         draws = random.Random(3)
@@ -163,7 +163,7 @@ class TestDependency:
 
 
 class TestMemory:
-    def test_the_cache_gives_way_first(self) -> None:
+    def test_cache_shrinks_first(self) -> None:
         loop = Loop()
         loop.ticks(20)
         decision = loop.tick(memory_max_bytes=850.0 * MEBIBYTE, cache_bytes=180.0 * MEBIBYTE)
@@ -171,7 +171,7 @@ class TestMemory:
         assert cache_bytes(decision) < 180 * MEBIBYTE
         assert workers(decision) == 4
 
-    def test_then_workers_and_then_replicas(self) -> None:
+    def test_workers_shrink_next_and_replicas_grow(self) -> None:
         loop = Loop()
         loop.ticks(20)
         pressed: dict[str, Any] = {
@@ -198,21 +198,21 @@ class TestMemory:
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, min=2, max=2)))
         loop.ticks(20)
         loop.memory = replace(loop.memory, learned=LEARNED)
-        law_kept: dict[str, Any] = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
+        on_line: dict[str, Any] = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
         for _ in range(120):
-            decision = loop.tick(**(SPIKE | law_kept | {"queue_depth": 200.0}))
+            decision = loop.tick(**(SPIKE | on_line | {"queue_depth": 200.0}))
             used = 150 * MEBIBYTE + workers(decision) * 20 * MEBIBYTE + cache_bytes(decision)
             assert used <= 1.06 * 0.8 * 1024 * MEBIBYTE
         assert 20 < workers(decision) < 32
         assert cache_bytes(decision) < 100 * MEBIBYTE
 
-    def test_no_limit_switches_the_memory_objective_off_and_says_so(self) -> None:
+    def test_missing_memory_limit_disables_the_objective_and_is_reported(self) -> None:
         loop = Loop(target=replace(TARGET, memory_limit_bytes=None))
         decision = loop.ticks(5, memory_max_bytes=9000.0 * MEBIBYTE)
         assert decision.diagnosis is not Diagnosis.MEMORY_BOUND
         assert condition(decision, ConditionType.METRICS_AVAILABLE).reason is Reason.NO_MEMORY_LIMIT
 
-    def test_workers_that_are_needed_stay_and_the_cache_gives_way(self) -> None:
+    def test_cache_shrinks_for_needed_workers(self) -> None:
         decision = held(workers=20, cache_mebibytes=400).tick(
             in_flight=36.0,
             in_flight_max=18.0,

@@ -45,13 +45,13 @@ def scheduled(*schedules: Schedule, low: int = 1, high: int = 10) -> Policy:
     return replace(POLICY, replicas=ReplicaPolicy(min=low, max=high, schedules=schedules, behavior=NO_HOLD))
 
 
-def test_it_holds_from_its_first_minute_to_the_one_before_its_end() -> None:
+def test_window_includes_its_start_and_excludes_its_end() -> None:
     one = schedule("08:30", "17:00", "Europe/Berlin")
     held = [is_active(one, at(f"2026-07-01T{time}")) for time in ("06:29:59", "06:30:00", "14:59:59", "15:00:00")]
     assert held == [False, True, True, False]
 
 
-def test_days_are_those_on_which_it_begins_and_it_may_end_on_the_next() -> None:
+def test_overnight_window_belongs_to_its_start_day() -> None:
     friday = schedule("22:00", "06:00", days=(4,))
     times = ("2026-01-02T21:59", "2026-01-02T22:00", "2026-01-03T05:59", "2026-01-03T06:00", "2026-01-03T23:00")
     assert [is_active(friday, at(time)) for time in times] == [False, True, True, False, False]
@@ -77,7 +77,7 @@ def test_a_whole_day_ends_at_midnight() -> None:
         ("22:00", "02:30", "2026-10-24T20:00", "2026-10-25T00:29"),
     ],
 )
-def test_a_change_of_the_clock_leaves_one_window(start: str, end: str, first: str, last: str) -> None:
+def test_daylight_saving_change_leaves_one_window(start: str, end: str, first: str, last: str) -> None:
     one = schedule(start, end, "Europe/Berlin")
     begin = at(first) - 6 * 3600
     minutes = [begin + 60 * minute for minute in range(18 * 60) if is_active(one, begin + 60 * minute)]
@@ -97,9 +97,7 @@ TIMES = st.integers(0, 24 * 60 - 1)
 )
 @example("Europe/Berlin", 61, 60, {0}, nextafter(at("2030-01-01"), 0))
 @examples(300)
-def test_it_holds_when_the_clock_on_the_wall_says_so(
-    zone: str, start: int, end: int, days: set[int], now: float
-) -> None:
+def test_window_follows_wall_clock_time(zone: str, start: int, end: int, days: set[int], now: float) -> None:
     assume(start != end)
     local = datetime.fromtimestamp(int(now), ZoneInfo(zone))  # a fraction might be rounded into the next minute
     near = [datetime.fromtimestamp(now + 86_400 * away, local.tzinfo).utcoffset() for away in (-2, -1, 1, 2)]
@@ -107,11 +105,11 @@ def test_it_holds_when_the_clock_on_the_wall_says_so(
     minute = local.hour * 60 + local.minute
     yesterday = (local - timedelta(days=1)).weekday()
     if start < end:
-        said = local.weekday() in days and start <= minute < end
+        expected = local.weekday() in days and start <= minute < end
     else:
-        said = (local.weekday() in days and minute >= start) or (yesterday in days and minute < end)
+        expected = (local.weekday() in days and minute >= start) or (yesterday in days and minute < end)
     one = Schedule("one", tuple(sorted(days)), start, end, zone, min=1)
-    assert is_active(one, now) == said
+    assert is_active(one, now) == expected
 
 
 @pytest.mark.parametrize(
@@ -126,7 +124,7 @@ def test_it_holds_when_the_clock_on_the_wall_says_so(
         ([(None, 1), (3, None)], (3, 3)),  # they cross: promised capacity goes before cost
     ],
 )
-def test_of_several_schedules_the_highest_minimum_and_the_lowest_maximum_count(
+def test_overlapping_schedules_use_the_highest_minimum_and_lowest_maximum(
     bounds: list[tuple[int | None, int | None]], expected: tuple[int, int]
 ) -> None:
     schedules = tuple(schedule(min=low, max=high) for low, high in bounds)
@@ -136,26 +134,26 @@ def test_of_several_schedules_the_highest_minimum_and_the_lowest_maximum_count(
     assert (found.min, found.max) == expected
 
 
-def test_outside_of_every_schedule_the_ordinary_bounds_hold() -> None:
+def test_regular_bounds_apply_outside_schedules() -> None:
     assert window(ReplicaPolicy(schedules=(schedule("15:00", "16:00", min=5),)), START) is None
     assert Loop(scheduled(schedule("15:00", "16:00", min=5))).tick().settings.replicas == 2
 
 
-def test_a_minimum_is_reached_at_once_and_named() -> None:
+def test_scheduled_minimum_applies_at_once_and_is_reported() -> None:
     decision = Loop(scheduled(schedule(min=7))).tick()
     assert decision.settings.replicas == 7
     assert decision.reason is Reason.SCHEDULED
     assert "schedule night allows 7 to 10 replicas" in decision.summary
 
 
-def test_a_maximum_holds_against_demand_and_says_so() -> None:
+def test_scheduled_maximum_overrides_the_load_and_is_reported() -> None:
     decision = Loop(scheduled(schedule(max=3))).ticks(40, **(BUSY | {"in_flight": 200.0}))
     assert decision.settings.replicas == 3
     limited = condition(decision, ConditionType.SCALING_LIMITED)
     assert (limited.reason, "night" in limited.message) == (Reason.SCHEDULED, True)
 
 
-def test_a_maximum_of_zero_stops_the_service_until_its_end_whatever_the_signals_say() -> None:
+def test_maximum_of_zero_stops_the_service_regardless_of_signals() -> None:
     loop = Loop(scheduled(schedule("13:47", "13:50", max=0), low=3))
     loop.ticks(2, **BUSY)
     before = loop.target.replicas
@@ -169,7 +167,7 @@ def test_a_maximum_of_zero_stops_the_service_until_its_end_whatever_the_signals_
     assert loop.tick(blind()).settings.replicas == 3
 
 
-def test_a_minimum_of_zero_rests_without_work_and_not_before() -> None:
+def test_minimum_of_zero_scales_to_zero_only_when_idle() -> None:
     loop = Loop(scheduled(schedule(min=0)))
     assert loop.ticks(30).settings.replicas >= 1
     just_ended = QUIET | {"request_rate_600": 0.5}
@@ -180,14 +178,14 @@ def test_a_minimum_of_zero_rests_without_work_and_not_before() -> None:
     assert loop.tick(blind()).settings.replicas == 0
 
 
-def test_a_minimum_of_zero_does_not_rest_on_what_is_not_known() -> None:
+def test_minimum_of_zero_does_not_scale_to_zero_without_metrics() -> None:
     loop = Loop(scheduled(schedule(min=0)))
     loop.ticks(30)
     assert loop.ticks(200, **{name: value for name, value in QUIET.items() if "600" not in name}).settings.replicas == 1
     assert loop.tick(blind()).settings.replicas == 1
 
 
-def test_a_resting_service_is_woken_by_hand() -> None:
+def test_spec_replicas_starts_a_service_that_is_scaled_to_zero() -> None:
     loop = Loop(scheduled(schedule(min=0)))
     loop.ticks(30)
     loop.ticks(2, **QUIET)
@@ -197,7 +195,7 @@ def test_a_resting_service_is_woken_by_hand() -> None:
     assert loop.tick(blind()).settings.replicas == 3
 
 
-def test_an_unknown_time_zone_is_named_and_the_rest_goes_on() -> None:
+def test_unknown_time_zone_is_reported_and_other_schedules_apply() -> None:
     wrong, right = schedule(zone="Europe/Atlantis", min=9), schedule(name="day", min=4)
     decision = Loop(scheduled(wrong, right)).tick()
     assert decision.settings.replicas == 4
@@ -208,11 +206,11 @@ def test_an_unknown_time_zone_is_named_and_the_rest_goes_on() -> None:
 
 
 @pytest.mark.parametrize("name", ["Europe", "../../etc/passwd", "Europe/Berlin/", "posixrules/x", "\0"])
-def test_what_is_no_time_zone_is_never_an_error(name: str) -> None:
+def test_invalid_time_zone_raises_nothing(name: str) -> None:
     assert Loop(scheduled(schedule(zone=name, min=9))).tick().settings.replicas == 2
 
 
-def test_a_pause_keeps_schedules_from_its_directions() -> None:
+def test_pause_blocks_schedules_in_its_direction() -> None:
     def size(one: Schedule, replicas: int, *, inward: bool = False, outward: bool = False) -> int:
         policy = replace(scheduled(one, low=2), paused_scale_in=inward, paused_scale_out=outward)
         target = replace(TARGET, replicas=replicas, ready_replicas=replicas)
@@ -229,7 +227,7 @@ def test_a_pause_keeps_schedules_from_its_directions() -> None:
     assert size(over, 0) == 2
 
 
-def test_zero_by_hand_goes_before_a_schedule() -> None:
+def test_zero_spec_replicas_overrides_a_schedule() -> None:
     policy = scheduled(schedule(min=4))
     policy = replace(policy, replicas=replace(policy.replicas, manual=0))
     assert Loop(policy).tick().settings.replicas == 0

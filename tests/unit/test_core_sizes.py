@@ -31,7 +31,7 @@ def loaded(policy: Policy = POLICY) -> Loop:
 
 
 @MODES
-def test_whoever_switches_off_in_the_middle_of_a_load_keeps_the_pods(mode: Mode) -> None:
+def test_leaving_auto_mode_under_load_keeps_the_pods(mode: Mode) -> None:
     loop = loaded()
     size = loop.target.replicas
     loop.policy = in_mode(mode)
@@ -41,7 +41,7 @@ def test_whoever_switches_off_in_the_middle_of_a_load_keeps_the_pods(mode: Mode)
 
 
 @MODES
-def test_a_size_that_is_written_while_switched_off_is_law_at_once_and_after_a_restart(mode: Mode) -> None:
+def test_spec_replicas_written_outside_auto_applies_at_once_and_after_a_restart(mode: Mode) -> None:
     loop = loaded()
     loop.policy = in_mode(mode)
     loop.tick()
@@ -55,7 +55,7 @@ def test_a_size_that_is_written_while_switched_off_is_law_at_once_and_after_a_re
     assert loop.tick().settings.replicas == 1
 
 
-def test_a_size_that_comes_with_the_mode_is_law_and_one_that_stood_there_is_not() -> None:
+def test_spec_replicas_applies_on_a_mode_change_only_if_it_changes_too() -> None:
     loop = loaded()
     loop.policy = in_mode(Mode.OFF, manual=5)
     assert loop.tick().settings.replicas == 5
@@ -65,7 +65,7 @@ def test_a_size_that_comes_with_the_mode_is_law_and_one_that_stood_there_is_not(
     assert loop.tick().settings.replicas == size
 
 
-def test_a_size_that_was_law_is_an_old_one_after_a_while_in_auto() -> None:
+def test_spec_replicas_loses_precedence_after_auto_mode() -> None:
     loop = Loop(in_mode(Mode.OFF, manual=2))
     loop.ticks(20)
     loop.policy = in_mode(Mode.AUTO, manual=2)
@@ -76,14 +76,14 @@ def test_a_size_that_was_law_is_an_old_one_after_a_while_in_auto() -> None:
 
 
 @pytest.mark.parametrize("adopted", [False, True])
-def test_an_object_that_begins_switched_off_has_the_size_that_it_names(adopted: bool) -> None:
+def test_object_created_in_off_mode_uses_explicit_spec_replicas(adopted: bool) -> None:
     target = replace(TARGET, replicas=5, ready_replicas=5, adopted=adopted)
     assert Loop(in_mode(Mode.OFF, manual=3), target).ticks(2).settings.replicas == 3
     assert Loop(in_mode(Mode.OFF), target).ticks(2).settings.replicas == 5, "the schema's default is nobody's word"
 
 
 @pytest.mark.parametrize(("manual", "then"), [(1, 9), (12, 12)], ids=["was_in_auto", "was_switched_off"])
-def test_status_that_was_written_by_the_first_version_costs_no_pod_and_no_order(manual: int, then: int) -> None:
+def test_status_of_the_first_version_keeps_pods_and_replica_requests(manual: int, then: int) -> None:
     """It said of every Deployment of ours that `spec.replicas` is heeded, also in mode Auto."""
     old = {"settings": {"replicas": 12, "workers": 9}, "manual_replicas": manual, "manual_heeded": True}
     loop = Loop(in_mode(Mode.OFF, manual), replace(TARGET, replicas=12, ready_replicas=12), decode(old))
@@ -96,7 +96,7 @@ def test_status_that_was_written_by_the_first_version_costs_no_pod_and_no_order(
 
 
 @MODES
-def test_a_knob_that_is_switched_off_keeps_what_is_in_force_unless_initial_says_otherwise(mode: Mode) -> None:
+def test_leaving_auto_mode_keeps_applied_settings_unless_initial_is_set(mode: Mode) -> None:
     free = WorkerPolicy(min=2, max=64)
     loop = loaded(replace(POLICY, workers=free))
     before = loop.decisions[-1].settings
@@ -114,7 +114,7 @@ def test_a_knob_that_is_switched_off_keeps_what_is_in_force_unless_initial_says_
     assert loop.tick().settings.workers == 7
 
 
-def test_a_quarrel_takes_nothing_away_and_gives_back_what_demand_needs() -> None:
+def test_write_conflict_blocks_scale_in_and_allows_scale_out() -> None:
     loop = loaded(replace(POLICY, workers=WorkerPolicy(min=4, max=4)))
     loop.target = replace(TARGET, conflict=True)
     assert loop.tick(**FLOOD).settings.replicas == 2
@@ -128,7 +128,7 @@ def test_a_quarrel_takes_nothing_away_and_gives_back_what_demand_needs() -> None
     assert loop.ticks(200).settings.replicas < size
 
 
-def test_a_new_version_that_does_not_come_stops_no_growth_of_the_old_one() -> None:
+def test_stuck_rollout_does_not_block_scale_out() -> None:
     loop = Loop()
     loop.ticks(20)
     broken = Pod("new", created_at=loop.now - 900, problem="ImagePullBackOff: agent")
@@ -138,7 +138,7 @@ def test_a_new_version_that_does_not_come_stops_no_growth_of_the_old_one() -> No
     assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING, "it is told all the same"
 
 
-def test_a_pod_that_restarts_after_a_kill_for_memory_stops_no_growth() -> None:
+def test_pod_restarting_after_an_oom_kill_does_not_block_scale_out() -> None:
     loop = Loop()
     loop.ticks(20)
     born = START - 4000
@@ -150,15 +150,15 @@ def test_a_pod_that_restarts_after_a_kill_for_memory_stops_no_growth() -> None:
 
 
 @pytest.mark.parametrize("adopted", [False, True])
-def test_a_deployment_that_is_scaled_to_zero_stays_there_until_somebody_writes_another_size(adopted: bool) -> None:
+def test_deployment_scaled_to_zero_stays_there_until_the_user_scales_it(adopted: bool) -> None:
     loop = Loop(target=replace(TARGET, adopted=adopted))
     loop.ticks(20)
     loop.target = replace(loop.target, replicas=0, ready_replicas=0)
     decision = loop.ticks(3, **FLOOD)
     assert decision.settings.replicas == 0
-    told = condition(decision, ConditionType.SCALING_ACTIVE)
-    assert (told.status, told.reason) == (False, Reason.SCALED_TO_ZERO)
-    assert "Scale it to 1 or more" in told.message
+    reported = condition(decision, ConditionType.SCALING_ACTIVE)
+    assert (reported.status, reported.reason) == (False, Reason.SCALED_TO_ZERO)
+    assert "Scale it to 1 or more" in reported.message
     loop.memory = decode(encode(loop.memory))
     assert loop.tick().settings.replicas == 0
     stopped = replace(loop)
@@ -174,7 +174,7 @@ def test_an_adopted_deployment_that_is_found_at_zero_stays_there() -> None:
     assert loop.ticks(3).settings.replicas == 0
 
 
-def test_a_deployment_whose_settings_are_found_with_it_at_zero_stays_there_too() -> None:
+def test_deployment_found_at_zero_with_earlier_settings_stays_there() -> None:
     """Its AgentDeployment was made anew."""
     found = ControllerState(settings=Settings(0, 4))
     loop = Loop(target=replace(TARGET, replicas=0, ready_replicas=0, adopted=True), memory=found)
@@ -182,7 +182,7 @@ def test_a_deployment_whose_settings_are_found_with_it_at_zero_stays_there_too()
 
 
 @pytest.mark.parametrize("adopted", [False, True])
-def test_a_zero_of_our_own_is_nobodys_stop(adopted: bool) -> None:
+def test_zero_written_by_the_operator_is_not_a_manual_stop(adopted: bool) -> None:
     """A schedule's rest: the operator was killed before status had it, and starts when the schedule is over."""
     loop = Loop(target=replace(TARGET, adopted=adopted))
     loop.ticks(20)
@@ -190,7 +190,7 @@ def test_a_zero_of_our_own_is_nobodys_stop(adopted: bool) -> None:
     assert loop.tick().settings.replicas >= 1
 
 
-def test_a_decision_tells_whether_a_person_asked_for_its_size() -> None:
+def test_decision_records_whether_the_user_requested_the_count() -> None:
     """Pods are taken for a person's order also where nobody knows what they do; for a saving they are not."""
     loop = loaded()
     loop.ticks(200)

@@ -23,7 +23,7 @@ STATEFUL = replace(without_hold(POLICY), state_in_memory=True)
 QUIET = {"in_flight": 0.0, "in_flight_max": 0.0, "request_rate_60": 0.0, "request_rate_300": 0.0}
 
 
-def test_it_grows_with_demand_and_does_not_shrink_when_that_has_gone() -> None:
+def test_stateful_service_scales_out_but_not_in() -> None:
     loop = Loop(STATEFUL)
     grown = loop.ticks(40, **BUSY).settings.replicas
     assert grown > 2
@@ -35,7 +35,7 @@ def test_it_grows_with_demand_and_does_not_shrink_when_that_has_gone() -> None:
     assert loop.ticks(10).settings.replicas < grown
 
 
-def test_a_person_takes_pods_away_by_a_size_a_bound_or_a_schedule() -> None:
+def test_user_can_scale_in_by_spec_replicas_a_bound_or_a_schedule() -> None:
     loop = Loop(STATEFUL)
     loop.ticks(40, **BUSY)
     replicas = STATEFUL.replicas
@@ -51,7 +51,7 @@ def test_a_person_takes_pods_away_by_a_size_a_bound_or_a_schedule() -> None:
 
 @given(stories(auto=True))
 @examples(60)
-def test_whatever_the_signals_say_it_never_shrinks_by_itself(
+def test_stateful_service_never_scales_in_automatically(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
     for _, policy, target, observation, memory, now in story:
@@ -72,7 +72,7 @@ def limited(decision: Decision) -> tuple[bool | None, Reason]:
     return found.status, found.reason
 
 
-def test_a_smaller_size_that_demand_does_not_allow_yet_is_told_and_comes_with_the_quiet() -> None:
+def test_pending_request_is_reported_and_applied_when_the_load_falls() -> None:
     loop = Loop(STATEFUL)
     grown = loop.ticks(40, **BUSY).settings.replicas
     assert grown > 2
@@ -91,7 +91,7 @@ def test_a_smaller_size_that_demand_does_not_allow_yet_is_told_and_comes_with_th
     assert loop.ticks(100).settings.replicas == again
 
 
-def test_pods_that_come_for_demand_after_a_smaller_size_was_named_stay() -> None:
+def test_scale_out_cancels_a_pending_request() -> None:
     loop = Loop(STATEFUL)
     grown = loop.ticks(40, **BUSY).settings.replicas
     loop.policy = named(2)
@@ -102,7 +102,7 @@ def test_pods_that_come_for_demand_after_a_smaller_size_was_named_stay() -> None
     assert loop.ticks(100).settings.replicas == final
 
 
-def test_a_size_that_is_named_anew_takes_the_place_of_one_that_waits() -> None:
+def test_new_request_replaces_a_pending_one() -> None:
     loop = Loop(STATEFUL)
     grown = loop.ticks(40, **BUSY).settings.replicas
     loop.policy = named(2)
@@ -114,7 +114,7 @@ def test_a_size_that_is_named_anew_takes_the_place_of_one_that_waits() -> None:
 
 @given(stories(auto=True), st.integers(2, 60))
 @examples(60)
-def test_a_size_that_a_person_names_is_there_or_waits_for_a_reason_that_is_told(
+def test_request_is_applied_or_reported_as_pending(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]], manual: int
 ) -> None:
     """Whatever was before, and whatever the signals say: with state in memory it is not forgotten."""
@@ -136,7 +136,7 @@ def test_a_size_that_a_person_names_is_there_or_waits_for_a_reason_that_is_told(
     assert final == order or loop.decisions[0].settings.replicas > size, "the last scrapes may still add to it"
 
 
-def test_a_size_that_is_named_in_a_pause_comes_when_that_ends() -> None:
+def test_request_during_a_pause_applies_when_it_ends() -> None:
     """Of any service: here nothing but the order says how many pods there are to be."""
     loop = Loop(replace(POLICY, paused_scale_in=True, paused_scale_out=True))
     before = loop.tick(blind()).settings.replicas
@@ -149,7 +149,7 @@ def test_a_size_that_is_named_in_a_pause_comes_when_that_ends() -> None:
     assert loop.tick(blind()).settings.replicas == 6
 
 
-def test_a_size_that_is_taken_back_in_a_pause_changes_nothing() -> None:
+def test_request_withdrawn_during_a_pause_changes_nothing() -> None:
     loop = Loop(STATEFUL)
     grown = loop.ticks(40, **BUSY).settings.replicas
     for policy in (named(2, paused=True), STATEFUL):

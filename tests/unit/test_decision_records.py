@@ -42,7 +42,7 @@ def record(now: float = START, name: str = "one", observation: Observation | Non
     )
 
 
-def test_a_record_through_json_makes_the_same_decision_again() -> None:
+def test_record_round_trips_through_json_and_replays() -> None:
     buckets = ((0.1, 0.2), (1 / 3, 0.7), (math.inf, 1.0))
     made = record(observation=replace(observe(), service_buckets=buckets, problems=(("SignalsPartial", "some"),)))
     back = from_json(json.loads(json.dumps(to_json(made), allow_nan=False)))
@@ -50,7 +50,7 @@ def test_a_record_through_json_makes_the_same_decision_again() -> None:
     assert decide(*back.inputs()) == made.decision
 
 
-def test_ticks_that_say_nothing_new_are_not_kept_but_the_newest_is_shown() -> None:
+def test_unchanged_passes_are_not_retained_but_the_latest_is_shown() -> None:
     records = Records()
     first = record()
     steady = replace(first, decision=replace(first.decision, settings=first.decision.current))
@@ -62,7 +62,7 @@ def test_ticks_that_say_nothing_new_are_not_kept_but_the_newest_is_shown() -> No
     assert [each["now"] for each in records.of("ns", "one")] == [START, START + 10]
 
 
-def test_another_cause_is_kept_also_where_its_reason_is_the_same() -> None:
+def test_new_cause_with_the_same_reason_is_retained() -> None:
     def held_by(cause: Cause) -> DecisionRecord:
         made, kept = record(), Kept(Knob.REPLICAS, cause.label, 2, cause.reason, cause.clause)
         return replace(made, decision=replace(made.decision, settings=made.decision.current, kept=(kept,)))
@@ -80,7 +80,7 @@ def moved(number: int, name: str = "one") -> DecisionRecord:
     return replace(made, decision=replace(made.decision, settings=settings))
 
 
-def test_a_move_that_is_held_is_kept_once() -> None:
+def test_repeated_unapplied_change_is_retained_once() -> None:
     records, move = Records(), moved(1)
     assert records.add(move)
     assert not any(records.add(replace(move, now=START + 5 * tick)) for tick in range(1, 9))
@@ -92,14 +92,14 @@ def test_a_move_that_is_held_is_kept_once() -> None:
     assert records.add(replace(move, now=START + 60))
 
 
-def test_moves_are_kept_oldest_first_and_bounded() -> None:
+def test_records_per_object_are_bounded_and_ordered() -> None:
     records = Records(max_per_object=3)
     for number in range(5):
         assert records.add(moved(number))
     assert [each["now"] for each in records.of("ns", "one")] == [START + 2, START + 3, START + 4]
 
 
-def test_all_objects_together_are_bounded_and_each_keeps_its_last() -> None:
+def test_total_records_are_bounded_and_each_object_keeps_its_last() -> None:
     records = Records(max_per_object=10, max_total=12)
     for name in "abc":
         for number in range(10):
@@ -110,7 +110,7 @@ def test_all_objects_together_are_bounded_and_each_keeps_its_last() -> None:
     assert kept["c"] == 10
 
 
-def test_an_object_that_is_gone_is_forgotten() -> None:
+def test_forget_drops_the_records_of_an_object() -> None:
     records = Records()
     records.add(record())
     records.forget("ns", "one")
@@ -132,7 +132,7 @@ async def _nothing() -> dict[str, float]:
     return {}
 
 
-def test_a_record_has_every_key_that_the_first_version_told() -> None:
+def test_record_has_every_key_of_the_first_version() -> None:
     first = json.loads((Path(__file__).parent / "fixtures_stored" / "record.json").read_text())
     read = from_json(first)
     now = to_json(replace(read, decision=decide(*read.inputs())))
@@ -146,12 +146,12 @@ def test_a_record_has_every_key_that_the_first_version_told() -> None:
     assert keys(first) - keys(now) == set()
 
 
-def test_no_key_that_was_given_up_hides_what_is_remembered_now() -> None:
-    told, own = (
+def test_legacy_keys_do_not_shadow_current_fields() -> None:
+    reported, own = (
         to_json(record())["decision"]["memory"],
         TypeAdapter(ControllerState).dump_python(ControllerState(), mode="json"),
     )
     blank = json.loads(legacy_keys._LEGACY_DEFAULTS)
     assert own.keys() & blank.keys() == {"learned"}
     assert not own["learned"].keys() & blank["learned"].keys()
-    assert told["learned"].keys() == own["learned"].keys() | blank["learned"].keys()
+    assert reported["learned"].keys() == own["learned"].keys() | blank["learned"].keys()

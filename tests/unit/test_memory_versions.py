@@ -30,7 +30,7 @@ def kinds(plain: object, place: str = "") -> Iterator[tuple[str, type]]:
         yield from kinds(value, f"{place}.{name}")
 
 
-def test_what_the_first_version_learned_is_known_whole() -> None:
+def test_state_of_the_first_version_is_read_completely() -> None:
     now = memory_versions.current(FIRST, None)
     now["learned"]["busy_level"] = 78  # by which an older operator keeps the 102 workers
     assert stored_memory.encode(stored_memory.decode(FIRST)) == {**now, "version": memory_versions.VERSION}, (
@@ -38,7 +38,7 @@ def test_what_the_first_version_learned_is_known_whole() -> None:
     )
 
 
-def test_what_a_running_service_has_learned_is_carried_over() -> None:
+def test_learned_values_of_a_running_service_are_migrated() -> None:
     status = json.loads((STORED / "status.json").read_text())
     old, now = status["memory"]["core"], stored_memory.stored(status)
     assert now.settings is not None
@@ -49,13 +49,13 @@ def test_what_a_running_service_has_learned_is_carried_over() -> None:
     assert (now.ended.runs, now.cut_tokens) == (old["ended"]["runs"], old["cut_tokens"])
 
 
-def test_fewer_workers_for_memory_stay_fewer() -> None:
+def test_worker_caps_are_migrated() -> None:
     caps = {"worker_cap": 9, "kill_cap": {"workers": 5, "at": 1.0, "rest_seconds": 1.0}, "decided_at": START}
     loop = Loop(memory=stored_memory.decode(caps))
     assert workers(loop.tick(worker_limit=9.0)) == 5
 
 
-def test_the_last_minutes_in_a_record_of_the_third_version_are_read() -> None:
+def test_last_minutes_of_a_version_3_record_are_migrated() -> None:
     work = [{"at": START - 30, "value": 9.0}, {"at": START - 15, "value": 4.0}]
     last = {"work": work, "surged_at": START - 20, "opened_at": START - 5, "grown_since": START, "grown_run_bytes": 7.0}
     plain = json.loads((STORED / "record.json").read_text())
@@ -65,12 +65,12 @@ def test_the_last_minutes_in_a_record_of_the_third_version_are_read() -> None:
     assert (len(memory.peaks), memory.grown, memory.tuned_at) == (2, Sample(START, 7.0), START - 5)
 
 
-def test_the_first_version_can_read_what_is_written_now() -> None:
+def test_first_version_can_read_the_current_format() -> None:
     first, now = dict(kinds(FIRST)), dict(kinds(stored_memory.encode(stored_memory.decode(FIRST))))
     assert {place: kind for place, kind in now.items() if place in first and first[place] is not kind} == {}
 
 
-def test_a_record_of_the_first_version_is_read_whole_and_can_be_decided_on() -> None:
+def test_record_of_the_first_version_is_read_and_can_be_replayed() -> None:
     plain = json.loads((STORED / "record.json").read_text())
     assert "memory_version" not in plain
     record = from_json(plain)
@@ -80,7 +80,7 @@ def test_a_record_of_the_first_version_is_read_whole_and_can_be_decided_on() -> 
     assert decide(*record.inputs()).settings.replicas >= 1
 
 
-def test_a_step_brings_values_to_their_new_place_and_leaves_the_rest() -> None:
+def test_migration_steps_move_values_and_keep_the_rest() -> None:
     def second(plain: dict[str, Any]) -> None:
         plain["holds"] = {"peak": plain["learned"].pop("hold_seconds")}
 
@@ -113,24 +113,24 @@ LEARNED = stored_memory.encode(ControllerState(changes=(Change(START, 3), Change
         ({"changes": [{"at": "x"}, {"at": START, "amount": 1}, 5]}, {"changes": [{"at": START, "amount": 1}]}),
     ],
 )
-def test_a_value_that_cannot_be_read_costs_itself_alone(broken: dict[str, Any], lost: dict[str, Any]) -> None:
+def test_unreadable_value_is_dropped_alone(broken: dict[str, Any], lost: dict[str, Any]) -> None:
     read = stored_memory.encode(stored_memory.decode(LEARNED | broken))
     assert read == {name: value for name, value in LEARNED.items() if name not in broken} | lost
 
 
 @pytest.mark.parametrize("status", [{}, {"memory": {}}, {"memory": {"core": "x"}}, {"memory": {"core": {"a": 1}}}])
-def test_a_status_without_a_memory_holds_an_empty_one(status: dict[str, Any]) -> None:
+def test_status_without_state_gives_an_empty_state(status: dict[str, Any]) -> None:
     assert stored_memory.stored(status) == ControllerState()
 
 
-def test_a_condition_with_a_reason_of_a_newer_version_is_still_told() -> None:
+def test_condition_with_an_unknown_reason_is_kept() -> None:
     newer = {"type": "Delivered", "status": "False", "reason": "FromTomorrow", "message": "some words"}
     kept = told([newer], ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
     assert kept == Condition(ConditionType.DELIVERED, False, Reason.WAITING_FOR_REPORT, "some words")
     assert told([newer], ConditionType.NATIVE_SETTINGS, Reason.RENDERED) is None
 
 
-def test_settings_that_the_first_version_wrote_are_taken_as_they_stand() -> None:
+def test_settings_file_of_the_first_version_is_read_unchanged() -> None:
     file = (
         '{"generation":7,"workers":{"maxConcurrent":8},"cache":{"maxBytes":1024,"ttlSeconds":60},'
         '"circuitBreaker":{"failureRateThresholdPercent":50,"waitDurationInOpenStateSeconds":30,'

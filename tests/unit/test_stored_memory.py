@@ -10,7 +10,7 @@ from agentscaler.kube.stored import stored_memory
 from tests.worlds import START, Loop
 
 
-def test_memory_survives_status_but_for_what_prometheus_gives_back() -> None:
+def test_state_round_trips_without_transient_fields() -> None:
     loop = Loop(now=START - 5)
     loop.tick()
     memory = replace(loop.memory, changes=(Change(START, 3),), cut_tokens=7.0)
@@ -20,7 +20,7 @@ def test_memory_survives_status_but_for_what_prometheus_gives_back() -> None:
     assert back == replace(memory, needs=(), known_since=None, work=(), peaks=(), called_at=0.0)
 
 
-def test_a_long_history_of_changes_is_folded_and_forbids_no_less() -> None:
+def test_long_change_history_is_merged_and_keeps_its_total() -> None:
     memory = ControllerState(changes=tuple(Change(START + n, 1) for n in range(100)))
     back = stored_memory.decode(stored_memory.encode(memory))
     assert len(back.changes) == stored_memory.MAX_CHANGES
