@@ -1,4 +1,4 @@
-"""A service that obeys: runs come at a rate, wait, hold a worker and end; pods take their time to start."""
+"""A fluid model of a service: runs arrive at a rate, queue, occupy a worker and end. Pods take time to start."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ BASE_BYTES, RUN_BYTES = 150.0 * MEBIBYTE, 20.0 * MEBIBYTE
 
 @dataclass
 class Flow:
-    """Work as a fluid, in steps of a second, decided every `interval_seconds`; `delivers`: pods take their settings."""
+    """Simulates the load in steps of one second. If `delivers` is false, settings never reach the pods."""
 
     arrivals: Callable[[float], float]
-    """Runs per second at so many seconds from the start."""
+    """Returns the runs per second at a time, given in seconds from the start."""
     service_seconds: float = 2.0
     policy: Policy = POLICY
     target: Target = TARGET
     start_up_seconds: float = 30.0
     delivers: bool = True
     own_workers: int = 4
-    """What pods work under before, or without, a delivery."""
+    """The worker count of the pods until settings are delivered."""
     memory: ControllerState = field(default_factory=ControllerState)
     now: float = START
     work: float = 0.0
     decisions: list[Decision] = field(default_factory=list)
     waits: list[float] = field(default_factory=list)
-    """At every decision: how long the last run in the queue is going to wait, seconds."""
+    """The expected wait of the last queued run at each decision, in seconds."""
     seen: list[Observation] = field(default_factory=list)
     seen_ready: list[int] = field(default_factory=list)
-    """Ready pods at every decision."""
+    """The ready pods at each decision."""
     _ended: list[float] = field(default_factory=lambda: [0.0])
     _coming: list[tuple[float, int]] = field(default_factory=list)
 
@@ -48,7 +48,7 @@ class Flow:
         return chosen if self.delivers and chosen is not None else self.own_workers
 
     def run(self, seconds: float) -> Decision:
-        """Decide until so many seconds have passed; the last decision."""
+        """Run for this many seconds, and return the last decision."""
         until = self.now + seconds
         while self.now < until:
             for _ in range(self.policy.interval_seconds):
@@ -57,7 +57,7 @@ class Flow:
         return self.decisions[-1]
 
     def observation(self) -> Observation:
-        """What Prometheus shows now."""
+        """Return what Prometheus would show now."""
         pods = self.target.ready_replicas
         slots = self.workers * max(pods, 1)
         busy = min(self.work, slots)
@@ -93,7 +93,7 @@ class Flow:
         self._ended.append(self._ended[-1] + ended)
 
     def _rate(self, window: int) -> float:
-        """As Prometheus has it: what came within the window, over all of it."""
+        """Return the completed runs in the window divided by its full length, as Prometheus does."""
         before = self._ended[-1 - window] if len(self._ended) > window else 0.0
         return (self._ended[-1] - before) / window
 

@@ -1,4 +1,4 @@
-"""Values that many tests of the core start from, and a small closed loop that runs `decide` tick by tick."""
+"""Shared starting values for tests of the core, and a small loop that calls `decide` pass by pass."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ NO_HOLD = Behavior(scale_up=ScalingRules(), scale_down=ScalingRules(stabilizatio
 TARGET = Target(replicas=2, ready_replicas=2, memory_limit_bytes=1024 * MEBIBYTE)
 SPIKE: dict[str, Any] = {"in_flight": 8.0, "in_flight_max": 4.0, "queue_depth": 16.0, "request_rate_60": 8.0}
 FLOOD: dict[str, Any] = SPIKE | {"queue_depth": 200.0}
-"""More than hot workers pass alone: it takes more pods too."""
+"""A load that more workers alone cannot serve, so it needs more pods too."""
 BUSY: dict[str, Any] = {"in_flight": 20.0, "in_flight_max": 5.0, "request_rate_60": 40.0, "request_rate_300": 40.0}
 LEARNED = Learned(
     # 150 MiB base and 20 MiB a run, exactly: pairs (0, 150), (2, 190), (4, 230) MiB, ten of each.
@@ -59,12 +59,12 @@ PROVEN = Capacity(baseline_seconds=0.5, proven_concurrency=1e9)
 
 
 def without_hold(policy: Policy = POLICY) -> Policy:
-    """The policy with nothing that delays a smaller size."""
+    """Return the policy without any delay of scale-in."""
     return replace(policy, replicas=replace(policy.replicas, behavior=NO_HOLD))
 
 
 def observe(now: float = START, **values: float | Health) -> Observation:
-    """Signals by their field name in lower case; a number is Fresh, a Health stands without a value."""
+    """Build an observation from lowercase signal names. A number is Fresh, and a Health has no value."""
     plain: dict[str, float | Health] = {
         "in_flight": 2.0,
         "in_flight_max": 1.0,
@@ -95,13 +95,13 @@ def observe(now: float = START, **values: float | Health) -> Observation:
 
 
 def blind(now: float = START, health: Health = Health.EMPTY) -> Observation:
-    """Every signal lost in the same way."""
+    """Return an observation in which every signal is missing with the same health."""
     return Observation(now, {name: Signal(None, health) for name in SignalName})
 
 
 @dataclass
 class Loop:
-    """A target that obeys every decision at once.
+    """A target that applies every decision at once.
 
     Its signals are written by hand and need not obey Little's law, so its pods count as proven at any concurrency.
     `tests.closed_loop` has pods whose capacity has to be measured.
@@ -118,7 +118,7 @@ class Loop:
             self.memory = replace(self.memory, capacity=PROVEN)
 
     def tick(self, observation: Observation | None = None, *, seconds: float = 5.0, **values: Any) -> Decision:
-        """One decision; values as in `observe`."""
+        """Make one decision. `values` are passed to `observe`."""
         self.now += seconds
         pods = float(self.target.ready_replicas)
         seen = (
@@ -134,7 +134,7 @@ class Loop:
         return decision
 
     def ticks(self, count: int, **values: Any) -> Decision:
-        """Several equal ticks; the last decision."""
+        """Make several decisions with the same values, and return the last one."""
         for _ in range(count):
             decision = self.tick(**values)
         return decision

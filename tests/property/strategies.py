@@ -1,4 +1,4 @@
-"""Policies, targets and observations as a property draws them."""
+"""Hypothesis strategies for policies, targets and observations."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ RULES = st.builds(
 )
 
 MINUTES = st.sampled_from([0, 60, 825, 826, 827, 828, 900, 1439])
-"""Times of day about that of START, 13:46:40 UTC, so that schedules begin and end in a story."""
+"""Times of day around START, 13:46:40 UTC, so that schedules start and end within a story."""
 
 
 @st.composite
@@ -102,7 +102,7 @@ def policies(draw: st.DrawFn, *, auto: bool = False) -> Policy:
 
 @st.composite
 def observations(draw: st.DrawFn, now: float) -> Observation:
-    """Any mixture of healths and values, from nothing to absurd."""
+    """Draw any mixture of healths and values, from zero to absurdly large."""
     random = draw(st.randoms(use_true_random=False))
     trust = draw(st.sampled_from([1.0, 0.9, 0.3]))
     load = draw(st.sampled_from([0.0, 1.0, 30.0, 5000.0]))
@@ -145,7 +145,7 @@ def targets(draw: st.DrawFn, replicas: int) -> Target:
 def stories(
     draw: st.DrawFn, *, auto: bool = False
 ) -> list[tuple[Decision, Policy, Target, Observation, ControllerState, float]]:
-    """A few ticks of one object whose target obeys, and everything that went into each."""
+    """Draw a few passes of one object whose target follows the decisions, with the inputs of each."""
     policy, memory, now = draw(policies(auto=auto)), ControllerState(), START
     replicas, story = draw(st.integers(0, 60)), []
     for _ in range(draw(st.integers(1, 6))):

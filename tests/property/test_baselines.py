@@ -1,4 +1,4 @@
-"""What the baselines never do, whatever they are shown."""
+"""Invariants of the baseline autoscalers."""
 
 from __future__ import annotations
 

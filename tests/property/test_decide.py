@@ -1,4 +1,4 @@
-"""What holds for every object, whatever the signals say."""
+"""Invariants of `decide` that hold for any signals."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ WORK = st.tuples(st.floats(0, 500), st.floats(0, 200))
 def test_capacity_is_monotone_in_demand(
     policy: Policy, some: tuple[float, float], more: tuple[float, float], replicas: int
 ) -> None:
-    """From equal memory, more work in the system never gets fewer workers in all."""
+    """From the same state, a higher load never gets fewer workers in total."""
 
     def capacity(in_flight: float, queued: float) -> int:
         fresh: dict[SignalName, float] = {
@@ -117,7 +117,7 @@ def test_capacity_is_monotone_in_demand(
 @pytest.mark.parametrize("service_seconds", [0.5, 4.0, 30.0])
 @pytest.mark.parametrize("before", [None, 10.0, 200.0])
 def test_a_queue_that_becomes_a_surge_gets_no_fewer_pods(service_seconds: float, before: float | None) -> None:
-    """Draws seldom hit that edge. Workers are fixed, since their growth would hide it."""
+    """Random draws rarely hit this edge. Workers are fixed, because their growth would hide it."""
     workers = replace(POLICY.workers, mode=Mode.OFF)
     policy = replace(POLICY, workers=workers, replicas=replace(POLICY.replicas, max=1000))
 
@@ -133,7 +133,7 @@ def test_a_queue_that_becomes_a_surge_gets_no_fewer_pods(service_seconds: float,
 
 
 def learned_line(base_bytes: float, per_run_bytes: float) -> Learned:
-    """A service that holds exactly this: pairs of 0, 2 and 4 runs, ten of each."""
+    """Return the learned state for exactly this memory line, from ten samples each of 0, 2 and 4 runs."""
     n, x, xx, b, m = 30.0, 60.0, 200.0, base_bytes, per_run_bytes
     return Learned(memory=Moments(n, x, n * b + x * m, xx, x * b + xx * m, n * b * b + 2 * b * m * x + m * m * xx))
 
@@ -149,11 +149,11 @@ def learned_line(base_bytes: float, per_run_bytes: float) -> Learned:
 def test_base_and_workers_and_cache_fit_the_objective(
     policy: Policy, base: float, per_run: float, work: tuple[int, int], own_workers: int
 ) -> None:
-    """Where they do not, they have nothing left to give; or no run fits, no start value is named, and pods live."""
+    """Exceptions: both are at their minimum, or no run fits, `initial` is unset and the pod stays below its limit."""
     limit = 1024 * MEBIBYTE
     policy = replace(policy, objectives=replace(policy.objectives, memory_ratio=0.8))
     budget, held = 0.8 * limit, base + 2 * per_run
-    assume(held <= budget)  # beyond it stands pressure, which is cut step by step
+    assume(held <= budget)  # above the objective, memory pressure is relieved in steps
     pods = max(work[0] / 2, 1.0)
     seen = observe(
         START,
@@ -162,7 +162,7 @@ def test_base_and_workers_and_cache_fit_the_objective(
         queue_depth=work[1],
         worker_limit=own_workers,
         pods_reporting=pods,
-        memory_mean_bytes=base + work[0] / pods * per_run,  # the law holds in this tick too
+        memory_mean_bytes=base + work[0] / pods * per_run,  # this sample is on the line too
         memory_max_bytes=held,
         cache_bytes=0.0,
     )
@@ -174,9 +174,9 @@ def test_base_and_workers_and_cache_fit_the_objective(
     assert workers is not None
     fits = base + workers * per_run + cache <= 1.06 * budget
     least = policy.cache.max_bytes.min if policy.cache.max_bytes is not None else 0
-    crumbs = least / 0.95  # a smaller cut is not worth a delivery
+    crumbs = least / 0.95  # a smaller reduction is not delivered
     nothing_left = workers <= max(policy.workers.min, (policy.workers.initial or 0) // 2)
-    in_vain = policy.workers.initial is None and base + per_run + least >= budget - 1  # a byte for what is rounded
+    in_vain = policy.workers.initial is None and base + per_run + least >= budget - 1  # one byte for rounding
     lives = workers <= own_workers and base + workers * per_run <= limit + 1
     assert fits or (cache <= crumbs and (nothing_left or (in_vain and lives)))
 
@@ -186,7 +186,7 @@ def test_base_and_workers_and_cache_fit_the_objective(
 def test_a_restart_between_any_two_ticks_never_gives_less_capacity(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
-    """Status keeps what it keeps, Prometheus gives back the windows, and nothing shrinks for a full window."""
+    """Status and Prometheus restore the state, and nothing shrinks for a full window."""
     for index in range(1, len(story)):
         decision, policy, target, observation, memory, now = story[index]
         kept = decode(encode(memory))
@@ -226,7 +226,7 @@ def test_full_pause_changes_nothing_within_the_bounds(
 
 
 LOADS = st.tuples(st.floats(0.5, 80), st.floats(0, 0.3), st.floats(0.5, 80), st.integers(60, 1500))
-"""A base, a rise per second, a step, and when it comes; runs per second."""
+"""A base rate, its rise per second, a step, and the time of the step. Rates are in runs per second."""
 
 
 @given(LOADS, st.integers(120, 1500), st.booleans())
@@ -235,7 +235,7 @@ LOADS = st.tuples(st.floats(0.5, 80), st.floats(0, 0.3), st.floats(0.5, 80), st.
 def test_restart_under_a_rising_load_requests_no_fewer_pods(
     load: tuple[float, float, float, int], seconds: int, status_lost: bool
 ) -> None:
-    """The restart comes where it would cost most: just before pods are ordered."""
+    """The restart happens at the worst time: just before a scale-out."""
     base, rise, step, at = load
     policy = replace(POLICY, interval_seconds=15, replicas=replace(POLICY.replicas, max=100))
     flow = Flow(lambda t: base + rise * t + (step if t >= at else 0.0), policy=policy)
@@ -251,7 +251,8 @@ def test_restart_under_a_rising_load_requests_no_fewer_pods(
         assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
         trial = without.memory.capacity.trial
         starts_trial = trial is not None and trial.started_at == seen.evaluated_at
-        if not status_lost and not starts_trial:  # a trial is no order for load, and waits for a new measurement
+        # A trial is not a scale-out for load, and waits for a new measurement.
+        if not status_lost and not starts_trial:
             assert again.settings.replicas >= without.settings.replicas
 
 

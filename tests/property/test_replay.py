@@ -1,4 +1,4 @@
-"""Every decision can be made again from its record, to the last bit."""
+"""Every decision can be replayed from its record, bit for bit."""
 
 from __future__ import annotations
 

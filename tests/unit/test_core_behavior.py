@@ -1,4 +1,4 @@
-"""`behavior` of autoscaling/v2 in exact integers: windows, policies, tolerance; and the user's bounds and modes."""
+"""`behavior` of autoscaling/v2 (windows, policies and tolerance), and the user's bounds and modes."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ def pods(value: int, period_seconds: int = 60) -> ScalingPolicy:
 @pytest.mark.parametrize(
     ("current", "wanted", "policy", "allowed"),
     [
-        (100, 500, percent(10), 110),  # the HPA's floating point says 111
-        (5, 50, percent(10), 6),  # upwards a part of a pod is a pod
-        (0, 20, percent(100), 2),  # of nothing, that of one pod: what rests could never wake
+        (100, 500, percent(10), 110),  # the HPA gets 111 with floating point
+        (5, 50, percent(10), 6),  # scale-out rounds up
+        (0, 20, percent(100), 2),  # zero counts as one pod, or the service could never start
         (7, 50, percent(50), 11),
         (100, 1, percent(10), 90),
-        (5, 1, percent(10), 4),  # downwards as well
+        (5, 1, percent(10), 4),  # scale-in also moves by a whole pod
         (3, 1, percent(50), 1),
         (10, 50, pods(4), 14),
         (10, 1, pods(4), 6),
@@ -103,11 +103,11 @@ def at(age_seconds: float, value: float) -> Sample:
     ("current", "wanted", "samples", "result"),
     [
         (5, 2, [at(299, 4)], 4),  # down to the highest of the window
-        (5, 2, [at(300, 4)], 2),  # exactly as old as the window is outside of it
-        (5, 2, [at(-1, 4)], 2),  # a sample of the future says nothing
+        (5, 2, [at(300, 4)], 2),  # a sample exactly as old as the window is outside it
+        (5, 2, [at(-1, 4)], 2),  # a sample from the future is ignored
         (5, 9, [at(59, 7)], 7),  # up to the lowest of the window
         (5, 9, [at(60, 7)], 9),
-        (5, 9, [at(59, 3)], 5),  # and no further down than it stands
+        (5, 9, [at(59, 3)], 5),  # but never below the current count
         (5, 2, [at(59, 8)], 5),
     ],
 )

@@ -1,4 +1,4 @@
-"""The error budget: nothing shrinks while it burns, in the short window and in the long one."""
+"""The error budget: nothing shrinks while it is exceeded in both the short and the long window."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.worlds import BUSY, POLICY, TARGET, Loop, without_hold
 
 
 def large(errors: float = 0.0, minutes: int = 10) -> Loop:
-    """A service of many pods, and work for all of them, for a while."""
+    """Return a service that has kept many pods busy for a while."""
     loop = Loop(without_hold(POLICY), target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(12 * minutes, **BUSY, error_ratio=errors)
     return loop

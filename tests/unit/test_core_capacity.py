@@ -1,4 +1,4 @@
-"""Workers are the most runs that fit into a pod, and replicas follow the work of the last minutes."""
+"""Workers are the most runs that fit into a pod, and replicas follow the recent load."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ from tests.worlds import (
 
 WIDE = replace(POLICY, replicas=replace(POLICY.replicas, max=100))
 KNOWN = ControllerState(learned=LEARNED)
-"""Pods that hold 150 MiB and 20 MiB a run; the objective leaves them 819 MiB."""
+"""A pod uses 150 MiB plus 20 MiB per run. The memory objective allows 819 MiB."""
 FITS = 30
-"""So many runs fit beside the smallest cache of 64 MiB."""
+"""The runs that fit in addition to the minimum cache of 64 MiB."""
 
 
 def wave(seconds: float) -> float:
-    """Between 2 and 10 runs a second, of 2 s each."""
+    """Return an arrival rate that alternates between 2 and 10 runs per second. Each run takes 2 s."""
     return 6.0 + 4.0 * (1 if int(seconds) // 1200 % 2 else -1)
 
 
 def test_initial_workers_stay_until_memory_per_run_is_known() -> None:
     loop = Loop(WIDE)
-    assert workers(loop.ticks(30)) == 4, "a steady load tells a pod's base from nothing"
+    assert workers(loop.ticks(30)) == 4, "a steady load cannot separate the base from the runs"
     loop.policy = replace(WIDE, workers=WorkerPolicy(min=2, max=32, initial=None))
     loop.memory = ControllerState()
     assert workers(loop.ticks(30, worker_limit=12.0)) == 12
@@ -72,8 +72,8 @@ def test_larger_runs_lower_workers_before_the_objective_is_exceeded() -> None:
 
     larger = loop.ticks(2, **with_runs_of(60))
     assert 5 <= workers(larger) <= (819 - 150 - 64) / 60
-    assert workers(loop.tick(**with_runs_of(20))) < 1.5 * workers(larger), "one scrape with few runs tells little"
-    assert workers(loop.ticks(60, **with_runs_of(20))) >= 15, "they come back with the memory"
+    assert workers(loop.tick(**with_runs_of(20))) < 1.5 * workers(larger), "one scrape with few runs is weak evidence"
+    assert workers(loop.ticks(60, **with_runs_of(20))) >= 15, "workers recover when runs shrink"
 
 
 @pytest.mark.parametrize(("run_seconds", "reported", "steps"), [(0.5, 32, 6), (12, 32, 2), (600, 32, 1), (0.5, 4, 1)])
@@ -83,7 +83,7 @@ def test_next_worker_step_waits_for_one_run_time(run_seconds: float, reported: f
 
 
 def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **values: Any) -> Decision:
-    """So many runs of 20 MiB, spread evenly; one of them holds so much more."""
+    """Run several passes with evenly spread runs of 20 MiB. One run uses `rare_mebibytes` more."""
     for _ in range(ticks):
         pods, rare = loop.target.replicas, rare_mebibytes * MEBIBYTE
         held = BASE_BYTES + 32 * MEBIBYTE + RUN_BYTES * runs / pods
@@ -111,7 +111,7 @@ def test_grown_runs_count_at_once_above_the_objective() -> None:
 
 
 def full_pod(loop: Loop, runs: int, mebibytes: float, waiting: float = 8.0) -> int:
-    """The only pod has so many runs and holds so much; its workers after that."""
+    """Report the runs and memory of the only pod, and return its new worker count."""
     held = mebibytes * MEBIBYTE
     seen: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held, "cache_bytes": 0.0}
     seen |= {"in_flight": runs, "in_flight_max": runs, "queue_depth": waiting, "worker_limit": Health.EMPTY}
@@ -119,7 +119,7 @@ def full_pod(loop: Loop, runs: int, mebibytes: float, waiting: float = 8.0) -> i
 
 
 def small_pod() -> Loop:
-    """One pod of 256 MiB, of which the objective leaves 166, with eight workers at first and at most."""
+    """Return one pod of 256 MiB with an objective of 166 MiB. Its initial and maximum workers are 8."""
     policy = replace(
         POLICY,
         objectives=replace(POLICY.objectives, memory_ratio=0.65),
@@ -133,12 +133,12 @@ def small_pod() -> Loop:
 @pytest.mark.parametrize("ticks_a_step", [3, 8, 40])
 @pytest.mark.parametrize("seed", range(3))
 def test_lowering_workers_for_growing_runs_does_not_flatten_the_line(ticks_a_step: int, seed: int) -> None:
-    """While they keep memory level, a pod holds as much with three runs as it did with eight."""
+    """Falling workers keep memory level, so a pod uses as much with three runs as it did with eight."""
     loop, chance, limit = small_pod(), random.Random(seed), 8
 
     def tick(runs: int, size: float, waiting: float) -> int:
         held = 38 + sum(size * chance.uniform(0.75, 1.35) for _ in range(runs))
-        assert held < 256, f"{runs} runs of {size:.0f} MiB have the pod killed"
+        assert held < 256, f"{runs} runs of {size:.0f} MiB cause an OOM kill"
         return full_pod(loop, runs, held, waiting)
 
     sizes = [6 * 1.23**step for step in range(9)]
@@ -147,7 +147,7 @@ def test_lowering_workers_for_growing_runs_does_not_flatten_the_line(ticks_a_ste
     for size in (*sizes, *sizes[-1:] * 5):
         for _ in range(ticks_a_step):
             limit = tick(limit, size, 8)
-    for _ in range(20):  # a lull, in which workers open as far as the line says
+    for _ in range(20):  # a lull, in which workers grow as far as the line allows
         limit = tick(chance.randint(0, 2), sizes[-1], 0)
     for _ in range(10):
         limit = tick(limit, sizes[-1], 8)
@@ -164,7 +164,7 @@ def test_shrinking_and_regrowing_runs_do_not_flatten_the_line() -> None:
         size = 8 * (30 / 8) ** (abs(step) / 80)
         limit = full_pod(loop, limit, 38 + limit * size)
         limits.append(limit)
-    assert max(limits) >= 10, "workers have come with the room"
+    assert max(limits) >= 10, "workers grew while runs were small"
     for runs in (0, 1, 2) * 7:
         limit = full_pod(loop, runs, 38 + 30 * runs, 0)
     assert 3 <= limit <= 5, "a burst fills all of them; 4 runs fit, and 8 are killed"
@@ -280,7 +280,7 @@ def test_queue_of_short_runs_needs_few_slots_unless_runs_hang(ending: float, nee
 def test_burst_of_short_runs_does_not_get_one_slot_per_run() -> None:
     loop = Loop(FIXED, replace(TARGET, replicas=1, ready_replicas=1))
     steady(loop, 20, 0.0, request_rate_60=Health.IDLE)
-    # Forty runs of a second have ended since the last scrape, and as many were left: there is work for two pods.
+    # Forty 1 s runs have ended since the last scrape, and forty are queued. That is load for two pods.
     first = steady(loop, 1, 8.0, queue_depth=40.0, request_rate_60=40 / 60, service_time=1.0)
     assert 2 <= first.settings.replicas <= 4
 
@@ -305,7 +305,9 @@ def test_growing_queue_does_not_request_starting_pods_again() -> None:
     steady(loop, 20, 32.0)
     sizes = [steady(loop, 1, 40.0, queue_depth=queued, seconds=15.0).settings.replicas for queued in (90, 180, 270)]
     assert sizes == [sizes[0]] * 3
-    assert steady(loop, 1, 8.0 * sizes[0], queue_depth=360, seconds=15.0).settings.replicas > sizes[0], "too few came"
+    assert steady(loop, 1, 8.0 * sizes[0], queue_depth=360, seconds=15.0).settings.replicas > sizes[0], (
+        "too few pods were added"
+    )
 
 
 def test_replicas_are_stable_between_the_scale_out_and_scale_in_thresholds() -> None:
@@ -393,7 +395,7 @@ def test_workers_without_a_memory_limit_grow_only_while_runs_are_queued() -> Non
 
 
 def test_workers_grow_under_a_steady_load() -> None:
-    """It shows no line through memory; yet a run holds less than its whole pod."""
+    """A steady load gives no memory line, but a run cannot use more than its whole pod."""
     loop = Loop(WIDE)
     steady = {"in_flight": 4.0, "in_flight_max": 2.0, "memory_mean_bytes": 200.0 * MEBIBYTE}
     decision = loop.ticks(240, **steady, memory_max_bytes=200.0 * MEBIBYTE)

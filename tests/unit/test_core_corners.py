@@ -1,4 +1,4 @@
-"""Corners of the core that a review found: each was wrong once."""
+"""Regression tests for edge cases of the core."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def test_errors_of_the_agent_itself_do_not_freeze_capacity() -> None:
 
 
 def test_overload_errors_are_not_attributed_to_the_provider() -> None:
-    """It says nothing of its calls, refuses when it is full, and runs into time-outs."""
+    """The agent reports no provider calls, rejects runs when it is full, and has timeouts."""
     loop = Loop()
     calls = ("upstream_call_rate", "upstream_5xx_rate", "upstream_timeout_rate", "upstream_429_rate", "breaker_state")
     silent: dict[str, Any] = dict.fromkeys(calls, Health.EMPTY)
@@ -201,7 +201,7 @@ def test_small_burst_does_not_shrink_the_cache() -> None:
     loop.memory = replace(loop.memory, learned=LEARNED)
     size = cache_bytes(loop.decisions[-1])
     kept = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
-    # Two runs wait: eight or nine workers are plenty, and 150 + 10 * 20 + 181 MiB fit into 819.
+    # Two runs are queued, so eight or nine workers are enough, and 150 + 10 * 20 + 181 MiB fit into 819.
     assert (
         cache_bytes(
             loop.tick(
@@ -227,7 +227,7 @@ def test_workers_grow_in_steps_after_rate_limiting() -> None:
     loop.ticks(40, in_flight=8.0)
     throttled = loop.ticks(30, in_flight=4.0, queue_depth=30.0, upstream_429_rate=2.0)
     fewer = workers(throttled)
-    assert workers(loop.tick(in_flight=4.0, queue_depth=30.0, upstream_429_rate=0.0)) <= 2 * fewer  # it jumps to 32
+    assert workers(loop.tick(in_flight=4.0, queue_depth=30.0, upstream_429_rate=0.0)) <= 2 * fewer  # not straight to 32
 
 
 def test_retries_against_an_open_breaker_are_not_demand() -> None:
@@ -243,7 +243,7 @@ def test_retries_against_an_open_breaker_are_not_demand() -> None:
         breaker_state=2.0,
         upstream_5xx_rate=1.0,
     )
-    # All is well again; the counter of refusals still looks back a minute, over calls that were tried five times.
+    # The outage is over, but the rejection rate still covers a minute in which calls were tried five times.
     after = loop.ticks(6, in_flight=8.0, request_rate_60=10.0, request_rate_300=10.0, rejected_breaker_rate=40.0)
     assert after.settings.replicas <= 2 * size
 

@@ -1,4 +1,4 @@
-"""What a person would expect of one object over time."""
+"""The decisions for one object over time, as a user would expect them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Scale-in spares runs that outlive the grace period of their pod."""
+"""Scale-in protects runs that outlast the grace period of their pod."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def work(runs: float, service_seconds: float) -> dict[str, Any]:
 
 
 def settled(target: Target = EIGHT) -> Loop:
-    """Eight pods of which nothing may be cut yet."""
+    """Return eight pods with an empty budget for interrupted runs."""
     return Loop(WIDE, target)
 
 
@@ -91,7 +91,7 @@ def test_user_bounds_override_the_drain_budget() -> None:
 
 
 def test_duration_histogram_determines_interrupted_runs() -> None:
-    """A mean of a minute each time: all alike, by no histogram an exponential law, or few that take very long."""
+    """The mean is always a minute. Durations are equal, exponential (no histogram), or have a long tail."""
     alike = ((55.0, 0.0), (65.0, 1.0), (1000.0, 1.0))
     tail = ((1.0, 0.0), (10.0, 0.93), (600.0, 0.93), (1000.0, 1.0))
 

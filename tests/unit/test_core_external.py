@@ -1,4 +1,4 @@
-"""Demand that stands elsewhere than in the agent."""
+"""External demand, such as the backlog of a queue."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The size while nobody knows the demand."""
+"""The fallback replica count, which applies while load metrics are missing."""
 
 from __future__ import annotations
 
@@ -92,4 +92,4 @@ def test_fallback_does_not_apply_at_zero_replicas() -> None:
         assert loop.tick(blind()).settings.replicas == 0
     loop.policy = replace(loop.policy, replicas=replace(loop.policy.replicas, manual=1))
     sizes = [loop.tick(blind()).settings.replicas for _ in range(4)]
-    assert sizes == [1, 1, 1, 6]  # what could not be seen while there was nothing to see is no failure
+    assert sizes == [1, 1, 1, 6]  # missing metrics at zero replicas do not count as failures

@@ -1,4 +1,4 @@
-"""Runs that take more than they used to: more memory each, or a worker for the length of a hung call."""
+"""Runs that need more than before: more memory each, or a worker for the length of a hanging call."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ EIGHT = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8))
 
 
 def feed(loop: Loop, ticks: int, per_run_mebibytes: float, **values: Any) -> Decision:
-    """Twenty runs that hold so much each over the base of `LEARNED`, spread over the pods that there are."""
+    """Run several passes with twenty runs of this size, spread over the ready pods, on top of the base of `LEARNED`."""
     for _ in range(ticks):
         runs = 20.0 / loop.target.ready_replicas
         held = (150.0 + per_run_mebibytes * runs) * MEBIBYTE
@@ -34,7 +34,7 @@ def feed(loop: Loop, ticks: int, per_run_mebibytes: float, **values: Any) -> Dec
 
 
 def taught(pods: int = 10) -> Loop:
-    """At most so many pods, whose law is known, with the work that they are sized for."""
+    """Return a loaded service with at most this many pods and a known memory line."""
     few = replace(EIGHT, replicas=ReplicaPolicy(min=1, max=pods))
     loop = Loop(few, replace(TARGET, replicas=min(pods, 4), ready_replicas=min(pods, 4)))
     feed(loop, 40, 20.0)
@@ -65,7 +65,7 @@ BACKLOG: dict[str, Any] = BUSY | {"in_flight_max": 20.0}
 
 class TestPartialOutage:
     def begun(self, failing_share: float) -> tuple[Loop, int]:
-        """Two minutes into an outage that fails such a share of the calls, and the replicas before it."""
+        """Return a loop two minutes into an outage that fails this share of the calls, and the earlier replicas."""
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
         before = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
         loop.ticks(24, **BUSY, **CALLS, upstream_5xx_rate=40.0 * failing_share)
@@ -78,7 +78,7 @@ class TestPartialOutage:
         assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 30
 
     def test_early_breaker_trip_does_not_make_a_full_outage_look_partial(self) -> None:
-        """Two failures a second pass it in the first seconds; then it is open, and hardly a call is made."""
+        """A few failures pass the breaker in the first seconds. Then it is open, and almost no calls are made."""
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
         thresholds = [
             loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.breaker.failure_rate_threshold_percent or 0
@@ -118,7 +118,7 @@ class TestPartialOutage:
     def test_replicas_are_held_in_the_first_half_minute(self) -> None:
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
         before = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
-        for seconds in range(5, 30, 5):  # calls hang, and rates look back a minute
+        for seconds in range(5, 30, 5):  # calls hang, and rates lag by a minute
             waiting = BUSY | {"in_flight": 20.0 * before, "queue_depth": 2.0 * seconds}
             decision = loop.tick(**waiting, upstream_call_rate=40.0, upstream_timeout_rate=40.0 * seconds / 60.0)
             assert decision.settings.replicas == before
@@ -130,14 +130,14 @@ class TestPartialOutage:
         assert decision.diagnosis is Diagnosis.MEMORY_BOUND
         assert decision.settings.replicas == before
         decision = loop.ticks(2, **short, **CALLS, upstream_5xx_rate=24.0, breaker_state=0.0)
-        assert decision.settings.replicas == before, "breakers close by luck, too"
+        assert decision.settings.replicas == before, "a breaker can also close by chance"
         decision = loop.ticks(2, **short, **CALLS, upstream_5xx_rate=12.0, breaker_state=0.0)
         assert decision.settings.replicas > before
 
 
 class TestAfterAnOutage:
     def down(self, policy: Policy = POLICY) -> tuple[Loop, int]:
-        """Two minutes into an outage with open breakers, and the replicas before it."""
+        """Return a loop two minutes into an outage with open breakers, and the earlier replicas."""
         loop = Loop(replace(policy, replicas=ReplicaPolicy(min=1, max=50)))
         before = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
         backlog = BACKLOG | {"in_flight": 20.0 * before}
@@ -164,8 +164,8 @@ class TestAfterAnOutage:
         backlog = BACKLOG | {"in_flight": 100.0 * before}
         for _ in range(4):
             loop.ticks(24, **backlog, **CALLS, upstream_5xx_rate=12.0)
-            assert loop.target.replicas <= 4 * (before + 1), "that work keeps one pod more than it orders"
-            for seconds in range(5, 65, 5):  # rates look back a minute
+            assert loop.target.replicas <= 4 * (before + 1), "scale-in keeps one pod more than scale-out requests"
+            for seconds in range(5, 65, 5):  # rates lag by a minute
                 loop.tick(**BUSY, **CALLS, upstream_5xx_rate=12.0 * (1.0 - seconds / 60.0))
 
 
@@ -190,7 +190,7 @@ def test_grown_runs_lower_workers_and_add_pods() -> None:
 
 
 def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None:
-    """Fewer runs mend nothing there, and more pods would cost."""
+    """Fewer runs would not meet the objective, and would need more pods."""
     loop = taught(pods=4)
     heavy = LEARNED.memory
     base = 700.0 * MEBIBYTE  # more than in `LEARNED`
@@ -204,10 +204,8 @@ def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None
 
 @pytest.mark.parametrize(("own", "left"), [(32, 12), (10, 10), (2, 2)])
 def test_workers_without_initial_stay_as_far_as_they_fit_the_limit(own: int, left: int) -> None:
-    line_moments, more = (
-        LEARNED.memory,
-        620.0 * MEBIBYTE,
-    )  # no run fits beside the least cache; 770 + 12 * 20 of 1024 MiB
+    line_moments = LEARNED.memory
+    more = 620.0 * MEBIBYTE  # with the minimum cache, no run fits; 770 + 12 * 20 of 1024 MiB
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
     policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
     loop, held = Loop(policy, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
@@ -216,7 +214,7 @@ def test_workers_without_initial_stay_as_far_as_they_fit_the_limit(own: int, lef
 
 
 def test_workers_stay_when_the_cache_size_becomes_unknown() -> None:
-    line_moments, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the least cache
+    line_moments, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the minimum cache
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
     loop, held = Loop(EIGHT, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
     assert workers(loop.tick(memory_mean_bytes=held, memory_max_bytes=held)) == 4

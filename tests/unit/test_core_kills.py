@@ -1,4 +1,4 @@
-"""Pods that are killed for memory: fewer workers, whatever else is known."""
+"""OOMKilled pods get fewer workers, even without metrics."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NO_SIGNALS = blind()
 
 
 def loop_of(pods: int = 4, workers: int = 20) -> Loop:
-    """Pods that have worked for a while under so many workers, and are busy."""
+    """Return busy pods that have run for a while with this many workers."""
     loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, min=pods, max=40)))
     loop.ticks(30, **BUSY)
     set_workers(loop, workers)
@@ -32,7 +32,7 @@ def set_workers(loop: Loop, workers: int) -> None:
 def killed(
     loop: Loop, count: int, *, seconds_ago: float = 5.0, pending: int = 0, observation: Any = NO_SIGNALS
 ) -> Decision:
-    """A tick in which so many of the pods have been killed for memory, and `pending` others have never started."""
+    """Run a pass in which `count` pods have been OOMKilled and `pending` others have never started."""
     at = loop.now + 5 - seconds_ago
     born = loop.now - 900
     pods = [
@@ -45,13 +45,13 @@ def killed(
 
 
 def die(loop: Loop, after_seconds: float = 30.0) -> int:
-    """All pods are killed once more; the workers of then."""
+    """OOMKill all pods again, and return the new worker count."""
     loop.now += after_seconds
     return workers(killed(loop, loop.target.replicas))
 
 
 def live(loop: Loop, seconds: float, **values: Any) -> None:
-    """All pods are ready again, and busy."""
+    """Run with all pods ready and busy."""
     loop.target = replace(loop.target, pods=(), ready_replicas=loop.target.replicas)
     loop.ticks(int(seconds // 5), **BUSY, **values)
 
@@ -73,7 +73,7 @@ def test_repeated_kills_lower_workers_to_the_minimum(pods: int) -> None:
     loop.target = replace(loop.target, replicas=pods, ready_replicas=pods)
     counts = [die(loop) for _ in range(12)]
     assert counts == sorted(counts, reverse=True)
-    assert (counts[1] < 20, counts[-1]) == (True, 2), "what was saved up pays the first; the least is by policy"
+    assert (counts[1] < 20, counts[-1]) == (True, 2), "the budget covers the first kill; 2 is workers.min"
     reported = condition(loop.decisions[-1], ConditionType.SCALING_LIMITED)
     assert reported.status
     assert "Raise the container's memory limit" in reported.message
@@ -83,7 +83,7 @@ def test_kill_is_counted_once() -> None:
     loop = loop_of()
     first = workers(killed(loop, 4))
     for seconds in (10.0, 15.0, 20.0):
-        assert workers(killed(loop, 4, seconds_ago=seconds)) == first, "they had not begun with the cut"
+        assert workers(killed(loop, 4, seconds_ago=seconds)) == first, "these runs started before the reduction"
 
 
 def test_kills_within_the_budget_do_not_lower_workers_later() -> None:

@@ -1,4 +1,4 @@
-"""Noise on the signals moves no setting to and fro: each change is a write, and for some agents a restart."""
+"""Noisy signals do not make settings flap. Each change is a write, and for some agents a restart."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from agentscaler.core.target import Target
 from tests.worlds import MEBIBYTE, POLICY, Loop, cache_bytes, workers
 
 FITS = 34
-"""Runs of 40 MiB beside a base of 200 MiB and the smallest cache, in 80 % of 2 GiB."""
+"""The runs of 40 MiB that fit into 80 % of 2 GiB, with a base of 200 MiB and the minimum cache."""
 SEEDS = range(10)
 
 
 def settings_over_time(runs: float, seed: int, hours: int = 1) -> list[tuple[int, int]]:
-    """Workers and cache after each change, where runs and memory are told give or take a tenth."""
+    """Return workers and cache size after each change, with 10 % noise on runs and memory."""
     chance = random.Random(seed)
     policy = replace(POLICY, interval_seconds=15, workers=WorkerPolicy(min=1, max=64, initial=8))
     loop, limit = Loop(policy, Target(1, 1, memory_limit_bytes=2048 * MEBIBYTE)), 8

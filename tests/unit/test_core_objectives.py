@@ -1,4 +1,4 @@
-"""How many runs are late: reserve and hold follow from it."""
+"""The count of late runs, which determines headroom and the stabilization window."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_late_share_is_estimated_from_the_quantile(wait: float, share: float) ->
 
 
 def test_measured_late_share_takes_precedence() -> None:
-    """Half of a minute's runs may wait for a backlog of four seconds: no tail of a power law."""
+    """A backlog of four seconds can delay half of a minute's runs, which a power-law tail would not predict."""
     assert late_share(queue_wait=4.0, late_ratio=0.5) == 0.5
     assert late_share(queue_wait=4.0, late_ratio=Health.EMPTY) == pytest.approx(0.16)
 

@@ -1,4 +1,4 @@
-"""What a failing provider hides, and for how long."""
+"""How a failing provider affects scaling, and for how long."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_failed_queries_in_an_outage_block_only_scale_in(everything: bool) -> No
     assert loop.decisions[-1].reason is Reason.HOLDING_UNKNOWN
     assert loop.ticks(120, **refused).settings.replicas == before
     assert loop.ticks(10, **busy(120, **failed)).settings.replicas >= 30
-    assert loop.ticks(200, **busy(1)).settings.replicas == 1, "it is over once that is seen"
+    assert loop.ticks(200, **busy(1)).settings.replicas == 1, "the outage ends once metrics show it"
 
 
 @pytest.mark.parametrize("kind", ["upstream_5xx_rate", "upstream_429_rate"])
@@ -74,7 +74,7 @@ def test_stray_error_without_a_call_counter_is_not_an_outage() -> None:
 
 
 def test_long_runs_of_unknown_duration_are_not_interrupted() -> None:
-    """There is no duration to go by: they may take hours."""
+    """No run has ended yet, so they may take hours."""
     policy = replace(FOUR, replicas=ReplicaPolicy(min=1, max=20))
     loop = Loop(policy, replace(TARGET, replicas=10, ready_replicas=10, grace_seconds=60))
     unknown = {"request_rate_60": 0.0, "request_rate_600": 0.0, "service_time": Health.EMPTY}
@@ -90,7 +90,7 @@ def test_hanging_provider_does_not_cause_scale_out() -> None:
 
 
 def test_call_counter_at_zero_is_not_a_hanging_provider() -> None:
-    """The counters are there, at zero: its calls go another way."""
+    """The counters exist but stay at zero, because the agent's calls bypass them."""
     loop = Loop(FOUR)
     loop.ticks(60, **busy(12, upstream_call_rate=0.0))
     assert loop.ticks(60, **busy(120, upstream_call_rate=0.0)).settings.replicas >= 30

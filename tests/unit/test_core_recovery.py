@@ -1,4 +1,4 @@
-"""What an object comes through: restarts, gaps, throttling, noise. Each was wrong once."""
+"""Regression tests for recovery from restarts, gaps, rate limiting and noise."""
 
 from __future__ import annotations
 
@@ -140,7 +140,7 @@ def test_slow_startup_extends_stabilization() -> None:
     size, since = loop.target.replicas, loop.now
     while loop.tick().settings.replicas >= size:
         pass
-    assert loop.now - since > 300  # one start-up at least: what is taken now would not be back in time
+    assert loop.now - since > 300  # at least one startup time, because a removed pod returns no sooner
 
 
 def test_scale_in_waits_a_full_window_after_partial_metrics() -> None:
@@ -160,7 +160,7 @@ def test_rate_limit_hold_ends_when_its_counter_disappears() -> None:
     loop = Loop(target=replace(TARGET, memory_limit_bytes=16 * 1024 * MEBIBYTE))
     loop.ticks(40, in_flight=8.0)
     loop.ticks(60, in_flight=4.0, upstream_429_rate=2.0)
-    # The pods were replaced; a counter with a label is not there before its first event.
+    # The pods were replaced, and a labeled counter does not exist before its first event.
     decision = loop.ticks(360, **BUSY, queue_depth=20.0, upstream_429_rate=Health.EMPTY)
     assert workers(decision) >= 4
     assert decision.settings.replicas > 2
@@ -203,7 +203,7 @@ def test_low_provider_error_rate_does_not_block_scale_out() -> None:
 
 
 def test_replicas_compensate_for_undelivered_workers() -> None:
-    """Not mounted, refused, or waiting for a restart: what was ordered is not there, and the queue says so."""
+    """The settings are not mounted, were rejected or need a restart, so the pods keep their old worker count."""
     policy = replace(POLICY, replicas=ReplicaPolicy(min=1, max=40), workers=WorkerPolicy(min=2, max=32, initial=8))
     flow = Flow(lambda at: 4.0 if at < 900 else 24.0, policy=policy, delivers=False, own_workers=4)
     flow.run(2400)
@@ -212,7 +212,7 @@ def test_replicas_compensate_for_undelivered_workers() -> None:
 
 
 def test_scale_in_waits_a_full_window_after_a_gap_in_decisions() -> None:
-    """The API server was away: what was needed meanwhile nobody knows."""
+    """The API server was unavailable, so the load during that time is unknown."""
     loop = Loop(without_hold(replace(POLICY, replicas=ReplicaPolicy(min=1, max=20))))
     size = loop.ticks(180, **BUSY).settings.replicas
     assert size > 2

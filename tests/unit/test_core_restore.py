@@ -1,4 +1,4 @@
-"""What a restart must not lose, and must not learn anew."""
+"""The state that has to survive an operator restart."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PATIENT = replace(
 
 
 def history(until: float, *, busy_seconds: float, quiet_seconds: float) -> tuple[Observation, ...]:
-    """What Prometheus knows of a peak and of the quiet after it, every 15 s."""
+    """Return the observations of a peak and the quiet time after it, 15 s apart."""
     first = until - busy_seconds - quiet_seconds
     times = [first + 15 * step for step in range(int((until - first) // 15))]
     return tuple(observe(at, **(BUSY if at < until - quiet_seconds else {})) for at in times)
@@ -55,7 +55,7 @@ def test_replicas_found_at_startup_are_held_for_the_whole_window() -> None:
 
 
 def sees_a_rise(seen_before: Callable[[float, float], Observation | None], *, blind_at_first: bool = False) -> bool:
-    """Right after a restart with an old status. `seen_before` gets the time, and how many seconds ago that was."""
+    """Return whether a rise is detected right after a restart. `seen_before` gets a time and its age in seconds."""
 
     def needed(usual_rate: float) -> int:
         loop = Loop(

@@ -1,4 +1,4 @@
-"""What keeps an object safe: nothing is taken on the unknown, the provider is spared, memory comes first."""
+"""Safety rules: missing metrics remove nothing, a failing provider is protected, and memory has priority."""
 
 from __future__ import annotations
 
@@ -91,9 +91,11 @@ class TestDependency:
         assert decision.settings.replicas == before
         assert decision.settings.breaker.failure_rate_threshold_percent == 30, "three of ten calls"
         assert decision.settings.breaker.wait_duration_in_open_state_seconds == 30
-        assert decision.settings.breaker.permitted_calls_in_half_open_state == 1, "one is enough to hear of it"
+        assert decision.settings.breaker.permitted_calls_in_half_open_state == 1, (
+            "one call is enough to detect recovery"
+        )
         decision = loop.ticks(4, in_flight=8.0, upstream_5xx_rate=1.0, upstream_429_rate=3.0, breaker_state=2.0)
-        assert decision.settings.breaker.permitted_calls_in_half_open_state == 3, "one lucky call closes nothing"
+        assert decision.settings.breaker.permitted_calls_in_half_open_state == 3, "one lucky call must not close it"
 
     def test_open_wait_grows_up_to_a_twentieth_of_the_outage(self) -> None:
         loop = Loop()
@@ -233,7 +235,7 @@ class TestMemory:
 
 
 def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
-    """Two pods under these settings, and `most` by policy; their memory law is known: 150 MiB and 20 MiB a run."""
+    """Return 2 pods, with a maximum of `most`, that have these settings and use 150 MiB plus 20 MiB per run."""
     policy = replace(POLICY, replicas=replace(POLICY.replicas, min=2, max=most))
     loop = Loop(policy)
     loop.ticks(20)

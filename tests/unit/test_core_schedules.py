@@ -1,4 +1,4 @@
-"""Schedules: when they hold, what they do to the bounds, and what a pause makes of them."""
+"""Schedules: when they are active, how they change the bounds, and how a pause affects them."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_overnight_window_belongs_to_its_start_day() -> None:
     friday = schedule("22:00", "06:00", days=(4,))
     times = ("2026-01-02T21:59", "2026-01-02T22:00", "2026-01-03T05:59", "2026-01-03T06:00", "2026-01-03T23:00")
     assert [is_active(friday, at(time)) for time in times] == [False, True, True, False, False]
-    assert not is_active(friday, at("2026-01-02T03:00"))  # the night from Thursday
+    assert not is_active(friday, at("2026-01-02T03:00"))  # the night that starts on Thursday
 
 
 def test_a_whole_day_ends_at_midnight() -> None:
@@ -121,7 +121,7 @@ def test_window_follows_wall_clock_time(zone: str, start: int, end: int, days: s
         ([(None, 0)], (0, 0)),
         ([(0, None)], (0, 10)),
         ([(3, 8), (5, 6)], (5, 6)),
-        ([(None, 1), (3, None)], (3, 3)),  # they cross: promised capacity goes before cost
+        ([(None, 1), (3, None)], (3, 3)),  # they conflict, and the minimum wins
     ],
 )
 def test_overlapping_schedules_use_the_highest_minimum_and_lowest_maximum(
@@ -173,7 +173,7 @@ def test_minimum_of_zero_scales_to_zero_only_when_idle() -> None:
     just_ended = QUIET | {"request_rate_600": 0.5}
     assert loop.ticks(30, **just_ended).settings.replicas == 1
     assert loop.tick(**QUIET).settings.replicas == 0
-    # Leftovers in the signals of pods that go wake nobody, nor does blindness.
+    # Neither leftover signals of terminating pods nor missing metrics start the service again.
     assert loop.tick(**BUSY).settings.replicas == 0
     assert loop.tick(blind()).settings.replicas == 0
 

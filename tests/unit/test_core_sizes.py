@@ -1,4 +1,4 @@
-"""The size of a service is taken away by demand or by a person's order, and by nothing else."""
+"""Only the load or a request from the user lowers the replica count."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def in_mode(mode: Mode, manual: int = 1) -> Policy:
 
 
 def loaded(policy: Policy = POLICY) -> Loop:
-    """A service that has grown under load."""
+    """Return a service that has scaled out under load."""
     loop = Loop(policy)
     loop.ticks(20)
     loop.ticks(5, **FLOOD)
@@ -46,10 +46,10 @@ def test_spec_replicas_written_outside_auto_applies_at_once_and_after_a_restart(
     loop.policy = in_mode(mode)
     loop.tick()
     loop.memory = decode(encode(loop.memory))
-    loop.policy = in_mode(mode, manual=3)  # while the operator was away
+    loop.policy = in_mode(mode, manual=3)  # while the operator was down
     assert loop.tick().settings.replicas == 3
     loop.memory = decode(encode(loop.memory))
-    loop.target = replace(loop.target, replicas=6)  # somebody else's hand
+    loop.target = replace(loop.target, replicas=6)  # changed outside the operator
     assert loop.tick().settings.replicas == 3
     loop.policy = in_mode(mode, manual=1)
     assert loop.tick().settings.replicas == 1
@@ -79,17 +79,17 @@ def test_spec_replicas_loses_precedence_after_auto_mode() -> None:
 def test_object_created_in_off_mode_uses_explicit_spec_replicas(adopted: bool) -> None:
     target = replace(TARGET, replicas=5, ready_replicas=5, adopted=adopted)
     assert Loop(in_mode(Mode.OFF, manual=3), target).ticks(2).settings.replicas == 3
-    assert Loop(in_mode(Mode.OFF), target).ticks(2).settings.replicas == 5, "the schema's default is nobody's word"
+    assert Loop(in_mode(Mode.OFF), target).ticks(2).settings.replicas == 5, "the schema default is not a request"
 
 
 @pytest.mark.parametrize(("manual", "then"), [(1, 9), (12, 12)], ids=["was_in_auto", "was_switched_off"])
 def test_status_of_the_first_version_keeps_pods_and_replica_requests(manual: int, then: int) -> None:
-    """It said of every Deployment of ours that `spec.replicas` is heeded, also in mode Auto."""
+    """That version set `manual_heeded` for every owned Deployment, even in Auto mode."""
     old = {"settings": {"replicas": 12, "workers": 9}, "manual_replicas": manual, "manual_heeded": True}
     loop = Loop(in_mode(Mode.OFF, manual), replace(TARGET, replicas=12, ready_replicas=12), decode(old))
     assert loop.memory.settings == Settings(12, 9)
     assert loop.ticks(3).settings.replicas == 12
-    loop.target = replace(loop.target, replicas=9)  # somebody else's hand
+    loop.target = replace(loop.target, replicas=9)  # changed outside the operator
     assert loop.tick().settings.replicas == then
     loop.policy = in_mode(Mode.OFF, manual=4)
     assert loop.tick().settings.replicas == 4
@@ -122,7 +122,7 @@ def test_write_conflict_blocks_scale_in_and_allows_scale_out() -> None:
     size = loop.ticks(3, **FLOOD).settings.replicas
     assert size > 3
     sizes = [loop.tick().settings.replicas for _ in range(200)]
-    assert size <= sizes[0] <= sizes[-1], "quiet takes no pod while it lasts"
+    assert size <= sizes[0] <= sizes[-1], "no scale-in while the conflict lasts"
     size = sizes[-1]
     loop.target = replace(loop.target, conflict=False, may_grow=False)
     assert loop.ticks(200).settings.replicas < size
@@ -135,7 +135,7 @@ def test_stuck_rollout_does_not_block_scale_out() -> None:
     loop.target = replace(TARGET, ready_replicas=0, old_ready_replicas=2, rolling_out=True, pods=(broken,))
     decision = loop.tick(**(FLOOD | {"pods_reporting": 2.0}))
     assert decision.settings.replicas > 2
-    assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING, "it is told all the same"
+    assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING, "it is still reported"
 
 
 def test_pod_restarting_after_an_oom_kill_does_not_block_scale_out() -> None:
@@ -175,7 +175,7 @@ def test_an_adopted_deployment_that_is_found_at_zero_stays_there() -> None:
 
 
 def test_deployment_found_at_zero_with_earlier_settings_stays_there() -> None:
-    """Its AgentDeployment was made anew."""
+    """Its AgentDeployment was recreated."""
     found = ControllerState(settings=Settings(0, 4))
     loop = Loop(target=replace(TARGET, replicas=0, ready_replicas=0, adopted=True), memory=found)
     assert loop.ticks(3).settings.replicas == 0
@@ -183,7 +183,7 @@ def test_deployment_found_at_zero_with_earlier_settings_stays_there() -> None:
 
 @pytest.mark.parametrize("adopted", [False, True])
 def test_zero_written_by_the_operator_is_not_a_manual_stop(adopted: bool) -> None:
-    """A schedule's rest: the operator was killed before status had it, and starts when the schedule is over."""
+    """A schedule scaled to zero. The operator died before writing status, and restarts after the schedule ends."""
     loop = Loop(target=replace(TARGET, adopted=adopted))
     loop.ticks(20)
     loop.target = replace(loop.target, replicas=0, ready_replicas=0, sized_by_us=True)
@@ -191,7 +191,7 @@ def test_zero_written_by_the_operator_is_not_a_manual_stop(adopted: bool) -> Non
 
 
 def test_decision_records_whether_the_user_requested_the_count() -> None:
-    """Pods are taken for a person's order also where nobody knows what they do; for a saving they are not."""
+    """A user's request removes pods even if their runs are unknown. An automatic scale-in does not."""
     loop = loaded()
     loop.ticks(200)
     assert not any(each.ordered for each in loop.decisions)

@@ -62,7 +62,7 @@ def test_stateful_service_never_scales_in_automatically(
 
 
 def named(manual: int, *, paused: bool = False) -> Policy:
-    """A person has named a size."""
+    """Return a policy in which the user has set `spec.replicas`."""
     replicas = replace(STATEFUL.replicas, manual=manual)
     return replace(STATEFUL, replicas=replicas, paused_scale_in=paused, paused_scale_out=paused)
 
@@ -78,14 +78,14 @@ def test_pending_request_is_reported_and_applied_when_the_load_falls() -> None:
     assert grown > 2
     loop.policy = named(2)
     waiting = loop.ticks(3, **BUSY)
-    assert waiting.settings.replicas == grown, "demand needs them still"
+    assert waiting.settings.replicas == grown, "the load still needs them"
     assert limited(waiting) == (True, Reason.DEMAND)
     assert "spec.replicas requests fewer replicas" in condition(waiting, ConditionType.SCALING_LIMITED).message
-    assert loop.tick(blind()).settings.replicas == grown, "nor is anything known"
+    assert loop.tick(blind()).settings.replicas == grown, "the load is unknown"
     done = loop.ticks(100)
     assert done.settings.replicas == 2
     assert limited(done)[0] is False
-    # It was an order for once: what comes later stays.
+    # The request applied only once, so pods that are added later stay.
     again = loop.ticks(40, **BUSY).settings.replicas
     assert again > 2
     assert loop.ticks(100).settings.replicas == again
@@ -117,7 +117,7 @@ def test_new_request_replaces_a_pending_one() -> None:
 def test_request_is_applied_or_reported_as_pending(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]], manual: int
 ) -> None:
-    """Whatever was before, and whatever the signals say: with state in memory it is not forgotten."""
+    """With state in memory, a request is never forgotten, regardless of history and signals."""
     last, policy, *_, now = story[-1]
     bounds = replace(policy.replicas, manual=manual, schedules=(), external_target=None)
     policy, size, memory = replace(policy, state_in_memory=True, replicas=bounds), last.settings.replicas, last.memory
@@ -128,7 +128,7 @@ def test_request_is_applied_or_reported_as_pending(
         decision = decide(policy, target, replace(observation, evaluated_at=now), memory, now)
         before, size, memory = size, decision.settings.replicas, decision.memory
         if size <= max(order, manual) or size > before:
-            return  # it is there (above a lower maximum, too), or demand has added to it
+            return  # it was applied (even above a lower maximum), or the load added pods
         assert limited(decision)[0]
         assert "spec.replicas requests fewer replicas" in condition(decision, ConditionType.SCALING_LIMITED).message
     loop = Loop(without_hold(policy), replace(TARGET, replicas=size, ready_replicas=size), memory, now)
@@ -137,7 +137,7 @@ def test_request_is_applied_or_reported_as_pending(
 
 
 def test_request_during_a_pause_applies_when_it_ends() -> None:
-    """Of any service: here nothing but the order says how many pods there are to be."""
+    """This holds for stateless services too. Without metrics, only the request determines the count."""
     loop = Loop(replace(POLICY, paused_scale_in=True, paused_scale_out=True))
     before = loop.tick(blind()).settings.replicas
     loop.policy = replace(loop.policy, replicas=replace(POLICY.replicas, manual=6))

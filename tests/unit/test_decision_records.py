@@ -1,4 +1,4 @@
-"""Full records of decisions."""
+"""Decision records: serialization, retention and compatibility."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_new_cause_with_the_same_reason_is_retained() -> None:
 
 
 def moved(number: int, name: str = "one") -> DecisionRecord:
-    """A move to so many replicas."""
+    """Return a record that changes the replicas to `10 + number`."""
     made = record(START + number, name)
     settings = replace(made.decision.current, replicas=10 + number)
     return replace(made, decision=replace(made.decision, settings=settings))
@@ -87,7 +87,7 @@ def test_repeated_unapplied_change_is_retained_once() -> None:
     held = replace(move, held="runs are not known")
     assert records.add(replace(held, now=START + 46))
     assert not records.add(replace(held, now=START + 47, held="or something else"))
-    assert records.add(replace(move, now=START + 48)), "it is carried out"
+    assert records.add(replace(move, now=START + 48)), "the change is applied"
     assert records.add(moved(2))
     assert records.add(replace(move, now=START + 60))
 
@@ -136,7 +136,7 @@ def test_record_has_every_key_of_the_first_version() -> None:
     first = json.loads((Path(__file__).parent / "fixtures_stored" / "record.json").read_text())
     read = from_json(first)
     now = to_json(replace(read, decision=decide(*read.inputs())))
-    apart = {"kill_cap", "throttle_cut", "throttle_futile", "breakers_closed", "trial"}  # null where there is none
+    apart = {"kill_cap", "throttle_cut", "throttle_futile", "breakers_closed", "trial"}  # null if absent
 
     def keys(plain: object, place: str = "") -> set[str]:
         known = plain if isinstance(plain, dict) else {}

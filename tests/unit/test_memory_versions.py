@@ -1,4 +1,4 @@
-"""What an operator has learned outlives its version: nothing that the first one wrote is lost, or turns against it."""
+"""Stored state survives upgrades and rollbacks: nothing that the first version wrote is lost or misread."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FIRST: dict[str, Any] = json.loads((STORED / "memory.json").read_text())
 
 
 def kinds(plain: object, place: str = "") -> Iterator[tuple[str, type]]:
-    """The JSON type of each value, by its place."""
+    """Yield the path and the JSON type of each value."""
     for name, value in plain.items() if isinstance(plain, dict) else ():
         yield f"{place}.{name}", type(value)
         yield from kinds(value, f"{place}.{name}")
@@ -32,7 +32,7 @@ def kinds(plain: object, place: str = "") -> Iterator[tuple[str, type]]:
 
 def test_state_of_the_first_version_is_read_completely() -> None:
     now = memory_versions.current(FIRST, None)
-    now["learned"]["busy_level"] = 78  # by which an older operator keeps the 102 workers
+    now["learned"]["busy_level"] = 78  # with this, an older operator keeps the 102 workers
     assert stored_memory.encode(stored_memory.decode(FIRST)) == {**now, "version": memory_versions.VERSION}, (
         "add a step to kube/stored/memory_versions.py"
     )
@@ -93,7 +93,8 @@ def test_migration_steps_move_values_and_keep_the_rest() -> None:
     assert memory_versions.current(stored, None, steps) == moved
     assert stored["learned"] == {"hold_seconds": 5, "busy_level": 3}
     assert memory_versions.current({"holds": {"peak": 5}}, 2, steps) == {"holds": {"peak": 5000}}
-    assert memory_versions.current({"holds": {"peak": 5}}, 9, steps) == {"holds": {"peak": 5}}  # of a newer operator
+    # Written by a newer operator.
+    assert memory_versions.current({"holds": {"peak": 5}}, 9, steps) == {"holds": {"peak": 5}}
     assert memory_versions.current({"worker_cap": 3, "learned": "x"}, "x", steps)["worker_cap"] == 3
 
 

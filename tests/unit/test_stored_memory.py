@@ -1,4 +1,4 @@
-"""Memory as it stands in the status: what is kept, and what of it is folded or left out."""
+"""The controller state in status: what is stored, merged or omitted."""
 
 from __future__ import annotations
 
