@@ -35,10 +35,8 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         "first", Knob.CACHE, map_values(proposal.settings.cache, policy, _start), Reason.INITIAL, "initial values"
     )
     current, size, ttl = proposal.settings.cache, proposal.settings.cache.max_bytes, proposal.settings.cache.ttl_seconds
-    available, safe = (
-        _available_bytes(ctx, proposal, conservative=False),
-        _available_bytes(ctx, proposal, conservative=True) or 0,
-    )
+    available = _available_bytes(ctx, proposal, conservative=False)
+    safe = _available_bytes(ctx, proposal, conservative=True) or 0
     if size is not None and available is not None and available < (1.0 - MIN_CHANGE / 2) * size:
         smaller = max(safe, int(available / GROWTH))  # allow for uncertainty, but by at most one growth step
         return _propose(

@@ -67,10 +67,8 @@ def decide(policy: Policy, target: Target, observation: Observation, memory: Con
 
 
 def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
-    cache, breaker = (
-        clamp_to_ranges(proposal.settings.cache, ctx.policy.cache),
-        clamp_to_ranges(proposal.settings.breaker, ctx.policy.breaker),
-    )
+    cache = clamp_to_ranges(proposal.settings.cache, ctx.policy.cache)
+    breaker = clamp_to_ranges(proposal.settings.breaker, ctx.policy.breaker)
     recommended, work = replace(proposal.settings, cache=cache, breaker=breaker), ctx.work
     settings, diagnosis = apply_modes(ctx, recommended), diagnose(ctx)
     memory = _next_state(ctx, settings)

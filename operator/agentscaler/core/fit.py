@@ -179,10 +179,8 @@ def _min_cache_bytes(ctx: DecisionContext) -> float:
 def learn_kills(ctx: DecisionContext) -> ControllerState:
     """Charge OOM kills to the kill budget, and lower the worker cap once it is spent. Completed runs restore both."""
     old, at = ctx.memory.pod_limit, ctx.observation.evaluated_at
-    earned, runs = (
-        KILL_BUDGET * ctx.amount(SignalName.REQUEST_RATE_60) * ctx.elapsed,
-        ctx.value(SignalName.IN_FLIGHT_MAX) or 1,
-    )
+    earned = KILL_BUDGET * ctx.amount(SignalName.REQUEST_RATE_60) * ctx.elapsed
+    runs = ctx.value(SignalName.IN_FLIGHT_MAX) or 1
     cap = min(old.most_workers * (1.0 + (1.0 - KILL_FACTOR) * earned / max(runs, 1.0)), PodLimit.most_workers)
     cap, cut_at = PodLimit.most_workers if at - old.cut_at > TAIL_HALF_LIFE_SECONDS else cap, old.cut_at
     known = max(old.killed_at, at - RECENT_KILL_SECONDS)

@@ -65,11 +65,9 @@ def steepest_line(ctx: DecisionContext, line: Line) -> Line:
     leaves the spread of memory intact, so the ratio of the two spreads bounds the true slope.
     """
     moments, slope = ctx.memory.learned.memory, ctx.memory.learned.run_bytes or line.run
-    xx, xy, yy = (
-        moments.xx - moments.x * moments.x / moments.n,
-        moments.xy - moments.x * moments.y / moments.n,
-        moments.yy - moments.y * moments.y / moments.n,
-    )
+    xx = moments.xx - moments.x * moments.x / moments.n
+    xy = moments.xy - moments.x * moments.y / moments.n
+    yy = moments.yy - moments.y * moments.y / moments.n
     unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (moments.n - 2.0)
     more = NOISE_SIGMAS * sqrt(unexplained / max(moments.n * MIN_SPREAD_RUNS**2, xx))
     if load_varies(moments) and (run_seconds := ctx.value(SignalName.SERVICE_TIME)):
@@ -172,10 +170,8 @@ def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
     pods, cache = ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
     if cache is None or not 1 <= pods <= running:
         return line.run
-    worst, busiest = (
-        ctx.value(SignalName.MEMORY_MAX_BYTES) or mean,
-        ctx.value(SignalName.IN_FLIGHT_MAX) or running / pods,
-    )
+    worst = ctx.value(SignalName.MEMORY_MAX_BYTES) or mean
+    busiest = ctx.value(SignalName.IN_FLIGHT_MAX) or running / pods
     groups = [(pods, running, mean * pods)]
     if running - busiest >= pods - 1 > 0:
         groups.append((pods - 1, running - busiest, mean * pods - worst))
@@ -194,11 +190,9 @@ def watch_growth(ctx: DecisionContext) -> ControllerState:
     line, last = fitted_line(ctx.memory.learned), ctx.memory.grown
     if line is None:
         return replace(ctx.memory, grown=None)
-    run, running, urgent = (
-        _current_run_bytes(ctx, line),
-        ctx.amount(SignalName.IN_FLIGHT),
-        ctx.bytes_above_objective > 0,
-    )
+    run = _current_run_bytes(ctx, line)
+    running = ctx.amount(SignalName.IN_FLIGHT)
+    urgent = ctx.bytes_above_objective > 0
     if running and ctx.work is not None and not (urgent or ctx.work.queued):
         run *= running / max(running, min(ctx.work.lasting, ctx.serving_pods * ctx.applied_workers))
     since, fading = last.at if last else ctx.now, grown_run_bytes(ctx) * 0.5 ** (ctx.elapsed / GROWN_HALF_LIFE_SECONDS)

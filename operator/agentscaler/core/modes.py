@@ -32,12 +32,10 @@ def track_replica_requests(ctx: DecisionContext) -> ControllerState:
     Zero counts as manual if the last decision kept pods and no schedule allows zero, or if a Deployment is adopted at
     zero. A zero that the operator wrote does not count, even if that decision never reached status.
     """
-    memory, policy, target, requested = (
-        ctx.memory,
-        ctx.policy.replicas,
-        ctx.target,
-        requested_replicas(ctx.policy, ctx.memory),
-    )
+    memory = ctx.memory
+    policy = ctx.policy.replicas
+    target = ctx.target
+    requested = requested_replicas(ctx.policy, ctx.memory)
     last = memory.settings if memory.decided_at else None  # without a decision, they come from an earlier object
     manual = (last.replicas > 0 if last else target.adopted) and policy.min > 0 and not target.sized_by_us
     stopped = ctx.current.replicas == 0 and (memory.stopped or (manual and not target.conflict))

@@ -84,11 +84,9 @@ def hides_demand(ctx: DecisionContext) -> bool:
     A few 429 responses do not count, because they accompany high load. A partial failure that has lasted long does not
     count either, because it has become the normal state.
     """
-    (failing, throttled), calls, since = (
-        failure_shares(ctx),
-        ctx.value(SignalName.UPSTREAM_CALL_RATE),
-        ctx.memory.upstream_bad_since,
-    )
+    (failing, throttled) = failure_shares(ctx)
+    calls = ctx.value(SignalName.UPSTREAM_CALL_RATE)
+    since = ctx.memory.upstream_bad_since
     most_refused = ctx.amount(SignalName.REJECTED_BREAKER_RATE) > ctx.amount(SignalName.REQUEST_RATE_60)
     if throttled >= DOWN_SHARE or (most_refused and ctx.amount(SignalName.BREAKER_STATE) >= OPEN):
         return True

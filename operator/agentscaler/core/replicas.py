@@ -146,10 +146,8 @@ def _headroom_factor(ctx: DecisionContext) -> float:
 
 def _turnover(ctx: DecisionContext) -> float:
     """Return the share of runs that end before a new pod is ready. The number of long runs changes slowly."""
-    service, lead = (
-        ctx.value(SignalName.SERVICE_TIME),
-        ctx.memory.learned.start_up_seconds + ctx.policy.interval_seconds,
-    )
+    service = ctx.value(SignalName.SERVICE_TIME)
+    lead = ctx.memory.learned.start_up_seconds + ctx.policy.interval_seconds
     return 1.0 - exp(-lead / service) if service else 1.0
 
 
@@ -237,11 +235,9 @@ def note_needs(ctx: DecisionContext) -> ControllerState:
     memory, work, longest = ctx.memory, ctx.work, max(RECENT_SECONDS, *_windows(ctx))
     if work is None:
         return memory
-    asked, size, peaks = (
-        slots(ctx, work),
-        max(_external_replicas(ctx) or 0, _latency_replicas(ctx)),
-        _peaks_within(ctx, longest),
-    )
+    asked = slots(ctx, work)
+    size = max(_external_replicas(ctx) or 0, _latency_replicas(ctx))
+    peaks = _peaks_within(ctx, longest)
     if ctx.knowledge is Knowledge.PARTIAL and peaks and asked < peaks[-1].value:
         return memory  # a lower bound does not show that the need has fallen
     if ctx.policy.replicas.behavior is not None:

@@ -29,10 +29,8 @@ def measure_work(ctx: DecisionContext) -> ControllerState:
         return ctx.memory
     # Runs that a full service rejected within one run time are load too, because clients retry them.
     rejected = min(ctx.amount(SignalName.REJECTED_RATE), ending) * ctx.amount(SignalName.SERVICE_TIME)
-    queued, service = (
-        (observation.at_least(SignalName.QUEUE_DEPTH) or 0.0) + rejected,
-        ctx.value(SignalName.SERVICE_TIME) or inf,
-    )
+    queued = (observation.at_least(SignalName.QUEUE_DEPTH) or 0.0) + rejected
+    service = ctx.value(SignalName.SERVICE_TIME) or inf
     load, in_time = running + queued, ctx.wait_target_seconds * ending
     past = [each for each in ctx.memory.work if at - RATE_SECONDS - GROWTH_SECONDS < each.at < at]
     counts = [*(Sample(each.at, each.running + each.queued) for each in past), Sample(at, load)]

@@ -35,10 +35,8 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     if work is None or fits is None or current is None:
         return proposal
     fits = min(fits, worker_cap(ctx) or fits)
-    fits, min_gain = (
-        min(max(fits, policy.min), policy.max),
-        MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN,
-    )
+    fits = min(max(fits, policy.min), policy.max)
+    min_gain = MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN
     # One run time is enough to see the effect of a step, but only once the pods have applied it.
     settle_seconds = ctx.value(SignalName.SERVICE_TIME) if effective_workers(ctx, current) == current else None
     pause = 0.0 if work.surge else min(settle_seconds or RATE_SECONDS, RATE_SECONDS)
