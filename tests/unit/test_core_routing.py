@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
+
+import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.policy import ReplicaPolicy, WorkerPolicy
+from agentscaler.core.routing import SEPARATE_QUEUES
 from tests.closed_loop import HOUR, Agent, Service, least_loaded
-from tests.worlds import condition
+from tests.worlds import POLICY, Loop, condition
 
 SPEC = {"tuning": {"replicas": {"max": 20}}}
 
@@ -38,3 +43,13 @@ def test_pinned_clients_are_reported_and_get_no_useless_pods() -> None:
 def test_the_queue_that_a_scale_out_leaves_behind_is_not_uneven_load() -> None:
     service = Service(Agent(per_run=30), SPEC, rate=lambda at: 3 if at < 600 else 15).run(1500)
     assert service.share(ConditionType.UNEVEN_LOAD) == 0
+
+
+@pytest.mark.parametrize(("breaker_state", "separate"), [(0.0, True), (2.0, False)])
+def test_pods_that_are_idle_behind_an_open_breaker_say_nothing_about_routing(
+    breaker_state: float, separate: bool
+) -> None:
+    loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=4, max=4), workers=WorkerPolicy(min=4, max=4)))
+    for queued in range(12):
+        loop.tick(in_flight=6.0, in_flight_max=4.0, queue_depth=queued, breaker_state=breaker_state)
+    assert (loop.memory.routing.stranded_share >= SEPARATE_QUEUES) is separate

@@ -37,6 +37,8 @@ def learn_routing(ctx: DecisionContext) -> ControllerState:
     work, old, workers = ctx.work, ctx.memory.routing, ctx.amount(SignalName.WORKER_LIMIT)
     if work is None or not work.certain or work.at == old.scraped_at:
         return ctx.memory
+    if ctx.memory.upstream_bad_since is not None or ctx.amount(SignalName.BREAKER_STATE):
+        return replace(ctx.memory, routing=replace(old, stuck=None, uneven=False))  # pods with an open breaker are idle
     slots = workers * min(work.pods, ctx.target.ready_replicas)
     idle, stranded = slots - work.running, old.stranded_share * 0.5 ** (ctx.elapsed / EVIDENCE_HALF_LIFE_SECONDS)
     last = ctx.memory.work[-2:][0]
