@@ -96,7 +96,9 @@ PHASES = (
     Phase("second peak", 25, 3),
     Phase("metrics missing", 60, 3, ((0, Act.SERIES_VANISH), (20, Act.LOAD_FALLS)), blind=True),
     Phase("Prometheus down", 20, 1, ((0, Act.PROMETHEUS_KILLED), (20, Act.PROMETHEUS_BACK)), blind=True),
-    Phase("quiet again", 85, 1),
+    Phase("quiet again", 90, 1),
+    # Last, because the ceiling would limit the workers in every later phase.
+    Phase("saturation", 220, 1.4, ((0, Act.POOL_STARTS),)),
 )
 
 
@@ -144,7 +146,7 @@ def manifest(*, gated: bool = False) -> Manifest:
     if gated:
         container["command"] = ["python", "-m", "e2e.agents.reference.plain"]
         container["env"] = [{"name": "OPENAI_BASE_URL", "value": "$(UPSTREAM_URL)"}]
-        body["spec"]["gate"] = {"line": ["openai"]}
+        body["spec"]["gate"] = {"providers": ["openai"]}
         del body["spec"]["tuning"]["cache"]  # a gate has no cache
     spec = parse_spec(body["spec"])
     limit = limits(container).memory_bytes
