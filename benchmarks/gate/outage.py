@@ -102,12 +102,12 @@ def start_gate(stack: ExitStack, provider: str, directory: Path, open_seconds: i
     """Start a gate without an agent, and return the provider's URL through its egress proxy."""
     breaker = {"waitDurationInOpenStateSeconds": open_seconds}
     (directory / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": breaker}))
-    line, door, admin = (free_port() for _ in range(3))
+    line, door, admin, agent = (free_port() for _ in range(4))
     gate = Process(
         [
             *(sys.executable, "-m", "agentscaler", "gate", f"--settings-dir={directory}"),
             *(f"--egress-listen=127.0.0.1:{line}", f"--provider=openai={provider}"),
-            *(f"--listen=127.0.0.1:{door}", f"--admin=127.0.0.1:{admin}"),
+            *(f"--listen=127.0.0.1:{door}", f"--admin=127.0.0.1:{admin}", f"--agent=http://127.0.0.1:{agent}"),
         ],
         directory / "gate.log",
         cwd=ROOT,
