@@ -1,4 +1,4 @@
-"""The line of a gate as a real process, between a client and a provider: what passes, what waits, and what is told."""
+"""The egress proxy as a real process between a client and a provider: forwarding, holding and metrics."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ CHAT = {"choices": [{"message": {"content": 'I wrote "prompt_tokens": 9'}}], "us
 
 
 class Provider:
-    """A model provider that does what the test has put into `answers`, else answers well."""
+    """A model provider that responds with the handlers in `answers`, and with a success when there are none left."""
 
     def __init__(self) -> None:
         self.port = free_port()
@@ -85,7 +85,7 @@ def status(code: int, **headers: str) -> Answer:
 
 
 class Line(Gate):
-    """A gate with a line to one provider, which has three names."""
+    """A gate whose egress proxy serves one provider under three names."""
 
     def __init__(self, directory: Path, provider_port: int, *more: str) -> None:
         self.port = free_port()
@@ -160,7 +160,7 @@ async def test_calls_pass_as_they_are_and_are_counted(gate: Line, provider: Prov
     assert told['agent_provider_calls_total{outcome="429",provider="openai"}'] == 1
     assert told['agent_provider_calls_total{outcome="5xx",provider="openai"}'] == 1
     assert told['agent_provider_calls_total{outcome="timeout",provider="openai"}'] == 0
-    assert told['agent_provider_tokens_total{direction="in",provider="openai"}'] == 20
+    assert told['agent_provider_tokens_total{direction="in",provider="openai"}'] == 5  # GETs create no tokens
     assert told['agent_provider_tokens_total{direction="out",provider="own"}'] == 0
     assert told["agent_calls_outside_runs_total"] == 12
     assert told['agent_upstream_calls_total{outcome="success"}'] == 9
@@ -206,7 +206,7 @@ async def test_web_sockets(gate: Line, provider: Provider, caller: ClientSession
 
 
 async def test_calls_wait_while_a_provider_is_away(gate: Line, provider: Provider, caller: ClientSession) -> None:
-    """Its client sees one good answer to one call, and none of the failures, whichever way the provider is away."""
+    """The client gets one successful response, whether the provider refuses calls or connections."""
 
     async def call() -> tuple[int, bytes]:
         async with caller.post(f"{gate.line}/openai/v1/chat", data=b"question") as answer:
@@ -221,7 +221,7 @@ async def test_calls_wait_while_a_provider_is_away(gate: Line, provider: Provide
     await metric(caller, gate, 'agent_provider_held_calls{provider="openai"}', 6)
     assert (await metrics(caller, gate))["agent_breaker_state"] == 2
     assert (await metrics(caller, gate))['agent_provider_breaker_state{provider="own"}'] == 0
-    # A trial that fails tells its client nothing either, although by itself a 500 could be about the call.
+    # A failed trial call is retried too, although a 500 outside an outage would go to the client.
     provider.answers += [status(500)]
     await provider.start()
     assert await asyncio.gather(*calls) == [(200, json.dumps(CHAT).encode())] * 6
@@ -229,7 +229,7 @@ async def test_calls_wait_while_a_provider_is_away(gate: Line, provider: Provide
 
 
 async def test_runs_on_the_openai_sdk_outlive_an_outage(gate: Line, provider: Provider, caller: ClientSession) -> None:  # noqa: ARG001 (it waits for the gate)
-    """It tries a call three times within three seconds."""
+    """The SDK alone gives up after three attempts within three seconds."""
     provider.answers += [status(503)] * 8
     program = ROOT / "benchmarks/gate/runs.py"
     client = await asyncio.create_subprocess_exec(
@@ -251,7 +251,7 @@ async def test_a_call_waits_for_half_of_its_time_out(gate: Line, provider: Provi
             assert int(answer.headers["Retry-After"]) >= 1
             assert answer.headers["x-should-retry"] == "false"
         assert time.monotonic() - began >= 0.9
-    # Nobody knows whether nonsense is long.
+    # An invalid timeout is treated as absent.
     waits = asyncio.create_task(caller.post(f"{gate.line}/openai/v1/chat", headers={"x-stainless-timeout": "nan"}))
     await metric(caller, gate, 'agent_provider_held_calls{provider="openai"}', 1)
     await provider.start()
@@ -336,7 +336,7 @@ async def until_metrics(caller: ClientSession, gate: Gate, condition: Callable[[
 
 
 async def send(port: int, text: str) -> bytes:
-    """Send what no client would."""
+    """Send a raw, possibly malformed request."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(text.encode("latin-1"))
     answer = await reader.read()
@@ -345,7 +345,7 @@ async def send(port: int, text: str) -> bytes:
 
 
 async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Provider) -> None:
-    """Not in the log, whatever its level, and not in the metrics: neither when all is well nor when nothing is."""
+    """Keys and bodies appear neither in the debug log nor in the metrics, whether calls succeed or fail."""
     gate = Line(tmp_path, provider.port)
     gate.process.argv[1:3] = ["-X", "dev", "-c", TELLS_ALL]
     agent = await asyncio.start_server(odd, "127.0.0.1", gate.agent_port)
@@ -398,13 +398,13 @@ async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Pr
 
 
 async def odd(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """An agent that says what it was asked, but not in HTTP."""
+    """Echo the request instead of sending an HTTP response."""
     writer.write(await reader.read(1000))
     writer.close()
 
 
 def certificate(directory: Path) -> tuple[Path, Path]:
-    """Of 127.0.0.1, signed by itself, and its key."""
+    """Create a self-signed certificate for provider.example, and its key."""
     cert, key = directory / "cert.pem", directory / "key.pem"
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2",
@@ -415,7 +415,7 @@ def certificate(directory: Path) -> tuple[Path, Path]:
 
 
 async def test_the_way_out_is_by_the_proxy_and_the_authorities_of_the_environment(tmp_path: Path) -> None:
-    """The provider's name is known to the proxy alone."""
+    """Only the forward proxy can resolve the provider's name."""
     cert, key = certificate(tmp_path)
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(cert, key)
@@ -490,13 +490,13 @@ async def test_new_runs_are_refused_while_those_that_go_on_wait(
         run = asyncio.create_task(caller.post(f"{gate.url}/waits"))
         await metric(caller, gate, "agent_inflight_requests", 1)
         provider.answers += [status(503)] * 50
-        call = asyncio.create_task(caller.post(f"{gate.line}/openai/v1/chat"))
+        calls = [asyncio.create_task(caller.post(f"{gate.line}/openai/v1/chat")) for _ in range(3)]
         await metric(caller, gate, 'agent_provider_breaker_state{provider="openai"}', 2)
         async with caller.post(f"{gate.url}/plain") as refused:
             assert (refused.status, "breaker" in await refused.text()) == (503, True)
         provider.answers.clear()
         agent.go_on.set()
-        for each in (run, call):
+        for each in (run, *calls):
             async with await each as answer:
                 assert answer.status == 200
         assert (await metrics(caller, gate))["agent_calls_outside_runs_total"] == 0

@@ -1,4 +1,5 @@
 import asyncio
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import ModuleType
@@ -74,12 +75,17 @@ async def test_a_call_lasts_as_long_as_its_stream(library: ModuleType) -> None:
 
 async def test_aiohttp_and_a_provider_that_cannot_be_reached() -> None:
     async with ready() as (provider, url, runtime):
-        async with aiohttp.ClientSession(middlewares=[aiohttp_middleware(runtime, hold_seconds=30)]) as client:
+        async with aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(family=socket.AF_INET),
+            middlewares=[aiohttp_middleware(runtime, hold_seconds=30)],
+        ) as client:
             async with client.post(url) as answer:
                 assert await answer.text() == "one two"
             assert provider.calls == 1
-            for _ in range(3):
-                with pytest.raises(aiohttp.ClientConnectorError):
-                    await client.post("http://localhost:1")
+            with socket.socket() as refusing:
+                refusing.bind(("127.0.0.1", 0))
+                for _ in range(3):
+                    with pytest.raises(aiohttp.ClientConnectorError):
+                        await client.post(f"http://localhost:{refusing.getsockname()[1]}", json={"model": "a"})
         await until(lambda: runtime.provider("localhost").state is not BreakerState.CLOSED, "the breaker has opened")
         assert runtime.provider("127.0.0.1").state is BreakerState.CLOSED

@@ -33,14 +33,14 @@ class CallTimeout:
         """Whether a disconnect at this moment is due to the SDK's timeout."""
         return self._timeout is not None and time.monotonic() - self._heard_at >= _NEARLY * self._timeout
 
-    def hears(self) -> None:
+    def restart(self) -> None:
         """Restart the timeout because a part of the response has arrived."""
         self._heard_at = time.monotonic()
 
 
-def _seconds(told: str | None) -> float | None:
+def _seconds(text: str | None) -> float | None:
     try:
-        seconds = float(told or 0)
+        seconds = float(text or 0)
     except ValueError:
         return None
     return seconds if 0 < seconds < math.inf else None

@@ -16,6 +16,7 @@ from agentscaler.gate.http import refusal, session
 from agentscaler.gate.line_metrics import LineMetrics
 from agentscaler.gate.provider_call import ProviderCall
 from agentscaler_runtime import Provider, Runtime
+from agentscaler_runtime.target import Target
 
 PROVIDERS: Final = {
     "openai": URL("https://api.openai.com"),
@@ -81,8 +82,13 @@ class _Way:
 
 def _proxy(url: URL) -> str | None:
     """Return the proxy that HTTPS_PROXY, HTTP_PROXY and NO_PROXY select for a URL."""
-    told = None if proxy_bypass(url.host or "") else getproxies().get(url.scheme)
-    return told if told is None or "://" in told else f"http://{told}"
+    proxy = None if proxy_bypass(url.host or "") else getproxies().get(url.scheme)
+    return proxy if proxy is None or "://" in proxy else f"http://{proxy}"
+
+
+async def _target(request: web.BaseRequest, url: URL, body: Body) -> Target:
+    content = b"".join([piece async for piece in body.pieces()]) if body.whole else b""
+    return Target.of(request.method, url.raw_path_qs, request.headers, content)
 
 
 class Line:
@@ -117,6 +123,6 @@ class Line:
             self._metrics.outside_runs.inc()
         with Body(request, self._room) as body:
             await body.keep()
-            return await ProviderCall(request, body, way.provider, self._metrics).answer(
-                self._session, way.to(path), way.proxy
-            )
+            url = way.to(path)
+            call = ProviderCall(request, body, way.provider, await _target(request, url, body), self._metrics)
+            return await call.answer(self._session, url, way.proxy)

@@ -10,7 +10,7 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
-from agentscaler.gate.token_usage import TokenUsage
+from agentscaler.gate.token_usage import TokenLedger, TokenUsage
 from agentscaler_runtime import Provider
 
 OUTCOMES: Final = ("success", "429", "5xx", "timeout")
@@ -21,9 +21,10 @@ class LineMetrics:
 
     def __init__(self, registry: CollectorRegistry, providers: Sequence[Provider]) -> None:
         self._pausing: Tally[str] = Tally()
+        self._ledger = TokenLedger()
         state = Gauge(
             "agent_provider_breaker_state",
-            "State of the provider's circuit breaker: 0 closed, 1 half-open, 2 open.",
+            "Worst state among the provider's circuit breakers: 0 closed, 1 half-open, 2 open.",
             ["provider"],
             registry=registry,
         )
@@ -59,9 +60,9 @@ class LineMetrics:
     def _held(self, provider: Provider) -> int:
         return provider.held + self._pausing[provider.name]
 
-    def count_tokens(self, provider: str, tokens: TokenUsage) -> None:
-        """Add the tokens of one response."""
-        for direction, number in tokens.counted().items():
+    def count_tokens(self, provider: str, method: str, path: str, tokens: TokenUsage) -> None:
+        """Add the tokens of one response, unless they are an estimate or have been counted before."""
+        for direction, number in self._ledger.new_tokens(method, path, tokens).items():
             self._tokens.labels(provider, direction).inc(number)
 
     @contextmanager

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 from aiohttp import (
     ClientConnectorError,
     ClientError,
+    ClientResponse,
     ClientSession,
     ClientSSLError,
     ConnectionTimeoutError,
@@ -21,12 +23,20 @@ from agentscaler.gate.body import Body
 from agentscaler.gate.call_timeout import CallTimeout
 from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.line_metrics import LineMetrics
+from agentscaler.gate.provider_error import ResponseStart
 from agentscaler.gate.token_usage import TokenUsage
 from agentscaler.gate.tunnel import tunnel
 from agentscaler_runtime import Call, CircuitOpenError, Provider
+from agentscaler_runtime.routes import CallHistory
+from agentscaler_runtime.target import Operation, Target
+from agentscaler_runtime.upstream import NOT_PROCESSED, client_retries
 
 _NOT_AGAIN: Final = {"x-should-retry": "false"}
 """Stops the OpenAI and Anthropic SDKs from retrying. The call has already waited longer than their retries would."""
+_START_SECONDS: Final = 5.0
+"""Maximum time for which the response headers are withheld while the beginning of the body is awaited."""
+_RETRY_SPACING_SECONDS: Final = 4.0
+"""Delay of a client's first retry after a 502 or 504. Its second retry is delayed twice as long."""
 
 log = logging.getLogger(__name__)
 
@@ -42,16 +52,23 @@ class _TimedOutError(_HungUpError, TimeoutError):
 class ProviderCall:
     """One proxied call. Headers and bodies are never logged, because they contain API keys and user content."""
 
-    def __init__(self, request: web.BaseRequest, body: Body, provider: Provider, metrics: LineMetrics) -> None:
+    def __init__(
+        self, request: web.BaseRequest, body: Body, provider: Provider, target: Target, metrics: LineMetrics
+    ) -> None:
         self._request = request
         self._body = body
         self._provider = provider
+        self._target = target
         self._metrics = metrics
         self._caller_timeout = CallTimeout(request.headers)
+        self._history = CallHistory(counted=client_retries(request.headers) > 0)
         self._failed = 0
+        self._may_repeat_work = request.method in ("GET", "HEAD") or target.operation is not Operation.OTHER
+        self._held_in_full = False
 
     async def answer(self, session: ClientSession, url: URL, proxy: str | None) -> web.StreamResponse:
         """Retry the call until the provider responds or the hold time is over."""
+        await self._space_client_retry()
         while True:
             given = await self._attempt(session, url, proxy)
             if isinstance(given, web.StreamResponse):
@@ -59,6 +76,16 @@ class ProviderCall:
             self._failed += 1
             with self._metrics.pausing(self._provider.name):
                 await asyncio.sleep(given)
+
+    async def _space_client_retry(self) -> None:
+        """Delay the client's own retry during gateway errors, so that its few attempts outlast a short outage.
+
+        The provider may have processed such calls, so the client decides how often they are sent.
+        """
+        seconds = _RETRY_SPACING_SECONDS * min(client_retries(self._request.headers), 2)
+        if seconds and self._provider.last_status(self._target) in (502, 504):
+            with self._metrics.pausing(self._provider.name):
+                await asyncio.sleep(min(seconds, self._caller_timeout.left_seconds, self._hold_limit_seconds()))
 
     async def _attempt(self, session: ClientSession, url: URL, proxy: str | None) -> web.StreamResponse | float:
         """Send the call once.
@@ -69,13 +96,18 @@ class ProviderCall:
         call: Call | None = None
         answer = Answer()
         try:
-            async with self._provider.call(hold_seconds=self._caller_timeout.left_seconds) as call:
+            async with self._provider.call(
+                hold_seconds=self._caller_timeout.left_seconds, target=self._target, history=self._history
+            ) as call:
                 try:
                     return await self._send(call, session, url, proxy, answer)
                 except (asyncio.CancelledError, ConnectionError) as error:
                     if self._request.transport is not None and not self._request.transport.is_closing():
                         raise
                     raise (_TimedOutError if self._caller_timeout.exhausted else _HungUpError) from error
+                except ClientError as error:
+                    call.refused = _never_connected(error)
+                    raise
         except _HungUpError:
             return Written(status=499)
         except CircuitOpenError as error:
@@ -88,8 +120,9 @@ class ProviderCall:
         except ClientError as error:
             return self._unanswered(error, begun=answer.prepared)
         finally:
-            if call is not None and call.outcome is not None:
-                self._metrics.calls.labels(self._provider.name, call.outcome).inc()
+            # An exhausted quota has no outcome for the breaker, but users should see it here.
+            if call is not None and (outcome := call.outcome or ("429" if call.status == 429 else None)):
+                self._metrics.calls.labels(self._provider.name, outcome).inc()
 
     async def _send(
         self, call: Call, session: ClientSession, url: URL, proxy: str | None, answer: Answer
@@ -106,28 +139,47 @@ class ProviderCall:
         async with session.request(
             request.method, url, headers=headers, data=body, allow_redirects=False, proxy=proxy
         ) as theirs:
-            call.answered(theirs.status)
+            start = ResponseStart(theirs.status, theirs.headers)
+            await self._read_start(theirs, start)
+            call.answered(start.status, start.data)
             if socket and theirs.status == 101:
                 await tunnel(request, theirs)
                 return Written(status=101)
-            pause_seconds = self._pause_seconds(theirs.status, theirs.headers)
+            pause_seconds = self._pause_seconds(start.status, theirs.headers)
             if pause_seconds is not None:
                 return pause_seconds
             answer.set_status(theirs.status, theirs.reason)
             answer.headers.extend(end_to_end(theirs.headers))
-            if self._failed and theirs.status >= 500 and "Retry-After" not in theirs.headers:
+            if self._held_in_full and "Retry-After" not in theirs.headers:
                 answer.headers.update(_NOT_AGAIN)
-            tokens = TokenUsage()
-
-            def read(piece: bytes) -> None:
-                self._caller_timeout.hears()
-                tokens.read(piece)
-
-            try:
-                await pass_on(request, theirs, answer, read)
-            finally:
-                self._metrics.count_tokens(self._provider.name, tokens)
+            await self._forward(call, theirs, start, answer)
             return answer
+
+    async def _read_start(self, theirs: ClientResponse, start: ResponseStart) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_START_SECONDS):
+                while not start.complete:
+                    start.read(await theirs.content.readany())
+
+    async def _forward(self, call: Call, theirs: ClientResponse, start: ResponseStart, answer: Answer) -> None:
+        tokens = TokenUsage()
+
+        def read(piece: bytes) -> None:
+            self._caller_timeout.restart()
+            tokens.read(piece)
+            start.read(piece)
+            if start.status != call.status:  # the first event came too late for a retry, but it is still a failure
+                call.answered(start.status, start.data)
+
+        try:
+            if start.data:
+                self._caller_timeout.restart()
+                tokens.read(start.data)
+                await answer.prepare(self._request)
+                await answer.write(start.data)
+            await pass_on(self._request, theirs, answer, read)
+        finally:
+            self._metrics.count_tokens(self._provider.name, self._request.method, self._request.path, tokens)
 
     def _unanswered(self, error: ClientError, *, begun: bool) -> web.StreamResponse | float:
         name = self._provider.name
@@ -138,19 +190,30 @@ class ProviderCall:
             return Written(status=502)
         if not self._failed:
             log.warning("Provider %s did not respond: %s", name, reason(error))
-        reached = isinstance(error, ClientSSLError) or not isinstance(
-            error, ClientConnectorError | ConnectionTimeoutError
-        )
-        pause_seconds = self._pause_seconds(500 if reached else None, {})
+        pause_seconds = self._pause_seconds(None if _never_connected(error) else 500, {})
         if pause_seconds is not None:
             return pause_seconds
-        return refusal(502, f"Provider {name} did not respond.", 1, _NOT_AGAIN if self._failed else {})
+        return refusal(502, f"Provider {name} did not respond.", 1, _NOT_AGAIN if self._held_in_full else {})
 
     def _pause_seconds(self, status: int | None, headers: Mapping[str, str]) -> float | None:
         """Return the delay before the next attempt, or None if the agent should get this failure."""
-        seconds = self._provider.pause_seconds(self._failed, status, headers)
-        return (
-            seconds
-            if seconds is not None and self._body.whole and seconds <= self._caller_timeout.left_seconds
-            else None
-        )
+        seconds = self._provider.pause_seconds(self._failed, status, headers, target=self._target)
+        if seconds is None or not self._body.whole or seconds > self._hold_limit_seconds():
+            return None
+        if seconds > self._caller_timeout.left_seconds:
+            self._held_in_full = self._failed > 0
+            return None
+        if status is not None and status not in NOT_PROCESSED:
+            # The provider may have done the work. Repeat it at most once, and never if it creates something.
+            if not self._may_repeat_work:
+                return None
+            self._may_repeat_work = False
+        return seconds
+
+    def _hold_limit_seconds(self) -> float:
+        return self._provider.hold_limit_seconds(self._target, self._history)
+
+
+def _never_connected(error: ClientError) -> bool:
+    """Return whether a connection could not be opened. TLS errors are excluded, because waiting does not fix them."""
+    return isinstance(error, ClientConnectorError | ConnectionTimeoutError) and not isinstance(error, ClientSSLError)

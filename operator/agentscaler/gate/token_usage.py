@@ -8,11 +8,19 @@ from typing import Final
 _HEAD_BYTES: Final = 4_096
 """Anthropic's streams report the input tokens at their beginning."""
 _TAIL_BYTES: Final = 8_192
+_MAX_PENDING: Final = 4_096
 
-_IN: Final = (b"prompt_tokens", b"input_tokens", b"promptTokenCount")
-_OUT: Final = (b"completion_tokens", b"output_tokens", b"candidatesTokenCount", b"thoughtsTokenCount")
+_IN: Final = (
+    (b"prompt_tokens",),
+    (b"promptTokenCount",),
+    (b"input_tokens", b"cache_creation_input_tokens", b"cache_read_input_tokens"),
+)
+"""The fields that add up to the input, by API. Only Anthropic's input count excludes cached tokens."""
+_OUT: Final = ((b"completion_tokens",), (b"candidatesTokenCount", b"thoughtsTokenCount"), (b"output_tokens",))
 # If generated text mentions these fields, its quotes are escaped, so it does not match.
-_TOLD: Final = re.compile(rb'"(' + b"|".join((*_IN, *_OUT)) + rb')"\s*:\s*(\d+)')
+_COUNT: Final = re.compile(rb'"(' + b"|".join(name for api in (*_IN, *_OUT) for name in api) + rb')"\s*:\s*(\d{1,15})')
+_RESPONSE_ID: Final = re.compile(rb'"id"\s*:\s*"(resp_[^"]{1,256})"')
+_ESTIMATE: Final = re.compile(r"(/count_tokens|/input_tokens|:countTokens)/?$")
 
 
 class TokenUsage:
@@ -20,6 +28,12 @@ class TokenUsage:
 
     def __init__(self) -> None:
         self._head = self._tail = b""
+
+    @property
+    def response_id(self) -> bytes | None:
+        """The ID of an object of OpenAI's Responses API, which the client can fetch again."""
+        found = _RESPONSE_ID.search(self._head)
+        return found[1] if found else None
 
     def read(self, piece: bytes) -> None:
         """Process the next chunk."""
@@ -31,6 +45,37 @@ class TokenUsage:
         """Return the token counts by direction, `in` and `out`."""
         # Streams report cumulative counts repeatedly.
         largest: dict[bytes, int] = {}
-        for name, number in _TOLD.findall(self._head) + _TOLD.findall(self._tail):
+        for name, number in _COUNT.findall(self._head) + _COUNT.findall(self._tail):
             largest[name] = max(largest.get(name, 0), int(number))
-        return {"in": sum(largest.get(name, 0) for name in _IN), "out": sum(largest.get(name, 0) for name in _OUT)}
+        # Gateways such as LiteLLM report the same tokens in the fields of several APIs.
+        return {
+            direction: max(sum(largest.get(name, 0) for name in api) for api in apis)
+            for direction, apis in (("in", _IN), ("out", _OUT))
+        }
+
+
+class TokenLedger:
+    """Decides which responses report new tokens, so that no token counts twice."""
+
+    def __init__(self) -> None:
+        self._pending: dict[int, None] = {}  # an ordered set of hashed IDs of responses without a count yet
+
+    def new_tokens(self, method: str, path: str, usage: TokenUsage) -> dict[str, int]:
+        """Return the tokens to count for a response, by direction.
+
+        A background response reports its tokens only when it is fetched, and then on every fetch.
+        """
+        if _ESTIMATE.search(path):
+            return {}
+        counts, response_id = usage.counted(), usage.response_id
+        creates = method == "POST" and not path.endswith("/cancel")
+        if not any(counts.values()):
+            if creates and response_id is not None:
+                self._pending[hash(response_id)] = None
+                if len(self._pending) > _MAX_PENDING:
+                    del self._pending[next(iter(self._pending))]
+            return {}
+        if response_id is not None and hash(response_id) in self._pending:
+            del self._pending[hash(response_id)]
+            return counts
+        return counts if creates else {}

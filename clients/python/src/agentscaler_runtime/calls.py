@@ -1,24 +1,26 @@
 """The concurrency limit and the queue for calls to model providers."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from agentscaler_runtime.circuit import Circuit
 from agentscaler_runtime.errors import CircuitOpenError
 
-_LOOK_SECONDS = 1.0
+_CHECK_SECONDS = 0.25
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(eq=False)
 class _Waiter:
     circuit: Circuit
-    turn: asyncio.Future[int]
+    turn: asyncio.Future[int | None]
+    bypasses: bool = False
 
 
 class Calls:
     """Admits the provider calls of a process when their circuit allows it and fewer than `limit` are in progress.
 
-    Calls start in order of arrival, but a call whose circuit is open does not block calls to other providers.
+    Calls start in order of arrival, but a call whose circuit is open does not block calls on other circuits.
 
     This class is not thread-safe. Use it from one event loop.
     """
@@ -29,36 +31,41 @@ class Calls:
         self._waiters: dict[_Waiter, None] = {}  # an ordered set
         self._alarm: asyncio.TimerHandle | None = None
 
-    def waiting(self, circuit: Circuit) -> int:
-        """Return the number of waiting calls for this circuit."""
-        return sum(each.circuit is circuit for each in self._waiters)
-
-    async def begin(self, circuit: Circuit, hold_seconds: float) -> int:
+    async def begin(self, circuit: Circuit, hold_seconds: float, *, may_bypass: Callable[[], bool]) -> int | None:
         """Wait until a call may start. The caller must call `end` afterwards.
 
         Args:
-            circuit: The provider's circuit.
+            circuit: The call's circuit.
             hold_seconds: Maximum wait for an open circuit. The wait for the concurrency limit has no timeout.
+            may_bypass: Returns whether the call may now start even if its circuit rejects it.
 
         Returns:
-            The epoch to pass to the circuit when the call ends.
+            The epoch to pass to the circuit when the call ends, or None if the call bypasses the circuit.
 
         Raises:
             CircuitOpenError: The circuit stayed open for longer than `hold_seconds`.
         """
-        waiter = _Waiter(circuit, asyncio.get_running_loop().create_future())
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + hold_seconds
+        waiter = _Waiter(circuit, loop.create_future())
         self._waiters[waiter] = None
         try:
             self.pump()
             while not waiter.turn.done():
-                await asyncio.wait([waiter.turn], timeout=hold_seconds)
-                if not waiter.turn.done():
+                left_seconds = deadline - loop.time()
+                if not waiter.bypasses and may_bypass():
+                    waiter.bypasses = True
+                    self.pump()
+                elif not waiter.bypasses and left_seconds <= 0:
                     circuit.check()
-                    hold_seconds = _LOOK_SECONDS
+                if not waiter.turn.done():
+                    timeout = left_seconds if 0 < left_seconds < _CHECK_SECONDS else _CHECK_SECONDS
+                    await asyncio.wait([waiter.turn], timeout=timeout)
             return waiter.turn.result()
         except BaseException:
             if waiter.turn.done():  # the call was admitted at the same moment
-                circuit.give_back(waiter.turn.result())
+                if (epoch := waiter.turn.result()) is not None:
+                    circuit.give_back(epoch)
                 self.end()
             raise
         finally:
@@ -82,11 +89,13 @@ class Calls:
         for waiter in list(self._waiters):
             if self._running >= self._limit:
                 return
+            epoch = None
             try:
                 epoch = waiter.circuit.take()
             except CircuitOpenError as refusal:
-                retry_seconds.append(refusal.retry_after_seconds)
-                continue
+                if not waiter.bypasses:
+                    retry_seconds.append(refusal.retry_after_seconds)
+                    continue
             del self._waiters[waiter]
             self._running += 1
             waiter.turn.set_result(epoch)

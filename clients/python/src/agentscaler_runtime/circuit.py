@@ -129,6 +129,11 @@ class Circuit:
         if epoch == self._epoch and self._state is BreakerState.HALF_OPEN:
             self._trials_taken -= 1
 
+    def end_open_period(self) -> None:
+        """Allow trial calls now, because a call that bypassed the open breaker has succeeded."""
+        if self._state is BreakerState.OPEN:
+            self._enter(BreakerState.HALF_OPEN)
+
     def _begin(self) -> int:
         if self._state is BreakerState.HALF_OPEN:
             self._trials_taken += 1

@@ -24,6 +24,7 @@ from agentscaler_runtime.memory import MemoryBudget, MemoryGate, cgroup_budget, 
 from agentscaler_runtime.metrics import Metrics, shared_directory
 from agentscaler_runtime.pod import Pod, joined
 from agentscaler_runtime.provider import Provider
+from agentscaler_runtime.routes import Routes
 from agentscaler_runtime.settings import CacheSettings, Settings
 from agentscaler_runtime.upstream import UpstreamErrorKind, classify_error
 from agentscaler_runtime.watcher import SettingsFile
@@ -137,11 +138,10 @@ class Runtime:
             self._settings.circuit_breaker, self.metrics, classify=classify, window_calls=breaker_window_calls
         )
         self._classify = classify
-        self._breaker_window_calls = breaker_window_calls
         self._providers: dict[str, Provider] = {}
-        self._circuits: list[Circuit] = [self.breaker]
+        self._routes = Routes(lambda: Circuit(self._settings.circuit_breaker, window_calls=breaker_window_calls))
         self._calls = Calls(self._settings.providers.max_concurrent_calls)
-        self.metrics.follow(self.metrics.breaker_state, lambda: max(each.state for each in self._circuits))
+        self.metrics.follow(self.metrics.breaker_state, lambda: max(self.breaker.state, self._routes.worst_state()))
         if runs_elsewhere:
             budget = None
         elif memory_limit_bytes is not None:
@@ -269,15 +269,13 @@ class Runtime:
         return run.queue_wait_seconds > 0 or self._limiter.waiting > 0
 
     def provider(self, name: str) -> Provider:
-        """Return the model provider with this name, creating it with its own circuit breaker on first use.
+        """Return the model provider with this name, creating it on first use.
 
-        Its calls wait while the breaker is open. During that time, new runs are rejected if runs have used it recently.
+        Its calls wait while their breaker is open. New runs are rejected while all breakers that runs use are open.
         """
         if name not in self._providers:
-            circuit = Circuit(self._settings.circuit_breaker, window_calls=self._breaker_window_calls)
-            self._circuits.append(circuit)
             self._providers[name] = Provider(
-                name, circuit, self._calls, self.metrics, classify=self._classify, runs=lambda: self._limiter.running
+                name, self._routes, self._calls, self.metrics, classify=self._classify, runs=lambda: self.running
             )
         return self._providers[name]
 
@@ -331,7 +329,7 @@ class Runtime:
             self._check_breakers()
             wait_seconds = await self._limiter.acquire()
             try:
-                self._check_providers()
+                self._routes.check()
                 return wait_seconds, self.breaker.reserve()  # the breaker may have opened during the wait
             except CircuitOpenError:
                 self._limiter.release()
@@ -341,11 +339,7 @@ class Runtime:
 
     def _check_breakers(self) -> None:
         self.breaker.check()
-        self._check_providers()
-
-    def _check_providers(self) -> None:
-        for provider in self._providers.values():
-            provider.check()
+        self._routes.check()
 
     def _refuse_if_draining(self) -> None:
         if self._shut.is_set() and not self._serve_while_draining:
@@ -371,6 +365,7 @@ class Runtime:
         self._apply_new_settings()
         self._share_cache()
         self.cache.sweep()
+        self._routes.expire()
         self._calls.resize(self._calls_of(self._settings))
         running = self._limiter.running + (self._pod.running_elsewhere if self._pod is not None else 0)
         self._gate.measure(running)
@@ -423,8 +418,8 @@ class Runtime:
         settings = tuning.settings
         try:
             self.cache.retune(self._cache_of(settings))
-            for circuit in self._circuits:
-                circuit.retune(settings.circuit_breaker)
+            self.breaker.retune(settings.circuit_breaker)
+            self._routes.retune(settings.circuit_breaker)
             self._calls.resize(self._calls_of(settings))
             self._limiter.resize(settings.workers.max_concurrent)
         except BaseException:

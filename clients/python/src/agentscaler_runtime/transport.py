@@ -1,22 +1,26 @@
 """Adapters for httpx, httpx2 and aiohttp that count provider calls and hold them during an outage.
 
-Each host is treated as a separate provider.
+Each host is treated as a separate provider, with one circuit breaker for each model and credential.
 """
 
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import cache
 from importlib import import_module
 from types import ModuleType
 from typing import Any, Final, Self
 
 from agentscaler_runtime.errors import CircuitOpenError
-from agentscaler_runtime.provider import HOLD_SECONDS
+from agentscaler_runtime.provider import HOLD_SECONDS, Call
+from agentscaler_runtime.routes import CallHistory
 from agentscaler_runtime.runtime import Runtime
+from agentscaler_runtime.target import Target
+from agentscaler_runtime.upstream import client_retries
 
 _OF_READ_TIMEOUT: Final = 0.5
 """The fraction of the client's timeout for which a call may be held. The rest is left for the response."""
+_MAX_ERROR_BYTES: Final = 32_768
 
 
 class Transport:
@@ -44,15 +48,28 @@ class Transport:
         read_timeout = request.extensions.get("timeout", {}).get("read")
         patience = math.inf if read_timeout is None else read_timeout * _OF_READ_TIMEOUT
         provider = self._runtime.provider(request.url.host)
+        body = b"".join(request.stream) if isinstance(request.stream, library.ByteStream) else b""
+        admission = provider.call(
+            hold_seconds=min(self._hold_seconds, patience),
+            target=Target.of(request.method, request.url.raw_path.decode(), request.headers, body),
+            history=CallHistory(counted=client_retries(request.headers) > 0),
+        )
         async with AsyncExitStack() as stack:
             try:
-                call = await stack.enter_async_context(provider.call(hold_seconds=min(self._hold_seconds, patience)))
+                call = await stack.enter_async_context(admission)
             except CircuitOpenError as error:
                 headers = {"retry-after": str(math.ceil(error.retry_after_seconds)), "x-should-retry": "false"}
                 return library.Response(503, headers=headers, json={"error": {"message": str(error)}})
             answer = await self._inner.handle_async_request(request)
-            call.answered(answer.status_code)
-            answer.stream = _body_class(library)(answer.stream, stack.pop_all())
+            received = bytearray()
+            if answer.status_code == 429:  # only the body distinguishes a rate limit from an exhausted quota
+                call.status = 429
+                stack.callback(_report_429, call, library, answer.headers, received)
+            else:
+                call.answered(answer.status_code)
+            answer.stream = _body_class(library)(
+                answer.stream, stack.pop_all(), received if answer.status_code == 429 else None
+            )
             return answer
 
     async def aclose(self) -> None:
@@ -67,6 +84,13 @@ class Transport:
         await self.aclose()
 
 
+def _report_429(call: Call, library: ModuleType, headers: Any, received: bytearray) -> None:
+    body = b""
+    with suppress(library.DecodingError):
+        body = library.Response(429, headers=headers, content=bytes(received)).content
+    call.answered(429, body)
+
+
 @cache
 def _body_class(library: ModuleType) -> type[Any]:
     base: Any = library.AsyncByteStream
@@ -74,13 +98,16 @@ def _body_class(library: ModuleType) -> type[Any]:
     class Body(base):  # type: ignore[misc]  # of the one library or the other
         """A response body that ends its call when it is closed."""
 
-        def __init__(self, stream: Any, call: AsyncExitStack) -> None:
+        def __init__(self, stream: Any, call: AsyncExitStack, received: bytearray | None) -> None:
+            self._received = received
             self._stream = stream
             self._call = call
 
         async def __aiter__(self) -> AsyncIterator[bytes]:
             try:
                 async for chunk in self._stream:
+                    if self._received is not None and len(self._received) < _MAX_ERROR_BYTES:
+                        self._received += chunk
                     yield chunk
             except Exception as error:
                 await self._call.__aexit__(type(error), error, error.__traceback__)
@@ -104,7 +131,14 @@ def aiohttp_middleware(
     """
 
     async def handle(request: Any, send: Callable[[Any], Awaitable[Any]]) -> Any:
-        async with runtime.provider(request.url.host).call(hold_seconds=hold_seconds) as call:
+        body = b""
+        if getattr(request.body, "content_type", "") == "application/json" and request.body.size is not None:
+            body = await request.body.as_bytes()
+        async with runtime.provider(request.url.host).call(
+            hold_seconds=hold_seconds,
+            target=Target.of(request.method, request.url.raw_path_qs, request.headers, body),
+            history=CallHistory(counted=client_retries(request.headers) > 0),
+        ) as call:
             answer = await send(request)
             call.answered(answer.status)
             return answer

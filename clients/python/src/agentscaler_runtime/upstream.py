@@ -1,6 +1,18 @@
-"""Classification of exceptions as upstream failures."""
+"""Classification of exceptions and responses as upstream failures."""
 
+import math
+import re
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
 from enum import StrEnum
+from typing import Final
+
+NOT_PROCESSED: Final = frozenset({503, 529})
+"""Server errors with which a provider refuses a call before processing it. 529 is Anthropic's "overloaded"."""
+# Google uses the same message for all its limits. Only the ID of the quota shows that a limit is daily.
+_OUT_OF_QUOTA: Final = re.compile(rb"insufficient_quota|billing_(hard_limit|not_active|error)|budget_exceeded|PerDay")
 
 
 class UpstreamErrorKind(StrEnum):
@@ -42,6 +54,8 @@ def classify_error(error: Exception) -> UpstreamErrorKind | None:
         getattr(response, "status_code", None),
     ):
         if isinstance(status, int) and status >= 400:
+            if status == 429 and is_out_of_quota(str(error).encode(errors="replace")):
+                return None
             return kind_of_status(status)
     # Most clients define timeout and connection errors that do not inherit from those of the standard library.
     names = {each.__name__ for each in type(error).__mro__}
@@ -58,3 +72,27 @@ def kind_of_status(status: int) -> UpstreamErrorKind | None:
     if status == 429:
         return UpstreamErrorKind.RATE_LIMITED
     return UpstreamErrorKind.SERVER_ERROR if status >= 500 else None
+
+
+def is_out_of_quota(body: bytes) -> bool:
+    """Return whether a 429 response reports exhausted credit or a daily quota, which a short wait does not restore."""
+    return _OUT_OF_QUOTA.search(body) is not None
+
+
+def retry_after_seconds(headers: Mapping[str, str]) -> float:
+    """Return the delay that a response asks for in milliseconds, in seconds or as a date, or 0 if it asks for none."""
+    values = {name.lower(): value for name, value in headers.items()}
+    for name, per_second in (("retry-after-ms", 1000), ("x-ms-retry-after-ms", 1000), ("retry-after", 1)):
+        with suppress(KeyError, ValueError):
+            if 0 <= (seconds := float(values[name]) / per_second) < math.inf:
+                return seconds
+    with suppress(ValueError, OverflowError):
+        if (date := parsedate_tz(values.get("retry-after", ""))) is not None:
+            return max(0.0, mktime_tz(date) - time.time())
+    return 0.0
+
+
+def client_retries(headers: Mapping[str, str]) -> int:
+    """Return how often the client has already sent a request. The OpenAI and Anthropic SDKs state it in a header."""
+    count = headers.get("x-stainless-retry-count", "")
+    return int(count) if re.fullmatch(r"[0-9]{1,6}", count) else 0

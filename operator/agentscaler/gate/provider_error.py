@@ -1,0 +1,82 @@
+"""Detection of errors that a provider's status code does not show."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+_MAX_BYTES: Final = 32_768
+_EVENT_END: Final = re.compile(rb"\r?\n\r?\n")
+_STATUS_OF_ERROR: Final = (
+    (re.compile(r"overloaded"), 529),
+    (re.compile(r"unavailable"), 503),
+    (re.compile(r"rate_limit|too_many_requests|quota|resource_exhausted"), 429),
+    (re.compile(r"invalid|authentication|permission|not_found|billing|too_large|context_length|content_"), 400),
+)
+"""Patterns for the `type`, `code` and `status` fields of OpenAI's, Anthropic's and Google's errors."""
+
+
+class ResponseStart:
+    """The beginning of a response: the first event of a 200 stream, or the body of a 429 or 503.
+
+    Attributes:
+        data: The bytes that have been read.
+        complete: Whether more bytes cannot change the result.
+        status: The status that the response amounts to. It is 529 for any response that reports an overloaded model.
+    """
+
+    def __init__(self, status: int, headers: Mapping[str, str]) -> None:
+        self._stream = status == 200 and headers.get("Content-Type", "").lower().startswith("text/event-stream")
+        self._scanned = 0
+        self.data = b""
+        self.complete = not self._stream and status not in (429, 503)
+        self.status = status
+
+    def read(self, piece: bytes) -> None:
+        """Process the next chunk. An empty chunk marks the end of the response."""
+        if self.complete:
+            return
+        self.data += piece
+        self.complete = not piece or len(self.data) >= _MAX_BYTES
+        if not self._stream:
+            if self.status == 503 and b"overloaded" in self.data.lower():
+                self.status = 529
+            return
+        events = _EVENT_END.split(self.data)
+        for event in events[self._scanned : -1 if piece else None]:
+            self._scanned += 1
+            if (status := _status_of_event(event)) is not None:
+                self.status, self.complete = status, True
+                return
+
+
+def _status_of_event(event: bytes) -> int | None:
+    """Return the status that a server-sent event amounts to, or None for a comment or a ping."""
+    fields = [line.partition(b":") for line in event.splitlines()]
+    name = next((value.strip() for key, _, value in fields if key == b"event"), b"")
+    data = [value for key, _, value in fields if key == b"data"]
+    if not data or name == b"ping":
+        return None
+    try:
+        document = json.loads(b"\n".join(data))
+    except (ValueError, RecursionError):
+        document = None
+    error = _error_in(document if isinstance(document, dict) else {}, named_error=name == b"error")
+    return 200 if error is None else _status_of_error(error)
+
+
+def _error_in(document: dict[str, Any], *, named_error: bool) -> dict[str, Any] | None:
+    if document.get("type") == "response.failed" and isinstance(document.get("response"), dict):
+        document, named_error = document["response"], True
+    if error := document.get("error"):
+        return error if isinstance(error, dict) else {}
+    return document if named_error or document.get("type") == "error" else None
+
+
+def _status_of_error(error: dict[str, Any]) -> int:
+    names = " ".join(str(error.get(key, "")) for key in ("type", "code", "status")).lower()
+    code = str(error.get("code"))
+    default = int(code) if re.fullmatch(r"[45][0-9][0-9]", code) else 500
+    return next((status for pattern, status in _STATUS_OF_ERROR if pattern.search(names)), default)

@@ -1,0 +1,254 @@
+"""The egress proxy with default options: the failure of one call, model or credential is not an outage."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import subprocess
+import time
+from collections import Counter
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from email.utils import formatdate
+from pathlib import Path
+
+import pytest
+from aiohttp import ClientSession, TCPConnector, web
+
+from e2e.harness.environments import ensure
+from tests.component.test_gate import ROOT, Server, metric, metrics, until
+from tests.component.test_gate_line import Answer, Line, Provider, status, well
+
+BREAKER = 'agent_provider_breaker_state{provider="openai"}'
+OVERLOADED = b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}\n\n'
+CHUNK = b'data: {"choices":[{"index":0,"delta":{"content":"hi"}}]}\n\ndata: [DONE]\n\n'
+SDK_PROGRAM = """
+import asyncio, sys, openai
+
+async def main():
+    client = openai.AsyncOpenAI(base_url=sys.argv[1], api_key="key")
+
+    async def chat(model, client=client, **options):
+        try:
+            response = await client.chat.completions.create(model=model, messages=[], **options)
+            return [each.choices[0].delta.content async for each in response] if options else 200
+        except openai.APIStatusError as error:
+            return error.status_code
+
+    print(STATEMENT)
+
+asyncio.run(main())
+"""
+
+
+@dataclass
+class Stage:
+    gate: Line
+    provider: Provider
+    session: ClientSession
+
+    async def call(self, model: str, key: str = "key", path: str = "chat/completions") -> int:
+        url, headers = f"{self.gate.line}/openai/v1/{path}", {"Authorization": f"Bearer {key}"}
+        async with self.session.post(url, json={"model": model}, headers=headers) as response:
+            await response.read()
+            return response.status
+
+    async def run(self) -> int:
+        async with self.session.post(f"{self.gate.url}/plain") as response:
+            return response.status
+
+    async def sdk(self, expression: str) -> str:
+        """Evaluate an expression with the OpenAI SDK, and return its printed value."""
+        python = await asyncio.to_thread(ensure, "openai", ROOT / "benchmarks/gate/openai.lock")
+        program = SDK_PROGRAM.replace("STATEMENT", expression)
+        process = await asyncio.create_subprocess_exec(
+            python, "-c", program, f"{self.gate.line}/openai/v1", stdout=subprocess.PIPE
+        )
+        return (await process.communicate())[0].decode().strip()
+
+    def respond(self, **by_model: Answer) -> None:
+        async def answer(request: web.Request) -> web.StreamResponse:
+            return await by_model.get((await request.json())["model"], well)(request)
+
+        self.provider.answers = [answer] * 1000
+
+    def sent(self) -> Counter[str]:
+        return Counter(json.loads(body)["model"] for _, body in self.provider.seen)
+
+
+@pytest.fixture
+async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
+    """A gate with one run in flight, so that provider calls count as calls of runs."""
+    provider, agent = Provider(), Server()
+    await provider.start()
+    gate = Line(tmp_path, provider.port)
+    await agent.start(gate.agent_port)
+    gate.process.start()
+    try:
+        async with ClientSession(connector=TCPConnector(limit=0)) as session:
+            await until(session, f"{gate.admin_url}/readyz", 200)
+            run = asyncio.create_task(session.post(f"{gate.url}/waits"))
+            await metric(session, gate, "agent_inflight_requests", 1)
+            try:
+                yield Stage(gate, provider, session)
+            finally:
+                agent.go_on.set()
+                (await run).close()
+    finally:
+        gate.process.stop()
+        await agent.stop()
+        await provider.stop()
+
+
+def body(code: int, content: bytes, content_type: str = "application/json") -> Answer:
+    async def answer(_: web.Request) -> web.StreamResponse:
+        return web.Response(status=code, body=content, content_type=content_type)
+
+    return answer
+
+
+def for_seconds(seconds: float, failure: Answer, then: Answer = well) -> Answer:
+    began: list[float] = []
+
+    async def answer(request: web.Request) -> web.StreamResponse:
+        began.append(time.monotonic())
+        return await (failure if began[-1] - began[0] < seconds else then)(request)
+
+    return answer
+
+
+async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(stage: Stage) -> None:
+    stage.respond(a=status(504), b=status(504))
+    assert await stage.sdk("await chat('a'), await chat('b', client.with_options(max_retries=0))") == "504 504"
+    assert stage.sent() == {"a": 3, "b": 1}
+    assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (0, 200)
+
+
+async def test_six_seconds_of_502_fail_no_call_of_the_sdk(stage: Stage) -> None:
+    stage.respond(a=for_seconds(6, status(502)))
+    assert await stage.sdk("await asyncio.gather(*(chat('a') for _ in range(8)))") == str([200] * 8)
+    assert stage.sent()["a"] <= 3 * 8
+
+
+async def test_work_is_repeated_at_most_once_in_an_outage_and_a_batch_never(stage: Stage) -> None:
+    (stage.gate.directory / "tuning.json").write_text(
+        '{"generation": 2, "circuitBreaker": {"minimumNumberOfCalls": 1, "waitDurationInOpenStateSeconds": 1}}'
+    )
+    await metric(stage.session, stage.gate, "agent_tuning_applied_generation", 2)
+    stage.respond(chat=status(504), batch=status(504))
+    assert await asyncio.gather(stage.call("chat"), stage.call("batch", path="batches")) == [504, 504]
+    assert stage.sent() == {"chat": 2, "batch": 1}
+
+
+async def test_one_refused_call_does_not_open_the_breaker(stage: Stage) -> None:
+    stage.provider.answers = [status(503)] * 3
+    (stage.gate.directory / "tuning.json").write_text('{"generation":2,"circuitBreaker":{"minimumNumberOfCalls":3}}')
+    await metric(stage.session, stage.gate, "agent_tuning_applied_generation", 2)
+    assert await stage.call("a") == 200
+    assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (0, 200)
+
+
+async def test_three_refused_calls_open_the_breaker_and_new_runs_are_rejected(stage: Stage) -> None:
+    for _ in range(30):
+        await stage.call("a")
+    stage.respond(a=status(503))
+    calls = [asyncio.create_task(stage.call("a")) for _ in range(3)]
+    await metric(stage.session, stage.gate, BREAKER, 2)
+    assert await stage.run() == 503
+    stage.respond()
+    (stage.gate.directory / "tuning.json").write_text(
+        '{"generation": 2, "circuitBreaker": {"waitDurationInOpenStateSeconds": 1}}'
+    )
+    assert await asyncio.gather(*calls) == [200] * 3
+    await metric(stage.session, stage.gate, BREAKER, 0)
+
+
+async def test_a_client_falls_back_from_an_overloaded_model(stage: Stage) -> None:
+    stage.respond(large=status(529))
+    began = time.monotonic()
+    first = "client.with_options(max_retries=0)"
+    calls = f"await asyncio.gather(*(chat('large', {first}) for _ in range(4))), await chat('small')"
+    assert await stage.sdk(calls) == "[529, 529, 529, 529] 200"
+    assert time.monotonic() - began < 25  # the SDK's timeout allows a hold of 300 s
+    assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (2, 200)
+    began = time.monotonic()
+    assert (await stage.call("large"), await stage.call("small")) == (529, 200)
+    stage.respond()
+    assert [await stage.call("large") for _ in range(3)] == [200] * 3
+    assert time.monotonic() - began < 5  # the breaker's open period has not ended
+    assert (await metrics(stage.session, stage.gate))[BREAKER] == 0
+
+
+async def test_a_rate_limit_affects_one_model_and_one_credential(stage: Stage) -> None:
+    stage.respond(large=status(429))
+    async with asyncio.timeout(15):
+        for _ in range(12):
+            assert (await stage.call("large"), await stage.call("small")) == (429, 200)
+        assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (2, 200)
+        stage.respond()
+        assert await stage.call("large", key="another") == 200
+
+
+async def test_working_embeddings_do_not_shorten_the_hold(stage: Stage) -> None:
+    stage.respond(a=for_seconds(4, status(503)))
+    call = asyncio.create_task(stage.call("a"))
+    await metric(stage.session, stage.gate, 'agent_provider_held_calls{provider="openai"}', 1)
+    assert (await stage.call("b", path="embeddings"), await call) == (200, 200)
+
+
+async def test_quota_and_authentication_errors_are_returned_at_once(stage: Stage) -> None:
+    stage.respond(a=body(429, b'{"error":{"type":"insufficient_quota","code":"insufficient_quota"}}'), b=status(401))
+    async with asyncio.timeout(25):
+        assert await stage.sdk("set(await asyncio.gather(*(chat(each) for each in 'ab' * 12))) == {429, 401}") == "True"
+    found = await metrics(stage.session, stage.gate)
+    assert (found[BREAKER], found['agent_upstream_errors_total{kind="429"}'], await stage.run()) == (0, 0, 200)
+    assert found['agent_provider_calls_total{outcome="429",provider="openai"}'] == stage.sent()["a"] == 3 * 12
+
+
+async def test_every_form_of_retry_after_is_honored(stage: Stage) -> None:
+    async def seconds(model: str) -> float:
+        began = time.monotonic()
+        assert await stage.call(model) == 200
+        return time.monotonic() - began
+
+    stage.respond(
+        ms=for_seconds(0.1, status(503, retry_after_ms="2000")),
+        decimal=for_seconds(0.1, status(503, Retry_After="2.0")),
+        date=for_seconds(0.1, status(503, Retry_After=formatdate(time.time() + 4, usegmt=True))),
+    )
+    assert min(await asyncio.gather(*map(seconds, ("ms", "decimal", "date")))) >= 2
+
+
+async def test_an_error_as_the_first_event_is_retried(stage: Stage) -> None:
+    stream = "text/event-stream"
+    stage.respond(a=for_seconds(3, body(200, OVERLOADED, stream), then=body(200, CHUNK, stream)))
+    assert await stage.sdk("await chat('a', stream=True)") == "['hi']"
+    found = await metrics(stage.session, stage.gate)
+    assert found['agent_provider_calls_total{outcome="5xx",provider="openai"}'] == stage.sent()["a"] - 1 > 0
+    assert found['agent_provider_calls_total{outcome="success",provider="openai"}'] == 1
+
+
+async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage: Stage) -> None:
+    async def late(request: web.Request) -> web.StreamResponse:
+        response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        await response.prepare(request)
+        await response.write(OVERLOADED[:20])
+        await stage.provider.go_on.wait()
+        await response.write(OVERLOADED[20:])
+        return response
+
+    stage.provider.answers = [late]
+    async with stage.session.post(f"{stage.gate.line}/openai/v1/responses") as response:
+        stage.provider.go_on.set()
+        assert await response.read() == OVERLOADED
+    await metric(stage.session, stage.gate, 'agent_provider_calls_total{outcome="5xx",provider="openai"}', 1)
+
+
+async def test_a_background_response_counts_its_tokens_once(stage: Stage) -> None:
+    done = body(200, b'{"id":"resp_1","output":[],"usage":{"input_tokens":1000,"output_tokens":5}}')
+    stage.provider.answers = [body(200, b'{"id":"resp_1","status":"queued","usage":null}'), done, done, done]
+    create = "(await client.responses.create(model='a', input='?', background=True)).id"
+    fetch = "[(await client.responses.retrieve('resp_1')).usage.input_tokens for _ in range(3)]"
+    assert await stage.sdk(f"{create}, {fetch}") == "resp_1 [1000, 1000, 1000]"
+    found = await metrics(stage.session, stage.gate)
+    assert found['agent_provider_tokens_total{direction="in",provider="openai"}'] == 1000

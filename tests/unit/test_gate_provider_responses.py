@@ -1,0 +1,67 @@
+"""What the egress proxy reads from a provider's response: errors and token counts."""
+
+import pytest
+
+from agentscaler.gate.provider_error import ResponseStart
+from agentscaler.gate.token_usage import TokenLedger, TokenUsage
+
+
+@pytest.mark.parametrize("chunk_bytes", [1, 1000])
+@pytest.mark.parametrize(
+    ("stream", "status"),
+    [
+        (b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error"}}\n\n', 529),
+        (b': hi\r\n\r\nevent: ping\r\ndata: {}\r\n\r\ndata: {"error":{"code":"server_is_overloaded"}}\r\n\r\n', 529),
+        (b'data: {"error":{"code":503,"status":"UNAVAILABLE"}}', 503),
+        (b'data: {"type":"error","code":"rate_limit_exceeded"}\n\n', 429),
+        (b'data: {"type":"response.failed","response":{"error":{"code":"server_error"}}}\n\n', 500),
+        (b'data: {"error":{"type":"invalid_request_error"}}\n\n', 400),
+        (b'data: {"error":{"code":402}}\n\n', 402),
+        (b"event: error\ndata: not JSON\n\n", 500),
+        (b'data: {"error":null,"text":"overloaded_error"}\n\n', 200),
+        (b'data: [1]\n\ndata: {"error":"only the first event counts"}\n\n', 200),
+        (b"", 200),
+    ],
+)
+def test_status_of_the_first_event(stream: bytes, status: int, chunk_bytes: int) -> None:
+    start = ResponseStart(200, {"Content-Type": "text/event-stream; charset=utf-8"})
+    for offset in range(0, len(stream), chunk_bytes):
+        start.read(stream[offset : offset + chunk_bytes])
+    start.read(b"")
+    assert (start.status, start.complete) == (status, True)
+
+
+def test_a_503_that_names_overload_is_treated_as_529() -> None:
+    start = ResponseStart(503, {})
+    start.read(b'{"error":{"message":"The model is overloaded."}}')
+    assert start.status == 529
+
+
+def test_an_endless_event_is_not_buffered() -> None:
+    start = ResponseStart(200, {"Content-Type": "text/event-stream"})
+    for _ in range(1000):
+        start.read(b"x" * 1000)
+    assert (start.complete, start.status, len(start.data)) == (True, 200, 33_000)
+
+
+@pytest.mark.parametrize(
+    ("request_line", "usage", "tokens"),
+    [
+        (
+            "POST /v1/messages",
+            '"input_tokens":12,"cache_creation_input_tokens":3000,"cache_read_input_tokens":50000',
+            53012,
+        ),
+        ("POST /v1/responses", '"input_tokens":100,"input_tokens_details":{"cached_tokens":90}', 100),
+        ("POST /v1/chat/completions", '"prompt_tokens":100,"cache_read_input_tokens":90', 100),
+        ("POST /v1beta/models/m:generateContent", '"promptTokenCount":100,"cachedContentTokenCount":90', 100),
+        ("POST /v1/messages/count_tokens", '"input_tokens":9000', 0),
+        ("POST /v1/responses/input_tokens", '"input_tokens":9000', 0),
+        ("GET /v1/chat/completions/stored", '"prompt_tokens":100', 0),
+    ],
+)
+def test_input_tokens(request_line: str, usage: str, tokens: int) -> None:
+    response = TokenUsage()
+    response.read(f'{{"usage":{{{usage}}}}}'.encode())
+    method, path = request_line.split()
+    assert TokenLedger().new_tokens(method, path, response).get("in", 0) == tokens
