@@ -208,7 +208,7 @@ def test_explain_in_full_shows_every_step_and_the_hpa() -> None:
         assert step.rule in text
         assert step.message.split("(")[0].strip() in text
     assert decision.summary.split("(")[0].strip() in text
-    assert f"an HPA at 70% worker use would request {decision.hpa_replicas} replicas" in text
+    assert f"an HPA that targets 70% busy workers would request {decision.hpa_replicas} replicas" in text
 
 
 def test_explain_shows_forecast_and_headroom() -> None:

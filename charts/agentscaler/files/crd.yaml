@@ -320,10 +320,11 @@ spec:
                       restart pods. Effective default: the operator''s image at the time of the last change of the pod template.'
               replicas:
                 default: 1
-                description: Number of pods. If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues
-                  from that count. In Recommend and Off, a value that you write is applied as is; the default, or a value
-                  left over from mode Auto, does not change the count. 0 scales the service to zero and stops tuning until
-                  you set another value. Neither requests nor schedules start pods.
+                description: 'Number of pods. If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues
+                  from that count. In Recommend and Off, the operator applies each value that you write. Until you write one,
+                  it keeps the current count: it does not apply the default, or a value left over from mode Auto. 0 scales
+                  the service to zero and stops tuning until you set another value. While it is 0, neither requests nor schedules
+                  start pods.'
                 maximum: 1000
                 minimum: 0
                 type: integer
@@ -339,8 +340,8 @@ spec:
                 type: object
                 properties:
                   queueWait:
-                    description: 'SLO for the time that a run waits before it starts. Capacity controls this part of the latency.
-                      Effective default: 0.99 within 5000 ms.'
+                    description: 'SLO for the time that a run waits for a free worker. More capacity shortens this part of
+                      the latency. Effective default: 0.99 within 5000 ms.'
                     required:
                     - quantile
                     - targetMilliseconds
@@ -553,8 +554,8 @@ spec:
                                 maximum: 3600
                                 minimum: 0
                                 type: integer
-                                description: 'Seconds of past recommendations to consider; the safest applies. Effective default:
-                                  0 up, 300 down.'
+                                description: 'Stabilization window, as in an HPA. Effective default: 0 for scaleUp, 300 for
+                                  scaleDown.'
                               selectPolicy:
                                 enum:
                                 - Max
@@ -567,8 +568,8 @@ spec:
                                 maxItems: 10
                                 minItems: 1
                                 type: array
-                                description: 'Rate limits. Effective default: per 15 s, 100 percent or 4 pods up and 100 percent
-                                  down.'
+                                description: 'Rate limits. Effective default: 100% per 15 s; for scaleUp, also 4 pods per
+                                  15 s.'
                                 items:
                                   description: A limit on the rate of scaling, as in autoscaling/v2.
                                   required:
@@ -578,7 +579,7 @@ spec:
                                   type: object
                                   properties:
                                     type:
-                                      description: Unit of value.
+                                      description: Unit of the value field.
                                       enum:
                                       - Pods
                                       - Percent
@@ -608,8 +609,8 @@ spec:
                                 maximum: 3600
                                 minimum: 0
                                 type: integer
-                                description: 'Seconds of past recommendations to consider; the safest applies. Effective default:
-                                  0 up, 300 down.'
+                                description: 'Stabilization window, as in an HPA. Effective default: 0 for scaleUp, 300 for
+                                  scaleDown.'
                               selectPolicy:
                                 enum:
                                 - Max
@@ -622,8 +623,8 @@ spec:
                                 maxItems: 10
                                 minItems: 1
                                 type: array
-                                description: 'Rate limits. Effective default: per 15 s, 100 percent or 4 pods up and 100 percent
-                                  down.'
+                                description: 'Rate limits. Effective default: 100% per 15 s; for scaleUp, also 4 pods per
+                                  15 s.'
                                 items:
                                   description: A limit on the rate of scaling, as in autoscaling/v2.
                                   required:
@@ -633,7 +634,7 @@ spec:
                                   type: object
                                   properties:
                                     type:
-                                      description: Unit of value.
+                                      description: Unit of the value field.
                                       enum:
                                       - Pods
                                       - Percent
@@ -823,7 +824,7 @@ spec:
                         - false
                         x-kubernetes-preserve-unknown-fields: true
                         description: 'Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto,
-                          initial applies if set; otherwise the current value is kept. Effective default: Auto.'
+                          `initial` applies if set; otherwise the current value is kept. Effective default: Auto.'
                       min:
                         maximum: 10000
                         minimum: 1
@@ -833,8 +834,8 @@ spec:
                         maximum: 10000
                         minimum: 1
                         type: integer
-                        description: 'Maximum concurrency limit. The operator chooses less if memory requires it. Effective
-                          default: 64, or min or initial if higher.'
+                        description: 'Maximum concurrency limit. The operator chooses less if memory or latency requires it.
+                          Effective default: 64, or min or initial if higher.'
                       initial:
                         maximum: 10000
                         minimum: 1
@@ -865,7 +866,7 @@ spec:
                         - false
                         x-kubernetes-preserve-unknown-fields: true
                         description: 'Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto,
-                          initial applies if set; otherwise the current value is kept. Effective default: Auto.'
+                          `initial` applies if set; otherwise the current value is kept. Effective default: Auto.'
                       min:
                         maxLength: 24
                         x-kubernetes-int-or-string: true
@@ -933,7 +934,7 @@ spec:
                         - false
                         x-kubernetes-preserve-unknown-fields: true
                         description: 'Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto,
-                          initial applies if set; otherwise the current value is kept. Effective default: Auto.'
+                          `initial` applies if set; otherwise the current value is kept. Effective default: Auto.'
                       failureRateThresholdPercent:
                         description: Failure rate at which the breaker opens.
                         type: object
@@ -1211,8 +1212,8 @@ spec:
                 properties:
                   concurrencyCeiling:
                     type: integer
-                    description: Concurrent runs above which a pod only gets slower. Workers are capped there, except during
-                      a retest.
+                    description: Concurrency above which a pod adds latency but no throughput. It caps workers, except while
+                      it is retested.
               effective:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true

@@ -37,7 +37,7 @@ class Objectives(Model):
     """Service level objectives (SLOs)."""
 
     queue_wait: QuantileObjective | None = None
-    """SLO for the time that a run waits before it starts. Capacity controls this part of the latency.
+    """SLO for the time that a run waits for a free worker. More capacity shortens this part of the latency.
     Effective default: 0.99 within 5000 ms."""
     latency: QuantileObjective | None = None
     """SLO for the total time of a run, including its queue wait. Effective default: none."""

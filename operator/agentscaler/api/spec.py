@@ -187,11 +187,11 @@ class AgentDeploymentSpec(Model):
     `agentscaler gate --patch` prints. Effective default: no gate; the agent limits and measures its own runs."""
     replicas: Annotated[int, Field(ge=0, le=MAX_REPLICAS)] = 1
     """Number of pods. If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues from that
-    count. In Recommend and Off, a value that you write is applied as is; the default, or a value left over from mode
-    Auto, does not change the count.
+    count. In Recommend and Off, the operator applies each value that you write. Until you write one, it keeps the
+    current count: it does not apply the default, or a value left over from mode Auto.
 
-    0 scales the service to zero and stops tuning until you set another value. Neither requests nor schedules start
-    pods.
+    0 scales the service to zero and stops tuning until you set another value. While it is 0, neither requests nor
+    schedules start pods.
     """
     statefulness: Literal["none", "inMemory"] | None = None
     """Whether pods hold state that is lost when they terminate. With inMemory, the operator scales in only when

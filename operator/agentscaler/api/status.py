@@ -87,7 +87,7 @@ class CapacityStatus(Model):
     """Measured capacity of a pod."""
 
     concurrency_ceiling: int | None = None
-    """Concurrent runs above which a pod only gets slower. Workers are capped there, except during a retest."""
+    """Concurrency above which a pod adds latency but no throughput. It caps workers, except while it is retested."""
 
 
 class SignalStatus(Model):

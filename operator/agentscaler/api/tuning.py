@@ -27,7 +27,7 @@ class ScalingPolicy(Model):
     """A limit on the rate of scaling, as in autoscaling/v2."""
 
     type: Literal["Pods", "Percent"]
-    """Unit of value."""
+    """Unit of the value field."""
     value: Annotated[int, Field(ge=1, le=10_000)]
     """Maximum change per period, in pods or percent."""
     period_seconds: Annotated[int, Field(ge=1, le=1800)]
@@ -38,11 +38,11 @@ class ScalingRules(Model):
     """Scaling rules for one direction, as in autoscaling/v2."""
 
     stabilization_window_seconds: Annotated[int, Field(ge=0, le=3600)] | None = None
-    """Seconds of past recommendations to consider; the safest applies. Effective default: 0 up, 300 down."""
+    """Stabilization window, as in an HPA. Effective default: 0 for scaleUp, 300 for scaleDown."""
     select_policy: Literal["Max", "Min", "Disabled"] | None = None
     """Which of several policies applies. Disabled blocks this direction. Effective default: Max."""
     policies: Annotated[tuple[ScalingPolicy, ...], Field(strict=False, min_length=1, max_length=10)] | None = None
-    """Rate limits. Effective default: per 15 s, 100 percent or 4 pods up and 100 percent down."""
+    """Rate limits. Effective default: 100% per 15 s; for scaleUp, also 4 pods per 15 s."""
     tolerance: (
         Annotated[
             int | str,
@@ -113,13 +113,13 @@ class Workers(Model):
     rules = ordered()
 
     mode: WrittenMode | None = None
-    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, initial applies if set;
-    otherwise the current value is kept. Effective default: Auto."""
+    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, `initial` applies if
+    set; otherwise the current value is kept. Effective default: Auto."""
     min: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Minimum concurrency limit. Effective default: 1."""
     max: Annotated[int, Field(ge=1, le=10_000)] | None = None
-    """Maximum concurrency limit. The operator chooses less if memory requires it. Effective default: 64, or min or
-    initial if higher."""
+    """Maximum concurrency limit. The operator chooses less if memory or latency requires it. Effective default: 64,
+    or min or initial if higher."""
     initial: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Initial concurrency limit. Effective default: the limit that the agent reports."""
 
@@ -143,8 +143,8 @@ class Cache(Model):
     rules = ordered(size=True)
 
     mode: WrittenMode | None = None
-    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, initial applies if set;
-    otherwise the current value is kept. Effective default: Auto."""
+    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, `initial` applies if
+    set; otherwise the current value is kept. Effective default: Auto."""
     min: Size | None = None
     """Minimum cache size, as a quantity. Effective default: 64Mi."""
     max: Size | None = None
@@ -185,8 +185,8 @@ class CircuitBreaker(Model):
     """The circuit breaker of each pod. The field names follow resilience4j."""
 
     mode: WrittenMode | None = None
-    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, initial applies if set;
-    otherwise the current value is kept. Effective default: Auto."""
+    """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, `initial` applies if
+    set; otherwise the current value is kept. Effective default: Auto."""
     failure_rate_threshold_percent: ThresholdRange | None = None
     """Failure rate at which the breaker opens."""
     wait_duration_in_open_state_seconds: WaitRange | None = None

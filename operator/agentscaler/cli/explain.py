@@ -210,7 +210,8 @@ def _decision(e: Explanation, now: float) -> list[RenderableType]:
     if e.needed is not None and e.needed != e.replicas:
         lines.append(Text(f"The load alone needs {_replicas(e.needed)}; the desired count is {e.replicas}."))
     if e.hpa_replicas is not None:
-        lines.append(Text(f"For comparison, an HPA at 70% worker use would request {_replicas(e.hpa_replicas)}."))
+        hpa = _replicas(e.hpa_replicas)
+        lines.append(Text(f"For comparison, an HPA that targets 70% busy workers would request {hpa}."))
     last = e.last_move
     # The operator can be ahead of the status, from which the table of recent changes is read.
     if last is not None and last.at is not None and not (e.moves and e.moves[0]["summary"] == last.summary):
@@ -270,9 +271,10 @@ def _capacity(capacity: Capacity) -> Iterator[tuple[str, str]]:
     """Describe what the pods have been seen to deliver."""
     retest = " (being retested)" if capacity.retesting else ""
     if capacity.ceiling is not None:
-        yield "Concurrency ceiling", f"{capacity.ceiling} runs per pod; above that, runs only get slower{retest}"
+        yield "Concurrency ceiling", f"{capacity.ceiling} runs per pod; more add latency but no throughput{retest}"
     elif capacity.baseline_seconds:
-        yield "Concurrency ceiling", f"none found up to {capacity.proven_concurrency:.1f} runs per pod"
+        proven = capacity.proven_concurrency
+        yield "Concurrency ceiling", f"none found up to {proven:.1f} runs per pod" if proven else "not known yet"
     if capacity.baseline_seconds:
         yield "Usual run time", f"{capacity.baseline_seconds:.3g} s"
     if capacity.latency_concurrency is not None:

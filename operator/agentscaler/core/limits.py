@@ -49,10 +49,10 @@ class Cause(Enum):
     WAITING_RUNS = Reason.STABILIZED, "runs are still queued, so the replicas requested for them are kept"
     SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {min} replicas would leave no headroom for recent peak load"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "the change is within the scaling tolerance"
-    STILL_FITS = Reason.WITHIN_TOLERANCE, "the load still fits, and scale-out starts when almost all workers are busy"
+    STILL_FITS = Reason.WITHIN_TOLERANCE, "scale-out waits until almost all workers are busy"
     CONSOLIDATION = (
         Reason.CONSOLIDATING,
-        "pods are removed in steps, and each step waits until runs are seen to keep their speed",
+        "pods are removed in steps, to check after each step that runs have not slowed down",
     )
     FAILING_PROVIDER = (
         Reason.HOLDING_DEPENDENCY,
@@ -79,7 +79,7 @@ class Cause(Enum):
         ),
     )
     TRIAL = Reason.CAPACITY_TRIAL, "runs are slow, so the operator is testing whether more pods make them faster"
-    CEILING = Reason.CONCURRENCY_CEILING, "a pod only gets slower above {ceiling} concurrent runs"
+    CEILING = Reason.CONCURRENCY_CEILING, "above {ceiling} concurrent runs, a pod adds latency but no throughput"
     RETEST = Reason.CAPACITY_TRIAL, "the operator is retesting the concurrency ceiling of {ceiling} with {max} workers"
     RUNNING_RUNS = (
         Reason.DRAINING,
@@ -139,9 +139,9 @@ class Cause(Enum):
     )
     FIXED_MEMORY = (
         Reason.MEMORY_PRESSURE,
-        "memory that runs do not cause fills most of the memory objective",
+        "most of the memory objective is used regardless of load",
         (
-            "Memory that runs do not cause fills most of the memory objective, so fewer workers would not help. "
+            "Most of the memory objective is used regardless of load, so fewer workers would not help. "
             "Raise the container's memory limit or spec.objectives.memory.targetPercent, or check for a leak."
         ),
     )

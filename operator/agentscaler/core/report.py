@@ -31,7 +31,7 @@ NO_CHANGE_SUMMARIES = {
     Diagnosis.DEAD: "all scrape targets are down, so all settings are held",
     Diagnosis.WORKER_BOUND: "all workers are busy",
     Diagnosis.REPLICA_BOUND: "all workers of all replicas are busy",
-    Diagnosis.DEPENDENCY_BOUND: "the model provider is failing or rate limiting",
+    Diagnosis.DEPENDENCY_BOUND: "the model provider or another shared dependency limits throughput",
     Diagnosis.UNEVEN: "runs are queued at some pods while others are idle",
     Diagnosis.SLOW: "runs may be waiting inside the agent",
     Diagnosis.MEMORY_BOUND: "memory use is above the objective",
@@ -148,7 +148,9 @@ def _metrics_available(ctx: DecisionContext) -> Condition:
 def _objective_unreachable(ctx: DecisionContext) -> Condition:
     kind, objective, capacity = ConditionType.OBJECTIVE_UNREACHABLE, ctx.policy.objectives.latency, ctx.memory.capacity
     if objective is None or ctx.amount(SignalName.LATENCY) <= objective.target_seconds:
-        return Condition(kind, False, Reason.REACHABLE, "No latency objective is known to be out of reach.")
+        return Condition(
+            kind, False, Reason.REACHABLE, "The latency objective is met, is not set, or may still be met."
+        )
     if capacity.unreachable:
         why = (
             "Runs take longer than spec.objectives.latency allows, and more pods did not make them faster. "
@@ -161,7 +163,7 @@ def _objective_unreachable(ctx: DecisionContext) -> Condition:
             "Check spec.tuning.replicas.max, the mode, pauses and the Conflict condition."
         )
         return Condition(kind, None, Reason.NOT_TESTED, why)
-    return Condition(kind, False, Reason.REACHABLE, "No latency objective is known to be out of reach.")
+    return Condition(kind, False, Reason.REACHABLE, "The latency objective is met, is not set, or may still be met.")
 
 
 def _uneven_load(ctx: DecisionContext) -> Condition:
@@ -174,7 +176,7 @@ def _uneven_load(ctx: DecisionContext) -> Condition:
             "or use a load balancer that balances requests instead of connections."
         )
         return Condition(kind, True, Reason.PINNED_CLIENTS, why)
-    return Condition(kind, False, Reason.BALANCED, "No long queue has been seen next to idle pods.")
+    return Condition(kind, False, Reason.BALANCED, "No pod has a persistent queue while other pods are idle.")
 
 
 def reason_and_summary(
@@ -185,7 +187,7 @@ def reason_and_summary(
     causes: list[tuple[Reason, str]] = []
     for knob in changed_knobs(ctx.live, settings):
         before, after = (describe(each, knob) for each in (ctx.live, settings))
-        moves.append(f"{knob} {'-' if before is None else before} -> {'-' if after is None else after}")
+        moves.append(f"{knob} {'unset' if before is None else before} -> {'unset' if after is None else after}")
         # Outside Auto mode, the steps are only recommendations, so any change comes from the user.
         acts = ctx.policy.modes[knob] is Mode.AUTO or ctx.is_stopped
         steps = _causes([step for step in proposal.steps if acts and step.knob is knob], before, after)
