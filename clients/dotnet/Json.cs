@@ -14,8 +14,8 @@ namespace Agentscaler
             @"\G([][{},:]|""(?:[^""\\\x00-\x1f]|\\(?:[""\\/bfnrt]|u[0-9a-fA-F]{4}))*"""
             + @"|-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?(?![0-9.a-zA-Z])|(?:true|false|null)(?![0-9a-zA-Z]))[ \t\r\n]*");
 
-        /// <summary>Objects are dictionaries (of a key that stands twice the last one counts), arrays lists, and string,
-        /// double, bool and null the rest.</summary>
+        /// <summary>Parses objects as dictionaries, arrays as lists, and other values as string, double, bool or null.
+        /// If a key is repeated, its last value applies.</summary>
         /// <exception cref="FormatException">It is not JSON.</exception>
         public static object Parse(string text)
         {

@@ -20,7 +20,7 @@ func Example() {
 	}
 	apply(defaults, "")
 	watcher := tuning.New("testdata", defaults, native, prometheus.DefaultRegisterer, apply)
-	watcher.Poll() // what is there already, before the first run
+	watcher.Poll() // load the current settings before the first run
 	// go watcher.Run(ctx), and serve prometheus.DefaultGatherer at /metrics
 	// Output:
 	// workers: 8

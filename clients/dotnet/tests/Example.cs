@@ -16,8 +16,8 @@ namespace Agentscaler.Tests
                     own.Count("ParallelToolExecutor:MaxConcurrency", 1) ?? common.MaxConcurrent,
                     own.Span("ResponseCache:DefaultExpiration") ?? TimeSpan.FromSeconds(common.CacheTtlSeconds)),
                 apply: settings => Console.WriteLine(settings)); // here: resize your pool, return when it is done
-            watcher.Poll(); // what is there already, before the first run
-            Console.WriteLine(watcher.Metrics()); // serve this beside your own metrics
+            watcher.Poll(); // load the current settings before the first run
+            Console.WriteLine(watcher.Metrics()); // serve this with your own metrics
             await watcher.Run(stop); // polls on; leave it out where only a start can take settings
         }
     }

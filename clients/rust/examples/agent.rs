@@ -17,7 +17,7 @@ fn main() -> Result<(), prometheus::Error> {
     apply(&defaults, None);
     let directory = Some(PathBuf::from("examples/settings")); // None: where the operator's ConfigMap is mounted
     let mut watcher = Watcher::new(directory, defaults, None, prometheus::default_registry(), apply)?;
-    watcher.poll(); // what is there already, before the first run
+    watcher.poll(); // load the current settings before the first run
     // std::thread::spawn(|| watcher.run()), and serve prometheus::gather() at /metrics
     Ok(())
 }
