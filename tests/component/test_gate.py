@@ -239,13 +239,6 @@ async def test_runs_are_limited_queued_and_refused(gate: Gate, server: Server, c
     assert not [name for name in found if name.startswith("process_")]  # they would pass for the agent's
 
 
-@pytest.mark.usefixtures("caller")
-def test_no_tls_is_loaded_where_none_is_spoken(gate: Gate) -> None:
-    """It would be a fifth of a gate's memory, beside every pod."""
-    libraries = {Path(each.path).name for each in psutil.Process(gate.process.pid).memory_maps()}
-    assert not [name for name in libraries if name.startswith(("_ssl", "_hashlib", "libssl", "libcrypto"))]
-
-
 async def test_settings_are_in_force_while_it_serves(gate: Gate, caller: ClientSession) -> None:
     settings = {"schemaVersion": 1, "generation": 7, "workers": {"maxConcurrent": 3}}
     (gate.directory / "tuning.json").write_text(json.dumps(settings))

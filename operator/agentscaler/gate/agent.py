@@ -12,7 +12,8 @@ from typing import Final, Self
 from aiohttp import ClientConnectorError, ClientError, ClientResponse, ConnectionTimeoutError, web
 from yarl import URL
 
-from agentscaler.gate.http import body_of, end_to_end, reason, session
+from agentscaler.gate.http import end_to_end, reason, session
+from agentscaler.gate.request_body import RequestBody
 
 KEPT_SECONDS: Final = 1.0
 """Maximum idle time of a reused connection. Servers close idle connections after 2 s (gunicorn) or 5 s (uvicorn, Node),
@@ -64,11 +65,14 @@ class Agent:
         await self._session.close()
 
     @asynccontextmanager
-    async def answer(self, request: web.BaseRequest, *, upgrade: str = "") -> AsyncIterator[ClientResponse]:
+    async def answer(
+        self, request: web.BaseRequest, body: RequestBody, *, upgrade: str = ""
+    ) -> AsyncIterator[ClientResponse]:
         """Forward a request and wait for the response headers. If the agent is not listening, wait for it first.
 
         Args:
             request: The client's request.
+            body: Its body.
             upgrade: The protocol to upgrade the connection to, if any.
 
         Raises:
@@ -85,10 +89,10 @@ class Agent:
         # Concatenate, so that the agent gets the path unchanged and a leading `//` is not parsed as a host.
         url = URL(f"{self._url.origin()}{_target(request.raw_path)}", encoded=True)
         while True:
-            body = body_of(request) if request.body_exists else None
+            data = body.chunks() if request.body_exists else None
             try:
                 opened = await self._session.request(
-                    request.method, url, headers=headers, data=body, allow_redirects=False
+                    request.method, url, headers=headers, data=data, allow_redirects=False
                 )
                 break
             except (ClientConnectorError, ConnectionTimeoutError) as error:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from agentscaler.gate.address import Address
 from agentscaler.gate.drain import begin
-from agentscaler.gate.without_tls import leave_out_tls
 
 if TYPE_CHECKING:
     from agentscaler.gate.serve import Options
@@ -40,8 +39,6 @@ def gate(words: Sequence[str]) -> None:
         if wrong := begin(admin.port):
             _fail(wrong)
         return
-    if given.egress_listen is None:
-        leave_out_tls()
     try:
         import asyncio  # noqa: PLC0415 (see the module)
 

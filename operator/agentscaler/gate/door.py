@@ -4,20 +4,36 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
 from typing import Final
 
-from aiohttp import ClientError, web
+from aiohttp import ClientError, ClientResponse, web
 
 from agentscaler.gate.agent import Agent, AgentAwayError
 from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.request_body import RequestBody
+from agentscaler.gate.socket_activity import SocketActivity
 from agentscaler.gate.tunnel import tunnel
-from agentscaler_runtime import RejectedError, Run, Runs, Runtime
+from agentscaler_runtime import RejectedError, Run, Runs, Runtime, json_rpc
 
 WAITED: Final = "X-Queue-Wait-Seconds"
 """Response header with the time that a run waited for a worker."""
 
 log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class _Exchange:
+    """One request and its response."""
+
+    request: web.BaseRequest
+    body: RequestBody
+    socket: bool
+    answer: Answer = field(default_factory=Answer)
+    run: Run | None = None
+    worker: AsyncExitStack = field(default_factory=AsyncExitStack)
+    """Holds the run. Closing it releases the worker."""
 
 
 class Door:
@@ -32,14 +48,20 @@ class Door:
         """Forward a request to the agent, or reject it."""
         # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
-        if not self._runs.include(request.method, request.path, socket=socket):
-            return self._last(await self._pass(request, Answer(), socket=socket))
+        exchange = _Exchange(request, RequestBody(request), socket)
+        selected = self._runs.include(request.method, request.path, socket=socket)
+        if selected and not json_rpc.only_control(await exchange.body.messages()):
+            return await self._run(exchange)
+        return self._last(await self._pass(exchange))
+
+    async def _run(self, exchange: _Exchange) -> web.StreamResponse:
+        answer = exchange.answer
         try:
-            async with self._runtime.run() as run:
-                answer = Answer()
+            async with exchange.worker:
+                run = exchange.run = await exchange.worker.enter_async_context(self._runtime.run())
                 answer.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
                 try:
-                    given = await self._pass(request, answer, socket=socket, run=run)
+                    given = await self._pass(exchange)
                 except asyncio.CancelledError:
                     if answer.prepared and answer.status < 500:
                         # Not a failure: many clients close a stream at its last event, before the agent does.
@@ -59,14 +81,13 @@ class Door:
             answer.force_close()
         return answer
 
-    async def _pass(
-        self, request: web.BaseRequest, answer: Answer, *, socket: bool = False, run: Run | None = None
-    ) -> web.StreamResponse:
+    async def _pass(self, exchange: _Exchange) -> web.StreamResponse:
+        request, answer, socket, run = exchange.request, exchange.answer, exchange.socket, exchange.run
         try:
-            async with self._agent.answer(request, upgrade="websocket" if socket else "") as theirs:
+            async with self._agent.answer(request, exchange.body, upgrade="websocket" if socket else "") as theirs:
                 if socket and theirs.status == 101:
                     with suppress(asyncio.CancelledError):  # a disconnect is a normal end of a WebSocket
-                        await tunnel(request, theirs)
+                        await self._tunnel(exchange, theirs)
                     return Written(status=101)
                 answer.set_status(theirs.status, theirs.reason)
                 answer.headers.extend(end_to_end(theirs.headers))
@@ -96,3 +117,27 @@ class Door:
         except (ClientError, OSError) as error:
             log.warning("The agent did not respond to a %s request: %s", request.method, reason(error))
             return refusal(502, "The agent closed the connection without a response.", 1)
+
+    async def _tunnel(self, exchange: _Exchange, theirs: ClientResponse) -> None:
+        activity = SocketActivity()
+        counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange.worker))
+        try:
+            await tunnel(exchange.request, theirs, activity.from_client.feed, activity.from_agent.feed)
+        finally:
+            if counting is not None:
+                counting.cancel()
+
+    async def _count_runs(self, activity: SocketActivity, first_run: AsyncExitStack) -> None:
+        """Count each active period of a WebSocket as one run.
+
+        Messages are never queued, because heartbeats and cancellations would wait behind them on the same connection.
+        """
+        await activity.wait_idle()
+        await first_run.aclose()
+        while True:
+            await activity.wait_active()
+            with self._runtime.unqueued_run():
+                try:
+                    await activity.wait_idle()
+                except asyncio.CancelledError:  # the connection has closed, which is a normal end of the run
+                    return

@@ -85,10 +85,15 @@ def end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
     return CIMultiDict((name, value) for name, value in made.items() if name.lower() not in dropped)
 
 
-async def body_of(request: web.BaseRequest) -> AsyncIterator[bytes]:
-    """Stream a request body. A client that sent `Expect: 100-continue` is asked for the body only now."""
+def ask_for_body(request: web.BaseRequest) -> None:
+    """Tell a client that sent `Expect: 100-continue` to send the body."""
     if request.headers.get("Expect", "").lower() == "100-continue" and request.transport is not None:
         request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+
+async def body_of(request: web.BaseRequest) -> AsyncIterator[bytes]:
+    """Stream a request body. A client that sent `Expect: 100-continue` is asked for the body only now."""
+    ask_for_body(request)
     async for chunk in request.content.iter_any():
         yield chunk
 

@@ -1,8 +1,9 @@
-"""WebSocket forwarding. Bytes are copied in both directions without parsing."""
+"""WebSocket forwarding. Bytes are copied unchanged in both directions."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Any
 
 from aiohttp import ClientResponse, StreamReader, web
@@ -31,12 +32,19 @@ class _Bytes:
         self.stream.feed_eof()
 
 
-async def tunnel(request: web.BaseRequest, theirs: ClientResponse) -> None:
+async def tunnel(
+    request: web.BaseRequest,
+    theirs: ClientResponse,
+    on_client_data: Callable[[bytes], None] = lambda _: None,
+    on_agent_data: Callable[[bytes], None] = lambda _: None,
+) -> None:
     """Copy bytes between the client and the agent until one of them disconnects.
 
     Args:
         request: The client's upgrade request, to which nothing has been sent yet.
         theirs: The agent's 101 response.
+        on_client_data: Called with the bytes that the client sends.
+        on_agent_data: Called with the bytes that the agent sends.
     """
     caller: Any = request.protocol
     assert theirs.connection is not None
@@ -48,8 +56,8 @@ async def tunnel(request: web.BaseRequest, theirs: ClientResponse) -> None:
     caller.set_parser(from_caller)
     agent.set_parser(from_agent, from_agent.stream)
     pumps = [
-        asyncio.create_task(_pump(from_caller.stream, agent)),
-        asyncio.create_task(_pump(from_agent.stream, caller)),
+        asyncio.create_task(_pump(from_caller.stream, agent, on_client_data)),
+        asyncio.create_task(_pump(from_agent.stream, caller, on_agent_data)),
     ]
     try:
         await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
@@ -62,7 +70,8 @@ async def tunnel(request: web.BaseRequest, theirs: ClientResponse) -> None:
                 protocol.transport.close()  # buffered data is still sent
 
 
-async def _pump(stream: StreamReader, to: Any) -> None:
+async def _pump(stream: StreamReader, to: Any, observe: Callable[[bytes], None]) -> None:
     while (data := await stream.readany()) and to.transport is not None:
         to.transport.write(data)
+        observe(data)
         await to._drain_helper()  # noqa: SLF001 (aiohttp's own writers wait by it)

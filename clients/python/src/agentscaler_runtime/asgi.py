@@ -2,10 +2,12 @@
 
 import json
 import math
+from collections import deque
 from collections.abc import Awaitable, Callable, MutableMapping
 from contextlib import AsyncExitStack
 from typing import Any, Final
 
+from agentscaler_runtime import json_rpc
 from agentscaler_runtime.errors import RejectedError
 from agentscaler_runtime.metrics import CONTENT_TYPE
 from agentscaler_runtime.runs import Runs
@@ -24,7 +26,7 @@ class Middleware:
     """Limits and measures the requests that are runs, and serves `GET /metrics` and `GET /readyz`.
 
     It enters the runtime when the application starts and exits it when the application stops. A WebSocket on a path in
-    `runs` counts as one run for as long as it is open.
+    `runs` counts as one run for as long as it is open. Control messages of MCP and A2A are not runs.
 
     Args:
         app: The ASGI application.
@@ -46,7 +48,8 @@ class Middleware:
             await self._app(scope, receive, send)
             await self._runtime.__aexit__(None, None, None)
         elif self._runs.include(method, scope["path"], socket=scope["type"] == "websocket"):
-            await self._run(scope, receive, send)
+            control, receive = await _examine(scope, receive)
+            await (self._app if control else self._run)(scope, receive, send)
         elif (method, scope["path"]) == ("GET", "/metrics"):
             await _answer(send, 200, self._runtime.render_metrics(), {"content-type": CONTENT_TYPE})
         elif (method, scope["path"]) == ("GET", "/readyz"):
@@ -82,6 +85,24 @@ class Middleware:
             await send(message)
 
         return forward
+
+
+async def _examine(scope: Message, receive: Receive) -> tuple[bool, Receive]:
+    """Return whether the request is a JSON-RPC control message, and a `receive` that starts at the beginning again."""
+    headers = {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in scope.get("headers", ())}
+    if scope["type"] != "http" or not json_rpc.is_examined(headers.get):
+        return False, receive
+    received: deque[Message] = deque()
+    prefix, more = b"", True
+    while more and json_rpc.needs_more(prefix):
+        received.append(await receive())
+        prefix += received[-1].get("body", b"")[: json_rpc.PREFIX_BYTES]
+        more = received[-1].get("more_body", False)
+
+    async def replay() -> Message:
+        return received.popleft() if received else await receive()
+
+    return json_rpc.only_control(json_rpc.read_messages(prefix, mcp=json_rpc.is_mcp(headers.get))), replay
 
 
 def _is_http1(scope: Message) -> bool:

@@ -1,6 +1,8 @@
 """The limit on concurrent runs, and its queue."""
 
 import asyncio
+import math
+import sys
 import time
 from collections import deque
 from collections.abc import Callable
@@ -66,7 +68,7 @@ class WorkerLimiter:
 
     @property
     def running(self) -> int:
-        """The number of runs in flight. It exceeds the limit only while runs from before a reduction finish."""
+        """The number of runs in flight. It can exceed the limit after a reduction, or through `take`."""
         return self._running
 
     @property
@@ -102,6 +104,13 @@ class WorkerLimiter:
         finally:
             wait_seconds = self._observe(arrived_at)
         return wait_seconds
+
+    def take(self) -> None:
+        """Take a worker now, even above the limit, for work that cannot wait. The caller must `release` it."""
+        if self.pod is not None:
+            self.pod.take_worker(-math.inf, sys.maxsize, lambda *_: True, waits=False)
+        self._start()
+        self._metrics.queue_wait.observe(0.0)
 
     def release(self) -> None:
         """Release a worker."""

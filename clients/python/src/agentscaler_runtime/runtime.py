@@ -5,8 +5,8 @@ import logging
 import os
 import signal
 import time
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from types import TracebackType
@@ -255,6 +255,23 @@ class Runtime:
             self.breaker.cancel_reservation(reservation)
             self.metrics.requests.labels(status).inc()
             self.metrics.duration.labels(status).observe(time.monotonic() - arrived_at)
+            self._limiter.release()
+
+    @contextmanager
+    def unqueued_run(self) -> Iterator[None]:
+        """Measure a run that has already reached the agent, such as a message on an open WebSocket.
+
+        It takes a worker at once, even above the limit, so that new runs wait for it.
+        """
+        started_at = time.monotonic()
+        self._limiter.take()
+        status = "error"
+        try:
+            yield
+            status = "success"
+        finally:
+            self.metrics.requests.labels(status).inc()
+            self.metrics.duration.labels(status).observe(time.monotonic() - started_at)
             self._limiter.release()
 
     def should_close_connection(self, run: Run) -> bool:

@@ -1,0 +1,53 @@
+"""A request body whose beginning can be examined before it is forwarded."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Final
+
+from aiohttp import web
+
+from agentscaler.gate.http import ask_for_body
+from agentscaler_runtime import json_rpc
+
+_PREFIX_SECONDS: Final = 5.0
+"""How long the gate waits for the beginning of a body. A client may wait for the response before it sends more."""
+
+
+class RequestBody:
+    """The body of a client's request."""
+
+    def __init__(self, request: web.BaseRequest) -> None:
+        self._request = request
+        self._prefix = b""
+        self._asked = False
+
+    async def messages(self) -> tuple[json_rpc.Message, ...]:
+        """Return the JSON-RPC messages in the body. Read no more than is needed to recognize them."""
+        request = self._request
+        if not request.body_exists or not json_rpc.is_examined(request.headers.get):
+            return ()
+        self._ask()
+        self._prefix = request.content.read_nowait()  # a small body usually arrives with the headers
+        if not request.content.at_eof():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_PREFIX_SECONDS):
+                    while json_rpc.needs_more(self._prefix) and (chunk := await request.content.readany()):
+                        self._prefix += chunk
+        return json_rpc.read_messages(self._prefix, mcp=json_rpc.is_mcp(request.headers.get))
+
+    async def chunks(self) -> AsyncIterator[bytes]:
+        """Yield the whole body, including the part that was examined."""
+        self._ask()
+        if self._prefix:
+            yield self._prefix
+            self._prefix = b""
+        async for chunk in self._request.content.iter_any():
+            yield chunk
+
+    def _ask(self) -> None:
+        if not self._asked:
+            self._asked = True
+            ask_for_body(self._request)

@@ -1,0 +1,74 @@
+"""WebSocket frames, and the distinction between active and idle connections."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from agentscaler.gate.frames import Frames
+from agentscaler.gate.socket_activity import IDLE_SECONDS, REPLY_SECONDS, SocketActivity
+
+TEXT, PING = 0x81, 0x89
+
+
+def frame(size: int, kind: int = TEXT, *, masked: bool = False) -> bytes:
+    length, extended = (
+        (size, b"") if size < 126 else (126, size.to_bytes(2)) if size < 2**16 else (127, size.to_bytes(8))
+    )
+    return bytes([kind, length | 0x80 * masked]) + extended + b"mask" * masked + b"\x81" * size
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_data_frames_are_found_wherever_the_bytes_are_split(seed: int) -> None:
+    chance = random.Random(seed)
+    sent = [(chance.choice([0, 1, 125, 126, 65_535, 65_536]), chance.choice([TEXT, PING])) for _ in range(20)]
+    data = b"".join(frame(size, kind, masked=chance.random() < 0.5) for size, kind in sent)
+    found: list[int] = []
+    frames = Frames(lambda size, new: found.append(size) if new else None)
+    while data:
+        count = chance.choice([1, 1, 2, 3, 7, 5000])
+        frames.feed(data[:count])
+        data = data[count:]
+    assert found == [size for size, kind in sent if kind == TEXT]
+    assert frames.between_frames
+
+
+class Socket:
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.activity = SocketActivity(lambda: self.now)
+        assert self.activity.is_active
+        self.now = 100.0
+
+
+def test_heartbeats_leave_a_socket_idle() -> None:
+    socket = Socket()
+    for first, second in [("from_agent", "from_client"), ("from_client", "from_agent")]:
+        socket.now += 25
+        getattr(socket.activity, first).feed(frame(15) + frame(100, PING) * 5)
+        getattr(socket.activity, second).feed(frame(15))
+        assert not socket.activity.is_active
+        assert socket.activity.asked_at < 0
+
+
+def test_a_stream_of_short_messages_is_active() -> None:
+    socket = Socket()
+    socket.activity.from_agent.feed(frame(4) * 3)
+    assert socket.activity.is_active
+    socket.now += IDLE_SECONDS
+    assert not socket.activity.is_active
+
+
+@pytest.mark.parametrize("replies", [True, False])
+def test_a_socket_is_active_until_the_reply_or_its_timeout(replies: bool) -> None:
+    socket = Socket()
+    socket.activity.from_client.feed(frame(200, masked=True))
+    socket.now += 10
+    socket.activity.from_agent.feed(frame(1))  # a heartbeat
+    socket.now += 10
+    assert socket.activity.is_active
+    if replies:
+        socket.activity.from_agent.feed(frame(200))
+    socket.now += IDLE_SECONDS if replies else REPLY_SECONDS
+    assert not socket.activity.is_active
