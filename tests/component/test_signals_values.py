@@ -30,6 +30,8 @@ def url() -> Iterator[str]:
         for provider in ("openai", "google"):
             stage.counter("agent_provider_calls_total", 0.5, {**at, "provider": provider, "outcome": "success"})
         stage.counter("agent_calls_outside_runs_total", 0.25, at)
+        stage.counter("agent_early_responses_total", 0.125, at)
+    stage.gauge("agent_background_work", 5, at)  # only the second pod has a gate that exports it
     prometheus = Prometheus()
     prometheus.backfill(stage.text)
     with prometheus:
@@ -74,6 +76,7 @@ EXPECTED = {
     SignalName.BYPASSING: 2.0,
     SignalName.PROVIDER_CALL_RATE: 2.0,
     SignalName.OUTSIDE_CALL_RATE: 0.5,
+    SignalName.EARLY_RESPONSE_RATE: 0.25,
     SignalName.MEMORY_MAX_BYTES: 4e8,
     SignalName.MEMORY_MEAN_BYTES: 3e8,
     SignalName.CPU_CORES: 1.0,
@@ -106,3 +109,9 @@ def test_a_healthy_object_has_no_problems(seen: Observation) -> None:
 def test_the_distribution_of_run_durations_is_read(seen: Observation) -> None:
     assert [bound for bound, _ in seen.service_buckets] == [1, 10, 30, 60]
     assert [share for _, share in seen.service_buckets] == pytest.approx([0.2, 0.6, 0.9, 1.0])
+
+
+async def test_background_work_counts_towards_the_load_of_a_pod(url: str) -> None:
+    signals = collector(url)
+    assert await signals.pods_in_flight("main", "generic", "agents", "researcher", NOW) == {PODS[0]: 6, PODS[1]: 4 + 5}
+    await signals.close()

@@ -75,6 +75,27 @@ def test_unknown_signals_set_no_condition(gate: Gate, values: dict[str, float]) 
 def test_conditions_are_removed_with_the_gate_or_egress_proxy() -> None:
     kinds = ["Ready", "Bypassed", "LineUnused", "RunsInBackground"]
     status: list[Any] = [{"type": kind} for kind in kinds]
+    status[-1]["reason"] = "CallsOutsideRuns"
     assert [each["type"] for each in still_meant(status, WITH_LINE)] == kinds
     assert [each["type"] for each in still_meant(status, Gate())] == kinds[:2]
     assert [each["type"] for each in still_meant(status, None)] == kinds[:1]
+    status[-1]["reason"] = "EarlyResponses"
+    assert [each["type"] for each in still_meant(status, Gate())] == [*kinds[:2], "RunsInBackground"]
+    assert [each["type"] for each in still_meant(status, None)] == kinds[:1]
+
+
+def test_early_responses_are_reported_without_the_egress_proxy() -> None:
+    history = GateHistory()
+    assert told(history, LOOKS, {"requestRate600": 1.0}, Gate()) == {}, "an older gate has no such counter"
+    assert told(history, LOOKS, {"requestRate600": 0.01, "earlyResponseRate": 0.01}, Gate()) == {}
+    assert told(history, 3, {"requestRate600": 1.0, "earlyResponseRate": 0.9}, Gate()) == {"RunsInBackground": True}
+    assert told(history, LOOKS, {"requestRate600": 1.0, "earlyResponseRate": 0.1}, Gate()) == {
+        "RunsInBackground": False
+    }
+
+
+def test_either_sign_of_background_work_sets_one_condition() -> None:
+    history = GateHistory()
+    told(history, 3, {"requestRate600": 1.0, "earlyResponseRate": 1.0, "providerCallRate": 1.0, "outsideCallRate": 0.0})
+    found = [each.reason for each in history.tell(LiveState()).problems if each.type == "RunsInBackground"]
+    assert found == ["EarlyResponses"]

@@ -62,7 +62,7 @@ class ConditionType(StrEnum):
     `spec.gate.providers` is set."""
     RUNS_IN_BACKGROUND = "RunsInBackground"
     """True when the agent responds at once and does its work in the background, where the gate cannot limit or measure
-    it. Present only when `spec.gate.providers` is set."""
+    it. Present only when `spec.gate` is set."""
 
 
 class Reason(StrEnum):
@@ -247,9 +247,13 @@ class Reason(StrEnum):
     """On `RunsInBackground` (True). Most calls to model providers start while no request is in flight, so the worker
     limit does not apply to that work. Make the agent respond when the work is done, or scale on its queue with
     `spec.tuning.replicas.externalDemand`."""
+    EARLY_RESPONSES = "EarlyResponses"
+    """On `RunsInBackground` (True). Most runs respond before their work is done, for example with status 202 or with
+    the result on a separate stream, so the worker limit does not apply to that work. Make the agent respond when the
+    work is done, or scale on its queue with `spec.tuning.replicas.externalDemand`."""
     CALLS_WITHIN_RUNS = "CallsWithinRuns"
-    """On `RunsInBackground` (False). The agent calls model providers while its clients wait for a response. No action
-    is needed."""
+    """On `RunsInBackground` (False). The agent does its work, including calls to model providers, while its clients
+    wait for a response. No action is needed."""
     DUPLICATE_SCRAPE = "DuplicateScrape"
     """On `MetricsAvailable`. Prometheus has more than one copy of a pod's series. If several jobs scrape the same
     pods, the operator counts each pod once and you can remove the extra jobs. If the copies differ in a label that the

@@ -67,6 +67,7 @@ class SignalName(StrEnum):
     BYPASSING = "bypassing"
     PROVIDER_CALL_RATE = "providerCallRate"
     OUTSIDE_CALL_RATE = "outsideCallRate"
+    EARLY_RESPONSE_RATE = "earlyResponseRate"
     MEMORY_MAX_BYTES = "memoryMaxBytes"
     MEMORY_MEAN_BYTES = "memoryMeanBytes"
     CPU_CORES = "cpuCores"

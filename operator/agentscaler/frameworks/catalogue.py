@@ -42,6 +42,8 @@ CONTRACT: Final = Metrics(
     bypassing=gauge("agent_bypassing_connections"),
     provider_calls=counter("agent_provider_calls_total"),
     outside_calls=counter("agent_calls_outside_runs_total"),
+    early_responses=counter("agent_early_responses_total"),
+    background_work=gauge("agent_background_work"),
     memory=(gauge("container_memory_working_set_bytes", *_REAL_CONTAINERS), gauge("process_resident_memory_bytes")),
     cpu=(counter("container_cpu_usage_seconds_total", *_REAL_CONTAINERS), counter("process_cpu_seconds_total")),
 )
@@ -107,6 +109,7 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.BYPASSING: Source("connections", "bypassing", query="waiting", about="gate only"),
     S.PROVIDER_CALL_RATE: Source("1/s", "provider_calls", window=600, query="refusals", about="egress proxy only"),
     S.OUTSIDE_CALL_RATE: Source("1/s", "outside_calls", window=600, query="refusals", about="egress proxy only"),
+    S.EARLY_RESPONSE_RATE: Source("1/s", "early_responses", window=600, query="refusals", about="gate only"),
     S.MEMORY_MAX_BYTES: Source("bytes", "memory", "max", past=True),
     S.MEMORY_MEAN_BYTES: Source("bytes", "memory", "avg", past=True),
     S.CPU_CORES: Source("cores", "cpu", window=60),

@@ -53,7 +53,7 @@ def histogram(name: str, *matchers: tuple[str, str], scale: float = 1.0) -> Metr
     return Metric(name, MetricKind.HISTOGRAM, matchers, scale)
 
 
-OF_GATES: Final = frozenset({"bypassing", "provider_calls", "outside_calls"})
+OF_GATES: Final = frozenset({"bypassing", "provider_calls", "outside_calls", "early_responses", "background_work"})
 """The fields of `Metrics` that only the gate exports, for any framework."""
 OF_CONTAINERS: Final = frozenset({"memory", "cpu"})
 """The fields of `Metrics` that every process and container has."""
@@ -98,6 +98,8 @@ class Metrics:
     bypassing: Metric | None = None
     provider_calls: Metric | None = None
     outside_calls: Metric | None = None
+    early_responses: Metric | None = None
+    background_work: Metric | None = None
     otherwise: Metrics | None = None
     """Alternative metrics. They are used, signal by signal, for an object that has no series of the ones above."""
     unavailable: Mapping[str, str] = field(default_factory=dict)

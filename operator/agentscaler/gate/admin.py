@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+import math
 from typing import Final
 
 from aiohttp import web
 
 from agentscaler.gate.agent import Agent
 from agentscaler.gate.port import Port
+from agentscaler.gate.work import Work
 from agentscaler_runtime import CONTENT_TYPE, Runtime
 
 _DRAIN_BEGINS_WITHIN_SECONDS: Final = 15.0
@@ -17,6 +20,9 @@ the gate's hook has to start a process, which takes seconds on a busy node. A wa
 runs. A long wait only delays a liveness restart."""
 _OF_THE_POD: Final = ("127.0.0.1", "::1")
 """Not all of 127.0.0.0/8, because a service mesh proxy forwards requests of other pods from 127.0.0.6."""
+_POLL_SECONDS: Final = 0.1
+
+log = logging.getLogger(__name__)
 
 
 class Admin:
@@ -24,14 +30,15 @@ class Admin:
 
     `/drain` starts a drain and `/resume` cancels it. Only processes in the same pod may call them.
 
-    `/drained` responds when the last run has finished. As the agent's `preStop` hook, it delays SIGTERM until then. The
+    `/drained` responds when all work has finished. As the agent's `preStop` hook, it delays SIGTERM until then. The
     hook also runs when a liveness probe restarts only the agent, so `/drained` also responds if no drain starts.
     """
 
-    def __init__(self, runtime: Runtime, agent: Agent, door: Port) -> None:
+    def __init__(self, runtime: Runtime, agent: Agent, door: Port, work: Work) -> None:
         self._runtime = runtime
         self._agent = agent
         self._door = door
+        self._work = work
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Route a request by its path."""
@@ -78,11 +85,26 @@ class Admin:
         return web.Response(text="drained\n" if not self._runtime.ready else "not draining\n")
 
     async def _let_the_agent_go(self) -> None:
-        """Close the listener and wait for the last run, so that no run can arrive after the agent has stopped.
+        """Close the listener and wait for all work, so that no run can arrive after the agent has stopped.
 
         A client whose connection is refused can try another pod.
         """
         await self._runtime.wait_drained()
+        # Later requests are waited for once the listener is closed, or overlapping polls could keep it open forever.
+        await self._wait_for_work(opened_before=self._work.clock())
         while self._door.is_open:  # repeat if the drain was canceled in the meantime
             await self._door.shut()
+            await self._wait_for_work()
+        self._work.close_idle()
+
+    async def _wait_for_work(self, opened_before: float = math.inf) -> None:
+        logged = False
+        while True:
             await self._runtime.wait_drained()
+            pending = self._work.pending(opened_before)
+            if not pending:
+                return
+            if not logged:
+                log.info("All runs have finished. The drain is waiting for background work: %s.", pending)
+                logged = True
+            await asyncio.sleep(_POLL_SECONDS)

@@ -12,13 +12,18 @@ from aiohttp import ClientError, ClientResponse, web
 
 from agentscaler.gate.agent import Agent, AgentAwayError
 from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.progress import Progress
 from agentscaler.gate.request_body import RequestBody
 from agentscaler.gate.socket_activity import SocketActivity
+from agentscaler.gate.sse_sessions import SseSession
 from agentscaler.gate.tunnel import tunnel
+from agentscaler.gate.work import Work
 from agentscaler_runtime import RejectedError, Run, Runs, Runtime, json_rpc
 
 WAITED: Final = "X-Queue-Wait-Seconds"
 """Response header with the time that a run waited for a worker."""
+_SERVICE_RESTART: Final = b"\x88\x02\x03\xf4"
+"""A WebSocket close frame with code 1012, which tells the client to reconnect."""
 
 log = logging.getLogger(__name__)
 
@@ -30,29 +35,47 @@ class _Exchange:
     request: web.BaseRequest
     body: RequestBody
     socket: bool
+    progress: Progress = field(init=False)
+    activity: SocketActivity | None = None
     answer: Answer = field(default_factory=Answer)
     run: Run | None = None
     worker: AsyncExitStack = field(default_factory=AsyncExitStack)
     """Holds the run. Closing it releases the worker."""
 
+    def close(self) -> None:
+        """Close the client's connection. Buffered data is still sent."""
+        if (transport := self.request.transport) is None or transport.is_closing():
+            return
+        if self.activity is not None and self.activity.from_agent.between_frames:
+            transport.write(_SERVICE_RESTART)
+        transport.close()
+
 
 class Door:
     """Handles client requests. Paths are never logged, because they can contain tokens or names."""
 
-    def __init__(self, runtime: Runtime, agent: Agent, runs: Runs) -> None:
+    def __init__(self, runtime: Runtime, agent: Agent, runs: Runs, work: Work) -> None:
         self._runtime = runtime
         self._agent = agent
         self._runs = runs
+        self._work = work
+        self._sessions: dict[str, SseSession] = {}
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Forward a request to the agent, or reject it."""
         # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         exchange = _Exchange(request, RequestBody(request), socket)
-        selected = self._runs.include(request.method, request.path, socket=socket)
-        if selected and not json_rpc.only_control(await exchange.body.messages()):
-            return await self._run(exchange)
-        return self._last(await self._pass(exchange))
+        progress = exchange.progress = Progress(self._work, self._sessions, request.raw_path, exchange.close)
+        with self._work.tracking(progress):
+            try:
+                selected = self._runs.include(request.method, request.path, socket=socket)
+                messages = await exchange.body.messages() if selected else ()
+                is_run = selected and not json_rpc.only_control(messages)
+                progress.classified(messages, is_run=is_run)
+                return await self._run(exchange) if is_run else self._last(await self._pass(exchange))
+            finally:
+                progress.ended()
 
     async def _run(self, exchange: _Exchange) -> web.StreamResponse:
         answer = exchange.answer
@@ -83,12 +106,15 @@ class Door:
 
     async def _pass(self, exchange: _Exchange) -> web.StreamResponse:
         request, answer, socket, run = exchange.request, exchange.answer, exchange.socket, exchange.run
+        progress = exchange.progress
+        progress.sending()
         try:
             async with self._agent.answer(request, exchange.body, upgrade="websocket" if socket else "") as theirs:
                 if socket and theirs.status == 101:
                     with suppress(asyncio.CancelledError):  # a disconnect is a normal end of a WebSocket
                         await self._tunnel(exchange, theirs)
                     return Written(status=101)
+                progress.responded(theirs.status, theirs.headers)
                 answer.set_status(theirs.status, theirs.reason)
                 answer.headers.extend(end_to_end(theirs.headers))
                 self._last(answer)
@@ -97,8 +123,9 @@ class Door:
                 if run is not None and self._runtime.should_close_connection(run):
                     answer.force_close()
                 try:
-                    await pass_on(request, theirs, answer)
+                    await pass_on(request, theirs, answer, progress.read)
                 except ConnectionError:  # the client disconnected; an agent's disconnect raises ClientError
+                    progress.client_left()
                     return Written(status=answer.status)
                 except ClientError as error:
                     log.warning(
@@ -109,7 +136,12 @@ class Door:
                     if request.transport is not None:
                         request.transport.abort()  # otherwise the client would take the response for complete
                     return Written(status=502)
+                progress.completed()
                 return answer
+        except asyncio.CancelledError:
+            if self._agent.listens:  # otherwise the request was never sent
+                progress.client_left()
+            raise
         except AgentAwayError:
             return refusal(
                 503, "The request was not forwarded because the agent is not accepting connections. Retry later.", 5
@@ -119,7 +151,8 @@ class Door:
             return refusal(502, "The agent closed the connection without a response.", 1)
 
     async def _tunnel(self, exchange: _Exchange, theirs: ClientResponse) -> None:
-        activity = SocketActivity()
+        activity = exchange.activity = SocketActivity()
+        exchange.progress.upgraded(activity)
         counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange.worker))
         try:
             await tunnel(exchange.request, theirs, activity.from_client.feed, activity.from_agent.feed)

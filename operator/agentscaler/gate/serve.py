@@ -23,6 +23,7 @@ from agentscaler.gate.door import Door
 from agentscaler.gate.http import PIECE_BYTES, head
 from agentscaler.gate.line import PROVIDERS, Line
 from agentscaler.gate.port import Port
+from agentscaler.gate.work import Work
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
 
 log = logging.getLogger(__name__)
@@ -66,6 +67,7 @@ async def serve(options: Options) -> None:
         runs_elsewhere=True,
         may_start=lambda: not agent.worth_waiting,
     )
+    work = Work(runtime.metrics.registry, lambda: runtime.running)
     told = asyncio.Event()
     for each in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(each, told.set)
@@ -73,17 +75,18 @@ async def serve(options: Options) -> None:
         await stack.enter_async_context(agent)
         await stack.enter_async_context(runtime)
         await stack.enter_async_context(bypass.watched(options.agent, runtime.metrics.registry))
-        door = await stack.enter_async_context(Port(Door(runtime, agent, options.runs).handle, options.door))
-        await stack.enter_async_context(Port(Admin(runtime, agent, door).handle, options.admin))
+        door = await stack.enter_async_context(Port(Door(runtime, agent, options.runs, work).handle, options.door))
+        await stack.enter_async_context(Port(Admin(runtime, agent, door, work).handle, options.admin))
         if options.line is not None:
             line = await stack.enter_async_context(Line(runtime, options.providers))
-            await stack.enter_async_context(Port(line.handle, options.line))
+            await stack.enter_async_context(Port(work.counting_calls(line.handle), options.line))
             log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.line)
         log.info("Listening on %s and forwarding to %s.", options.door, options.agent)
         await told.wait()
         agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM
         runtime.drain()
         await runtime.wait_drained()
+        work.close_idle()  # the listeners wait for the other open responses when they close
 
 
 def _quotes_nothing(record: logging.LogRecord) -> bool:

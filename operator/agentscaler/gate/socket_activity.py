@@ -25,7 +25,7 @@ class SocketActivity:
     Attributes:
         from_client: Must be fed the bytes that the client sends.
         from_agent: Must be fed the bytes that the agent sends.
-        active_at: When the last message arrived that was not a heartbeat.
+        message_at: When the last message arrived that was not a heartbeat, or minus infinity.
         asked_at: When the client sent a message that still has no reply, or minus infinity.
     """
 
@@ -33,8 +33,8 @@ class SocketActivity:
         self._clock = clock
         self.from_client = Frames(self._client_sent)
         self.from_agent = Frames(self._agent_sent)
-        self.active_at = self._message_at = clock()
-        self.asked_at = -math.inf
+        self._opened_at = clock()
+        self.message_at = self.asked_at = self._frame_at = -math.inf
         self._reply_until = -math.inf
         self._burst = 0
         self._woken = asyncio.Event()
@@ -42,7 +42,7 @@ class SocketActivity:
     @property
     def is_active(self) -> bool:
         """Whether the connection counts as a run."""
-        return self._clock() < max(self.active_at + IDLE_SECONDS, self._reply_until)
+        return self._clock() < max(self._opened_at + IDLE_SECONDS, self.message_at + IDLE_SECONDS, self._reply_until)
 
     async def wait_idle(self) -> None:
         """Wait until the connection is idle."""
@@ -56,12 +56,12 @@ class SocketActivity:
             await self._woken.wait()
 
     def _client_sent(self, size: int, new: bool) -> None:
-        follows = self._clock() - self._message_at < IDLE_SECONDS
+        follows = self._clock() - self._frame_at < IDLE_SECONDS
         self._count(size, new)
         if size > HEARTBEAT_BYTES:
             self.asked_at = self._clock()
             self._reply_until = self.asked_at + REPLY_SECONDS
-        elif not follows:  # otherwise it is probably a pong or an acknowledgment
+        elif not follows and self.asked_at == -math.inf:  # not a pong, and not a heartbeat that is never answered
             self.asked_at = self._clock()
 
     def _agent_sent(self, size: int, new: bool) -> None:
@@ -72,10 +72,10 @@ class SocketActivity:
     def _count(self, size: int, new: bool) -> bool:
         """Record a message, and return whether it is more than a heartbeat."""
         now = self._clock()
-        self._burst = (self._burst if now - self._message_at < IDLE_SECONDS else 0) + new
-        self._message_at = now
+        self._burst = (self._burst if now - self._frame_at < IDLE_SECONDS else 0) + new
+        self._frame_at = now
         if size <= HEARTBEAT_BYTES and self._burst <= 2:
             return False
-        self.active_at = now
+        self.message_at = now
         self._woken.set()
         return True

@@ -192,7 +192,7 @@ class Collector:
         Returns:
             An empty mapping if nothing is known.
         """
-        request = SignalRequest("", namespace, workload, server, preset, overrides=overrides)
+        request = SignalRequest("", namespace, workload, server, preset, overrides=overrides, gated=True)
         groups, _ = self._grouped([request], now)
         if not groups:
             return {}

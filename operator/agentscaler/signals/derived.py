@@ -14,7 +14,7 @@ from typing import Final
 from agentscaler.core.observation import Health, Signal, SignalName
 from agentscaler.frameworks.catalogue import QUEUE_SIGNALS
 from agentscaler.signals.readings import Reading
-from agentscaler.signals.templates import ANSWERING, REQUEST_RATES
+from agentscaler.signals.templates import ANSWERING, BACKGROUND, REQUEST_RATES
 
 _KNOWN: Final = {Health.FRESH, Health.PARTIAL}
 
@@ -57,12 +57,15 @@ def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:
 def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict[str, float]:
     """Return the runs in flight of each pod, from its gauge or else from completed runs. Unknown pods are omitted.
 
+    Background work that a gate reports counts as runs, so that scale-in does not take such a pod for idle.
+
     Args:
         found: The rows of `templates.work_by_pod`, by pod.
         late: Whether the gauge appears only with a pod's first run.
     """
     gauge, ended = (found.get(name, {}) for name in (SignalName.IN_FLIGHT, SignalName.SERVICE_TIME))
-    known = {**ended, **gauge}
+    background = found.get(BACKGROUND, {})  # absent without a gate, and with an older one
+    known = {pod: runs + background.get(pod, 0.0) for pod, runs in {**ended, **gauge}.items()}
     if gauge and not late:
         return known  # A pod that lacks a gauge that other pods have is unknown, not idle.
     # Without a gauge, a first run is visible only after it has ended, so these pods are removed last.

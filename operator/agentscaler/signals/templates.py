@@ -18,6 +18,8 @@ LOST_AFTER_SECONDS: Final = 300
 """A pod whose scrape fails is lost if one succeeded within this time. A pod without any success is starting."""
 ANSWERING: Final = "answering"
 """Row for each pod with a scrape target: 1 if the scrape succeeds."""
+BACKGROUND: Final = "background"
+"""Row for each pod with a gate: its work outside of runs."""
 LOST: Final = "lost"
 """Row for each pod whose scrape fails now and succeeded recently."""
 JOBS: Final = "scrapes"
@@ -100,6 +102,8 @@ def work_by_pod(m: Metrics, d: Dialect) -> list[Item]:
     items = [Item(ANSWERING, frozenset(), d.per_pod(d.fresh(UP, young), within="max"))]
     if m.in_flight:
         items.append(Item(S.IN_FLIGHT, frozenset({"in_flight"}), d.per_pod(d.fresh(m.in_flight, young))))
+    if m.background_work:
+        items.append(Item(BACKGROUND, frozenset({"background_work"}), d.per_pod(d.fresh(m.background_work, young))))
     if m.duration:
         took = d.per_pod(d.histogram_part(m.duration, "sum", _window(d, S.SERVICE_TIME)))
         sampled = d.per_pod(d.sample_time(m.duration), within="max")

@@ -64,6 +64,14 @@ _ABNORMAL: Final = (
         "background, where the worker limit does not apply. Make it respond when the work is done, or scale it with "
         "tuning.replicas.externalDemand.",
     ),
+    Condition(
+        _BACKGROUND,
+        True,
+        Reason.EARLY_RESPONSES,
+        "Most runs respond before their work is done, for example with status 202 or with the result on a separate "
+        "stream. The worker limit does not apply to that work, and it does not count as load. Make the agent respond "
+        "when the work is done, or scale it with tuning.replicas.externalDemand.",
+    ),
 )
 _NORMAL: Final = (
     Condition(_BYPASSED, False, Reason.THROUGH_GATE, "Clients connect through the gate."),
@@ -77,44 +85,51 @@ class GateHistory:
 
     def __init__(self) -> None:
         """Start with an empty history."""
-        self._evidence: defaultdict[ConditionType, deque[bool]] = defaultdict(lambda: deque(maxlen=LOOKS))
+        self._evidence: defaultdict[str, deque[bool]] = defaultdict(lambda: deque(maxlen=LOOKS))
+        """For each reason in `_ABNORMAL`, whether recent observations showed it."""
         self._egress_since: float | None = None
 
     def look(self, gate: Gate, observation: Observation) -> None:
         """Record one observation."""
         if gate.providers is None:
             self._egress_since = None
+            self._evidence.pop(Reason.CALLS_OUTSIDE_RUNS, None)
         elif self._egress_since is None and observation.value(SignalName.PROVIDER_CALL_RATE) is not None:
             self._egress_since = observation.evaluated_at
-        for kind, seen in _seen(gate, observation, self._egress_since):
-            self._evidence[kind].append(seen)
+        for reason, seen in _seen(gate, observation, self._egress_since):
+            self._evidence[reason].append(seen)
 
     def tell(self, live: LiveState) -> LiveState:
         """Add the conditions that have enough evidence to the live state. The others keep their stored values."""
-        found = [each for each in _ABNORMAL if sum(self._evidence[each.type]) >= MIN_AGREEING]
-        found += [
-            each
-            for each in _NORMAL
-            if len(self._evidence[each.type]) >= MIN_AGREEING and not any(self._evidence[each.type])
-        ]
+        found: list[Condition] = []
+        for normal in _NORMAL:
+            evidence = [(each, self._evidence[each.reason]) for each in _ABNORMAL if each.type == normal.type]
+            if shown := [each for each, seen in evidence if sum(seen) >= MIN_AGREEING]:
+                found.append(shown[0])
+            elif any(len(seen) >= MIN_AGREEING for _, seen in evidence) and not any(any(seen) for _, seen in evidence):
+                found.append(normal)
         return replace(live, problems=(*live.problems, *found))
 
 
-def _seen(gate: Gate, observation: Observation, egress_since: float | None) -> Iterator[tuple[ConditionType, bool]]:
-    """Yield the evidence of one observation for or against each condition, if there is any."""
+def _seen(gate: Gate, observation: Observation, egress_since: float | None) -> Iterator[tuple[Reason, bool]]:
+    """Yield the evidence of one observation for or against each abnormal reason, if there is any."""
     bypassing = observation.value(SignalName.BYPASSING)
     if bypassing is not None:
-        yield _BYPASSED, bypassing > 0
+        yield Reason.DIRECT_CONNECTIONS, bypassing > 0
+    early = observation.value(SignalName.EARLY_RESPONSE_RATE)
+    runs = observation.value(SignalName.REQUEST_RATE_600) or 0.0
+    if early is not None and runs * _WINDOW_SECONDS >= MIN_EVENTS:
+        yield Reason.EARLY_RESPONSES, early > _MAJORITY * runs
     calls = observation.value(SignalName.PROVIDER_CALL_RATE)
     if gate.providers is None or calls is None or egress_since is None:
         return
     # Calls rejected for their key or content are not counted, and their runs fail.
     healthy = (observation.value(SignalName.ERROR_RATIO) or 0.0) < _MAJORITY
     if calls > 0 or (healthy and _runs_since(observation, egress_since) >= MIN_EVENTS):
-        yield _UNUSED, calls == 0
+        yield Reason.NO_CALLS, calls == 0
     outside = observation.value(SignalName.OUTSIDE_CALL_RATE)
     if outside is not None and calls * _WINDOW_SECONDS >= MIN_EVENTS:
-        yield _BACKGROUND, outside > _MAJORITY * calls
+        yield Reason.CALLS_OUTSIDE_RUNS, outside > _MAJORITY * calls
 
 
 def _runs_since(observation: Observation, since: float) -> float:
@@ -125,9 +140,15 @@ def _runs_since(observation: Observation, since: float) -> float:
 
 def still_meant(conditions: Iterable[Mapping[str, Any]], gate: Gate | None) -> list[Mapping[str, Any]]:
     """Drop the stored conditions of a gate or an egress proxy that has been removed."""
-    gone = {_BYPASSED} if gate is None else set()
-    gone |= {_UNUSED, _BACKGROUND} if gate is None or gate.providers is None else set()
-    return [each for each in conditions if each.get("type") not in gone]
+    if gate is None:
+        return [each for each in conditions if each.get("type") not in {_BYPASSED, _UNUSED, _BACKGROUND}]
+    if gate.providers is None:
+        return [
+            each
+            for each in conditions
+            if each.get("type") != _UNUSED and each.get("reason") != Reason.CALLS_OUTSIDE_RUNS
+        ]
+    return list(conditions)
 
 
 def lacks_gate(record: AgentDeploymentRecord, live: LiveState) -> bool:

@@ -1,0 +1,1 @@
+"""The official SDKs of agent protocols behind a real gate. `make test-protocols` runs these tests."""

@@ -1,0 +1,76 @@
+"""Agents built as their SDKs' tutorials build them. Usage: servers.py KIND PORT DIRECTORY.
+
+Each job creates `started-NAME` in the directory, waits for the file `release`, and creates `finished-NAME`.
+"""
+
+import asyncio
+import sys
+from pathlib import Path
+
+import uvicorn
+
+KIND, PORT, DIRECTORY = sys.argv[1], int(sys.argv[2]), Path(sys.argv[3])
+
+
+async def job(name: str) -> str:
+    (DIRECTORY / f"started-{name}").touch()
+    while not (DIRECTORY / "release").exists():
+        await asyncio.sleep(0.05)
+    (DIRECTORY / f"finished-{name}").touch()
+    return f"done {name}"
+
+
+def serve_mcp() -> None:
+    from mcp.server.mcpserver import Context, MCPServer
+    from pydantic import BaseModel
+
+    server = MCPServer("jobs")
+
+    class Reply(BaseModel):
+        text: str
+
+    @server.tool()
+    async def work(name: str) -> str:
+        return await job(name)
+
+    @server.tool()
+    async def ask(name: str, ctx: Context) -> str:
+        await job(name)
+        return (await ctx.elicit(name, Reply)).data.text
+
+    uvicorn.run(server.sse_app() if KIND == "mcp-sse" else server.streamable_http_app(), port=PORT)
+
+
+def serve_a2a() -> None:
+    from a2a.helpers.proto_helpers import new_task_from_user_message
+    from a2a.server.agent_execution import AgentExecutor, RequestContext
+    from a2a.server.events import EventQueue
+    from a2a.server.request_handlers import DefaultRequestHandler
+    from a2a.server.routes import create_jsonrpc_routes
+    from a2a.server.tasks import InMemoryTaskStore, TaskUpdater
+    from a2a.types import AgentCapabilities, AgentCard
+    from starlette.applications import Starlette
+
+    class Executor(AgentExecutor):
+        async def execute(self, context: RequestContext, event_queue: EventQueue) -> None:
+            await event_queue.enqueue_event(new_task_from_user_message(context.message))
+            task = TaskUpdater(event_queue, context.task_id, context.context_id)
+            await task.start_work()
+            await job(context.get_user_input())
+            await task.complete()
+
+        async def cancel(self, context: RequestContext, event_queue: EventQueue) -> None:
+            await TaskUpdater(event_queue, context.task_id, context.context_id).cancel()
+
+    card = AgentCard(name="jobs", capabilities=AgentCapabilities(streaming=True))
+    handler = DefaultRequestHandler(Executor(), InMemoryTaskStore(), card)
+    uvicorn.run(Starlette(routes=create_jsonrpc_routes(handler, "/")), port=PORT)
+
+
+def serve_gradio() -> None:
+    import gradio as gr
+
+    gr.Interface(job, "text", "text", api_name="job", concurrency_limit=None).launch(server_port=PORT)
+
+
+{"mcp": serve_mcp, "mcp-sse": serve_mcp, "a2a": serve_a2a, "gradio": serve_gradio}[KIND]()

@@ -1,0 +1,56 @@
+"""Observation of server-sent events, with bounded memory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+_HEAD_BYTES: Final = 2_048
+_TAIL_BYTES: Final = 256
+_END: Final = re.compile(rb"\r?\n\r?\n")
+_NAME: Final = re.compile(rb"^event: ?([^\r\n]*)", re.MULTILINE)
+_DATA: Final = re.compile(rb"^data: ?([^\r\n]*)", re.MULTILINE)
+_HEARTBEAT: Final = re.compile(rb"\b(ping|heartbeat|keep_?alive|alive)\b", re.IGNORECASE)
+_HEARTBEAT_BYTES: Final = 128
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """The beginning and the end of an event that has data."""
+
+    name: bytes
+    data: bytes
+    """The first data line, which is truncated if the event is large."""
+    tail: bytes
+
+    @property
+    def is_heartbeat(self) -> bool:
+        """Whether the event only keeps the connection open."""
+        return is_heartbeat(self.name + b" " + self.data) or not self.data.strip()
+
+
+def is_heartbeat(data: bytes) -> bool:
+    """Return whether a piece of a stream is blank, or is short and names a heartbeat."""
+    return not data.strip() or (len(data) <= _HEARTBEAT_BYTES and _HEARTBEAT.search(data) is not None)
+
+
+class Events:
+    """Splits a `text/event-stream` body into events. Comments are skipped."""
+
+    def __init__(self, on_event: Callable[[Event], None]) -> None:
+        self._on_event = on_event
+        self._unfinished = b""
+
+    def feed(self, chunk: bytes) -> None:
+        """Process the next bytes of the body."""
+        *finished, rest = _END.split(self._unfinished + chunk)
+        if len(rest) > _HEAD_BYTES + _TAIL_BYTES:
+            rest = rest[:_HEAD_BYTES] + rest[-_TAIL_BYTES:]
+        self._unfinished = rest
+        for each in finished:
+            head = each[:_HEAD_BYTES]
+            if data := _DATA.search(head):
+                name = _NAME.search(head)
+                self._on_event(Event(name[1] if name else b"", data[1], each[-_TAIL_BYTES:]))

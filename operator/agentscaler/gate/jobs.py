@@ -1,0 +1,53 @@
+"""Recognition of background jobs in the responses of A2A and LangGraph servers."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import dataclass
+from typing import Final
+
+MAX_BYTES: Final = 65_536
+"""Larger responses are not examined."""
+
+_STATE: Final = re.compile(rb'"state"\s*:\s*"(?:TASK_STATE_)?([\w-]+)"')
+_UNFINISHED_TASK: Final = ("submitted", "working")
+_UNFINISHED_RUN: Final = ("pending", "running")
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """An A2A task or a LangGraph run."""
+
+    id: str
+    unfinished: bool
+    """Whether the agent is working on it. A task that waits for its user is not being worked on."""
+
+
+def jobs_in(body: bytes) -> list[Job]:
+    """Return the jobs that a JSON response describes."""
+    if b'"run_id"' not in body and b'"contextId"' not in body:
+        return []
+    try:
+        value = json.loads(body)
+    except (ValueError, RecursionError):
+        return []
+    for wrapper in ("result", "task"):
+        if isinstance(value, dict) and isinstance(value.get(wrapper), dict):
+            value = value[wrapper]
+    return [job for each in (value if isinstance(value, list) else [value]) if (job := _job(each))]
+
+
+def task_is_unfinished(event: bytes) -> bool | None:
+    """Return whether an event of an A2A stream shows an unfinished task, or None if it has no state."""
+    state = _STATE.search(event)
+    return None if state is None else state[1].decode().lower() in _UNFINISHED_TASK
+
+
+def _job(value: object) -> Job | None:
+    match value:
+        case {"run_id": str(name), "assistant_id": _, "status": str(status)}:
+            return Job(name[:200], status in _UNFINISHED_RUN)
+        case {"id": str(name), "contextId": _, "status": {"state": str(state)}}:
+            return Job(name[:200], state.removeprefix("TASK_STATE_").lower() in _UNFINISHED_TASK)
+    return None

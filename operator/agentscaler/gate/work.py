@@ -1,0 +1,149 @@
+"""The work of an agent that is not an open run request. A drain waits for it too."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Hashable, Iterator
+from contextlib import contextmanager
+from typing import Final, Protocol
+
+from aiohttp import web
+from prometheus_client import CollectorRegistry, Counter, Gauge
+
+UNSEEN_SECONDS: Final = 60.0
+"""How long work is assumed to continue when the gate cannot see its end."""
+QUIET_SECONDS: Final = 15.0
+"""How long work is assumed to continue after its last event, message or provider call."""
+_BACKGROUND_AGENT_SECONDS: Final = 600.0
+"""How long after a sign of background work the agent's provider calls are attributed to such work."""
+_MAX_ASSUMED: Final = 1_000
+_RECENT_RUNS: Final = 100
+_RUN_TIME_MARGIN: Final = 1.5
+
+Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+
+class OpenRequest(Protocol):
+    """A request whose response has not ended."""
+
+    def pending(self) -> int:
+        """Return the number of results that the client is waiting for, not counting a run that has a worker."""
+
+    def close(self) -> None:
+        """End the response, because it is idle and the agent is about to stop."""
+
+
+class Work:
+    """Tracks open requests, background work and provider calls.
+
+    Args:
+        registry: The registry of the gate's metrics.
+        running: Returns the number of runs in flight.
+        clock: A monotonic clock, in seconds.
+    """
+
+    def __init__(
+        self, registry: CollectorRegistry, running: Callable[[], int], clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self.clock = clock
+        self._running = running
+        self._open: dict[OpenRequest, float] = {}
+        self._assumed: dict[Hashable, float] = {}
+        self._run_seconds: deque[float] = deque(maxlen=_RECENT_RUNS)
+        self._calls = 0
+        self._call_ended_at = self._background_at = -math.inf
+        Gauge(
+            "agent_background_work",
+            "Work outside of runs that a drain would wait for: open responses, background jobs and provider calls.",
+            registry=registry,
+        ).set_function(self.pending)
+        self._early = Counter(
+            "agent_early_responses", "Runs whose response ended before their work did.", registry=registry
+        )
+
+    def pending(self, opened_before: float = math.inf) -> int:
+        """Return the amount of unfinished work, ignoring requests that arrived at or after `opened_before`."""
+        now = self.clock()
+        requests = sum(each.pending() for each, opened_at in self._open.items() if opened_at < opened_before)
+        assumed = sum(until > now for until in self._assumed.values())
+        # Calls usually belong to the work that is already counted.
+        return max(requests + assumed, self._background_calls(now))
+
+    @contextmanager
+    def tracking(self, request: OpenRequest) -> Iterator[None]:
+        """Track a request for the duration of the context."""
+        self._open[request] = self.clock()
+        try:
+            yield
+        finally:
+            del self._open[request]
+
+    def close_idle(self) -> None:
+        """End all idle streams. Many servers do not exit while a connection is open."""
+        for each in list(self._open):
+            each.close()
+
+    def responded_early(self) -> None:
+        """Record that a run has responded and its work continues."""
+        self._early.inc()
+        self._background_at = self.clock()
+
+    def assume(self, job: Hashable, seconds: float = UNSEEN_SECONDS) -> None:
+        """Assume that a job continues for some time, or until `finished` is called."""
+        self._assumed.pop(job, None)
+        self._assumed[job] = self.clock() + seconds
+        if len(self._assumed) > _MAX_ASSUMED:
+            del self._assumed[next(iter(self._assumed))]
+
+    def still_running(self, job: Hashable) -> None:
+        """Extend a job that this pod accepted. Another job may be running in any pod that shares the agent's store."""
+        if job in self._assumed:
+            self.assume(job)
+
+    def finished(self, job: Hashable) -> None:
+        """Record the end of a job."""
+        self._assumed.pop(job, None)
+
+    def run_completed(self, seconds: float) -> None:
+        """Record how long the agent took for a run."""
+        self._run_seconds.append(seconds)
+
+    def run_abandoned(self, seconds: float) -> None:
+        """Record that a client left after the agent had worked on its run for some time.
+
+        Many servers continue after a disconnect, and nothing shows when they finish. Recent runs give an estimate.
+        """
+        longest = max(self._run_seconds, default=0.0)
+        self.assume(object(), _RUN_TIME_MARGIN * longest - seconds if seconds < longest else UNSEEN_SECONDS)
+        self._background_at = self.clock()
+
+    def counting_calls(self, handler: Handler) -> Handler:
+        """Wrap the handler of the egress proxy, so that provider calls outside of runs count as work."""
+
+        async def handle(request: web.BaseRequest) -> web.StreamResponse:
+            if "websocket" in request.headers.get("Upgrade", "").lower():
+                return await handler(request)  # it can stay open for the life of the agent
+            with self.provider_call():
+                return await handler(request)
+
+        return handle
+
+    @contextmanager
+    def provider_call(self) -> Iterator[None]:
+        """Track a provider call for the duration of the context."""
+        outside = self._running() == 0
+        self._calls += 1
+        try:
+            yield
+        finally:
+            self._calls -= 1
+            self._call_ended_at = self.clock()
+            if outside:
+                self._background_at = self._call_ended_at
+
+    def _background_calls(self, now: float) -> int:
+        """Count the calls that no run explains. A pause between calls counts only after signs of background work."""
+        recent = now < min(self._call_ended_at + QUIET_SECONDS, self._background_at + _BACKGROUND_AGENT_SECONDS)
+        return 0 if self._running() else max(self._calls, recent)

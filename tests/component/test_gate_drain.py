@@ -1,0 +1,91 @@
+"""A drain waits for work that is not an open run, and not for idle connections."""
+
+# ruff: noqa: F811 - test parameters have the names of the imported fixtures
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+from aiohttp import ClientError, ClientSession, WSCloseCode, web
+
+from agentscaler.gate.work import QUIET_SECONDS
+from e2e.harness.process import PATIENCE_SECONDS
+from tests.component.agent_stage import until as until_true
+from tests.component.test_gate import Gate, Server, caller, gate, metric, until  # noqa: F401 - fixtures
+
+EMPTY_DRAIN_SECONDS = 2.5
+"""Longer than a drain that finds no work."""
+
+
+class BackgroundAgent(Server):
+    async def sse(self, request: web.Request) -> web.StreamResponse:
+        stream = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        await stream.prepare(request)
+        await stream.write(b"event: endpoint\ndata: /accepts?session_id=1\n\n")
+        await self.go_on.wait()
+        await stream.write(b'event: message\ndata: {"jsonrpc":"2.0","id":7,"result":{}}\n\n')
+        while True:
+            await asyncio.sleep(0.2)
+            await stream.write(b": ping\n\n")
+
+    async def accepts(self, _: web.Request) -> web.StreamResponse:
+        return web.Response(status=202)
+
+
+@pytest.fixture
+async def server() -> AsyncIterator[Server]:
+    one = BackgroundAgent()
+    yield one
+    one.go_on.set()
+    await one.stop()
+
+
+async def blocked_drain(caller: ClientSession, gate: Gate) -> asyncio.Task[str]:
+    """Start a drain, and check that it waits."""
+    (await caller.post(f"{gate.admin_url}/drain")).release()
+    drained = asyncio.create_task(until(caller, f"{gate.admin_url}/drained", 200))
+    await asyncio.sleep(EMPTY_DRAIN_SECONDS)
+    assert not drained.done()
+    return drained
+
+
+async def test_a_drain_waits_for_a_result_on_a_stream_and_then_closes_idle_connections(
+    gate: Gate, server: Server, caller: ClientSession
+) -> None:
+    async with caller.ws_connect(f"{gate.url}/chat") as socket, caller.get(f"{gate.url}/sse") as stream:
+        await stream.content.readuntil(b"\n\n")
+        call = {"jsonrpc": "2.0", "id": 7, "method": "tools/call"}
+        (await caller.post(f"{gate.url}/accepts?session_id=1", json=call)).release()
+        await metric(caller, gate, "agent_early_responses_total", 1)
+        await metric(caller, gate, "agent_background_work", 1)
+        drained = await blocked_drain(caller, gate)
+        server.go_on.set()
+        assert b'"result"' in await stream.content.readuntil(b"\n\n")
+        assert await asyncio.wait_for(drained, QUIET_SECONDS) == "drained\n"
+        with pytest.raises(ClientError):
+            await asyncio.wait_for(stream.read(), PATIENCE_SECONDS)
+        assert (await socket.receive(PATIENCE_SECONDS)).data == WSCloseCode.SERVICE_RESTART
+        await until_true(lambda: not server.running, "the agent has no open connection")
+
+
+async def test_a_drain_waits_for_a_request_that_is_not_a_run(gate: Gate, server: Server, caller: ClientSession) -> None:
+    join = asyncio.create_task(until(caller, f"{gate.url}/waits", 200))
+    await metric(caller, gate, "agent_background_work", 1)
+    drained = await blocked_drain(caller, gate)
+    server.go_on.set()
+    assert (await join, await drained) == ("done", "drained\n")
+
+
+async def test_a_drain_waits_after_a_client_has_left_and_can_be_canceled(
+    gate: Gate, server: Server, caller: ClientSession
+) -> None:
+    run = asyncio.create_task(caller.post(f"{gate.url}/waits"))
+    await until_true(lambda: server.running == 1, "the agent has the run")
+    run.cancel()
+    await metric(caller, gate, "agent_inflight_requests", 0)
+    await metric(caller, gate, "agent_background_work", 1)
+    drained = await blocked_drain(caller, gate)
+    (await caller.post(f"{gate.admin_url}/resume")).release()
+    assert await until(caller, f"{gate.url}/plain", 200) == "GET "
+    drained.cancel()
