@@ -5,14 +5,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import pytest
 from aiohttp import ClientError, ClientSession, WSCloseCode, web
 
 from agentscaler.gate.work import QUIET_SECONDS
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import PATIENCE_SECONDS, free_port
 from tests.component.agent_stage import until as until_true
-from tests.component.test_gate import Gate, Server, caller, gate, metric, until  # noqa: F401 - fixtures
+from tests.component.test_gate import Gate, Server, caller, gate, metric, metrics, until  # noqa: F401 - fixtures
 
 EMPTY_DRAIN_SECONDS = 2.5
 """Longer than a drain that finds no work."""
@@ -89,3 +90,21 @@ async def test_a_drain_waits_after_a_client_has_left_and_can_be_canceled(
     (await caller.post(f"{gate.admin_url}/resume")).release()
     assert await until(caller, f"{gate.url}/plain", 200) == "GET "
     drained.cancel()
+
+
+async def test_a_drain_waits_for_a_provider_call_outside_of_runs(tmp_path: Path, server: Server) -> None:
+    provider, egress = free_port(), free_port()
+    await server.start(provider)
+    gate = Gate(tmp_path, f"--egress-listen=127.0.0.1:{egress}", f"--provider=own=http://127.0.0.1:{provider}")
+    gate.process.start()
+    try:
+        async with ClientSession() as caller:
+            call = asyncio.create_task(until(caller, f"http://127.0.0.1:{egress}/own/waits", 200))
+            await until_true(lambda: server.running == 1, "the provider has the call")
+            drained = await blocked_drain(caller, gate)
+            server.go_on.set()
+            assert await call == "done"
+            assert (await metrics(caller, gate))["agent_background_work"] == 1, "the next call may follow"
+            drained.cancel()
+    finally:
+        gate.process.kill()

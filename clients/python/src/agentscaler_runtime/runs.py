@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cache
 
 _CONTROL_ROUTES = re.compile(
     r"(?:"
@@ -45,5 +46,6 @@ class Runs:
         return bool(matching) and (socket or _CONTROL_ROUTES.search(path) is None)
 
 
+@cache
 def _pattern(path: str) -> re.Pattern[str]:
     return re.compile(".*".join(map(re.escape, path.split("*"))), re.DOTALL)
