@@ -84,8 +84,6 @@ def consolidation_floor(ctx: DecisionContext) -> int:
     )  # other pods serve nothing yet
     if ctx.work is None or ctx.policy.replicas.mode is not Mode.AUTO or ctx.value(SignalName.REQUEST_RATE_600) == 0:
         return 0  # nothing can be measured, or the steps would never be taken
-    if capacity.ceiling is not None and not capacity.retesting:
-        return 0
     running, proven = fmean(each.running for each in ctx.memory.work), max(capacity.proven_concurrency, 1.0)
     # Throughput is the steadier measure of load: a lucky scrape must not allow two steps at once.
     running = max(running, ctx.amount(SignalName.REQUEST_RATE_60) * capacity.baseline_seconds)
