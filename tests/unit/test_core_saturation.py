@@ -62,10 +62,10 @@ class NewService(Service):
 @pytest.mark.parametrize("seed", range(3))
 def test_a_service_that_starts_overloaded_gets_a_trial_with_the_default_grace_period(seed: int) -> None:
     """So few runs seem to have ended that they look too long for a scale-in, but they take only seconds."""
-    agent = Agent(pool=4, seconds=3, grace=30, timeout=30)
+    agent = Agent(pool=4, seconds=3, grace=30)
     service = NewService(agent, rate=lambda _: 3.5, pods=1, seed=seed).run(600)
     assert any(each.trial for each in capacities(service)[:10])
-    assert service.memory.capacity.baseline_seconds < 4.5
+    assert service.memory.capacity.ceiling in {3, 4, 5, 6}
 
 
 def test_clients_that_wait_for_their_response_get_pods_without_a_latency_objective() -> None:

@@ -78,10 +78,8 @@ def latency_concurrency(ctx: DecisionContext) -> float | None:
 
 def consolidation_floor(ctx: DecisionContext) -> int:
     """Return the fewest replicas that scale-in may leave before the next measurement."""
-    capacity, replicas = (
-        ctx.memory.capacity,
-        min(ctx.current.replicas, ctx.serving_pods),
-    )  # other pods serve nothing yet
+    capacity = ctx.memory.capacity
+    replicas = min(ctx.current.replicas, ctx.serving_pods)  # other pods serve nothing yet
     if ctx.work is None or ctx.policy.replicas.mode is not Mode.AUTO or ctx.value(SignalName.REQUEST_RATE_600) == 0:
         return 0  # nothing can be measured, or the steps would never be taken
     running, proven = fmean(each.running for each in ctx.memory.work), max(capacity.proven_concurrency, 1.0)

@@ -80,7 +80,7 @@ def begin(
     overloaded = failing or before.run_seconds >= LARGE_TRIAL * capacity.baseline_seconds
     if ctx.policy.state_in_memory and not (failing and _is_slow(before, capacity)):
         return None
-    long_runs = 2 * before.run_seconds > ctx.target.grace_seconds and cut_runs(ctx) >= 1
+    long_runs = ctx.amount(SignalName.SERVICE_TIME) > ctx.target.grace_seconds and cut_runs(ctx) >= 1
     if long_runs and not (overloaded or misses_latency(ctx, before)):
         return None  # runs outlast the grace period, so scale-in would take hours
     factor = LARGE_TRIAL if overloaded and capacity.bottleneck is None else SMALL_TRIAL
