@@ -69,11 +69,14 @@ def safe_concurrency(ctx: DecisionContext, workers: int) -> float | None:
     run_seconds = ctx.value(SignalName.SERVICE_TIME)
     if objective is None or not run_seconds or not has_separate_queues(ctx):
         return None
-    if ctx.memory.capacity.ceiling is not None:  # the mean may still include the overload that revealed the ceiling
-        run_seconds = min(run_seconds, ctx.memory.capacity.baseline_seconds or run_seconds)
+    capacity, variance = ctx.memory.capacity, ctx.duration_variance
+    if capacity.ceiling is not None and 0 < capacity.baseline_seconds < run_seconds:
+        # The durations may still include the overload that revealed the ceiling, which inflates mean and variance.
+        variance *= (capacity.baseline_seconds / run_seconds) ** 2
+        run_seconds = capacity.baseline_seconds
     late = min(max((1.0 - objective.quantile) / min(caution(ctx), MAX_CAUTION) ** 2, 1e-6), 0.5)
     # The formula assumes exponential durations. Waits scale with their variance (Allen-Cunneen approximation).
-    patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + ctx.duration_variance), 1e-3), 1e3)
+    patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + variance), 1e-3), 1e3)
     # Rounding makes the result cacheable, and keeps noise from moving it.
     return _erlang_load(workers, round(log(patience), 1), round(log(late), 1))
 
