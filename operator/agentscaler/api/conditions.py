@@ -399,8 +399,9 @@ class Reason(StrEnum):
     """On decisions. Runs are slow or miss the latency SLO, and the operator added pods for a few minutes to see whether
     that helps. It also appears while the operator retests a concurrency ceiling. No action is needed."""
     CONCURRENCY_CEILING = "ConcurrencyCeiling"
-    """On decisions. A pod only gets slower above `status.capacity.concurrencyCeiling` concurrent runs, so workers are
-    capped there. To run fewer pods, enlarge the agent's thread or connection pool, or give it more processes."""
+    """On decisions. Above `status.capacity.concurrencyCeiling` concurrent runs, a pod adds latency but no throughput,
+    so workers are capped there. To run fewer pods, enlarge the agent's thread or connection pool, or give it more
+    processes."""
     SHARED_BOTTLENECK = "SharedBottleneck"
     """On `ScalingLimited` (True), and on decisions. More pods did not complete more runs, so the operator stopped
     adding them. It tries again every few minutes. Check what all pods share, such as a database or the model
@@ -422,7 +423,7 @@ class Reason(StrEnum):
     are idle, usually because clients keep their connections or the Service has session affinity. Limit the lifetime of
     client connections, turn session affinity off, or use a load balancer that balances requests."""
     BALANCED = "Balanced"
-    """On `UnevenLoad` (False). No long queue stands next to idle pods. No action is needed."""
+    """On `UnevenLoad` (False). No pod has a persistent queue while other pods are idle. No action is needed."""
 
     # No longer emitted; kept so that stored decision records can be read
     CREDITED = "Credited"
