@@ -19,7 +19,9 @@ async def test_service_with_only_durations_scales_in_and_keeps_pods_without_comp
     stage: Stage, prometheus: Prometheus
 ) -> None:
     stage.apply(framework="opentelemetry", replicas=3, tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
-    await stage.until(lambda: len(ready(stage)) == 3, "three ready pods")
+    await stage.until(lambda: len(stage.pods()) == 3, "three pods")
+    # Each tick advances the stage's time, so ticking while slow pods start would let the operator scale in.
+    wait_until(lambda: len(ready(stage)) == 3, PATIENCE_SECONDS, "three ready pods")
     *known, young = ready(stage)
     series = signals_stage.Stage(stage.now)
     for name in (*known, young):

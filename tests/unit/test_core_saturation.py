@@ -227,3 +227,9 @@ def test_a_retest_removes_pods_in_steps_although_they_have_been_full_before() ->
 def test_an_overloaded_service_is_not_diagnosed_as_oversized_during_a_trial() -> None:
     service = steady(POOL, 4, pods=1).run(400)
     assert {decision.diagnosis for _, decision in service.decisions if decision.memory.capacity.trial} == {"Slow"}
+
+
+def test_a_trial_releases_its_pods_when_the_load_leaves() -> None:
+    service = Service(replace(POOL), spec(), rate=lambda at: 4 if at < 100 else 0, pods=1).run(100)
+    assert service.memory.capacity.trial is not None
+    assert service.run(200).memory.capacity.trial is None

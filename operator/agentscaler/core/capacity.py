@@ -84,7 +84,9 @@ def consolidation_floor(ctx: DecisionContext) -> int:
         return 0  # nothing can be measured, or the steps would never be taken
     running, proven = fmean(each.running for each in ctx.memory.work), max(capacity.proven_concurrency, 1.0)
     # Throughput is the steadier measure of load: a lucky scrape must not allow two steps at once.
-    running = max(running, ctx.amount(SignalName.REQUEST_RATE_60) * capacity.baseline_seconds)
+    if capacity.baseline_seconds:
+        served = ctx.amount(SignalName.REQUEST_RATE_60) * capacity.baseline_seconds
+        running = max(served, min(running, SLOW * max(ctx.work.running, served)))
     scaled_in_at = max((change.at for change in ctx.memory.changes if change.amount < 0), default=0.0)
     if capacity.verified_at > scaled_in_at:
         return min(ceil(running / (CONSOLIDATION_STEP * proven)), replicas - 1)

@@ -96,8 +96,9 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 def _explain_need(work: Work, replicas: int, workers: int, slots_needed: float) -> str:
     load = f"{work.running:.0f} running and {work.queued:.0f} queued runs"
-    total = f"{min(slots_needed, MOST_REPLICAS):.0f} with forecast and headroom"
-    return f"{load} ({total}) need {replicas} replicas with {workers} workers each"
+    if slots_needed > work.running + work.queued:  # a queue of short runs needs fewer workers than it has runs
+        load += f" ({min(slots_needed, MOST_REPLICAS):.0f} with forecast and headroom)"
+    return f"{load} need {replicas} replicas with {workers} workers each"
 
 
 def _replicas_for(runs: float, each: float, minimum: int = 1) -> int:

@@ -38,6 +38,8 @@ MIN_RUNS, RATE_WINDOWS, TURNOVERS = 20, 1.25, 3.0
 """A measurement needs this many completed runs, and lasts this many rate windows and baseline run times at least."""
 DECISIVE_SECONDS, MAX_SECONDS = 300.0, 1200.0
 """An ambiguous measurement is judged after the first time, and one with too few or too long runs after the second."""
+REMAINING_LOAD = 0.25
+"""A trial ends without a result if both concurrency and throughput fall below this share of their earlier values."""
 DRAINING = 0.4
 """A backlog is draining while the runs in flight fall by more than this share of their mean within a measurement."""
 FAILING_SHARE = 0.05
@@ -106,7 +108,7 @@ def is_abandoned(ctx: DecisionContext, trial: Trial) -> bool:
     """Return whether a trial cannot give a valid result any more."""
     waited = ctx.now - trial.started_at - ctx.memory.learned.start_up_seconds
     overdue = waited > (3 * MAX_SECONDS if trial.ready_at else RECENT_SECONDS) or ctx.now < trial.started_at
-    useless = ctx.memory.routing.uneven and trial.workers is None
+    useless = _load_has_left(ctx, trial.before) or (ctx.memory.routing.uneven and trial.workers is None)
     return (
         overdue
         or useless
@@ -273,6 +275,14 @@ def _is_unprovoked(ctx: DecisionContext, capacity: Capacity, before: Measurement
     scaled_in = any(each.amount < 0 and each.at > before.started_at - 2 * RATE_SECONDS for each in ctx.memory.changes)
     abrupt = ctx.amount(SignalName.IN_FLIGHT) >= LARGE_TRIAL * before.throughput * capacity.baseline_seconds
     return abrupt and not scaled_in and before.pod_goodput < MIN_TRIAL * capacity.verified_goodput
+
+
+def _load_has_left(ctx: DecisionContext, before: Measurement) -> bool:
+    """Return whether so little of the load remains that the pods of a trial would only stand idle."""
+    running, throughput = ctx.value(SignalName.IN_FLIGHT), ctx.value(SignalName.REQUEST_RATE_60)
+    if running is None or throughput is None:
+        return False
+    return running < REMAINING_LOAD * before.running and throughput < REMAINING_LOAD * before.throughput
 
 
 def _is_lopsided(measured: Measurement) -> bool:
