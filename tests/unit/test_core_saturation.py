@@ -10,7 +10,9 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.measurement import Measurement
 from agentscaler.core.memory import Capacity
+from agentscaler.core.trials import ceiling_of
 from agentscaler.kube.stored import stored_memory
 from tests.closed_loop import Agent, Service
 from tests.worlds import condition
@@ -233,3 +235,9 @@ def test_a_trial_releases_its_pods_when_the_load_leaves() -> None:
     service = Service(replace(POOL), spec(), rate=lambda at: 4 if at < 100 else 0, pods=1).run(100)
     assert service.memory.capacity.trial is not None
     assert service.run(200).memory.capacity.trial is None
+
+
+def test_timeouts_at_one_pod_do_not_lower_the_ceiling_of_all() -> None:
+    """Four gunicorn pods with four workers each, of which the first still works through runs that timed out."""
+    measured = Measurement(0.0, 75.0, pods=4.0, running=60.0, queued=0.0, throughput=3.6, error_ratio=0.25)
+    assert ceiling_of(measured, baseline_seconds=3.2, best_goodput=0.0) == 4

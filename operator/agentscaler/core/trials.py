@@ -196,7 +196,8 @@ def ceiling_of(saturated: Measurement, baseline_seconds: float, best_goodput: fl
     """
     idle = min(baseline_seconds / saturated.run_seconds, 1.0) if saturated.run_seconds else 1.0
     if saturated.error_ratio >= FAILING_SHARE:
-        idle = max(idle, 0.5)  # an agent may keep working on runs that timed out, which hides some of its capacity
+        # Timeouts hide capacity: an agent may keep working on those runs, while pods without a backlog have room.
+        idle = 1.0
     # Runs that timed out used up about half of their capacity.
     delivered = max((saturated.pod_goodput + saturated.pod_throughput) / 2, best_goodput)
     return max(round(delivered * baseline_seconds + idle + 0.1), 1)
