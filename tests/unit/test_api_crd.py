@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
@@ -17,7 +18,8 @@ from agentscaler.api.structural import structural
 
 ROOT = Path(__file__).parents[2]
 SCHEMA = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
-LARGEST_BYTES = 80_000
+ANNOTATIONS_LIMIT_BYTES = 256 * 1024
+"""The API server's limit on all annotations of one object (`TotalAnnotationSizeLimitB` in apimachinery)."""
 
 
 def nodes(schema: dict[str, Any], path: str = "") -> Iterator[tuple[str, dict[str, Any]]]:
@@ -122,8 +124,10 @@ def test_the_chart_has_a_copy_of_the_crd() -> None:
     assert copy.read_text() == (ROOT / "crds" / f"{crd.NAME}.yaml").read_text()
 
 
-def test_the_crd_is_small() -> None:
-    assert len(crd.to_yaml(crd.render())) < LARGEST_BYTES
+def test_client_side_apply_of_the_crd_fits_a_second_api_version() -> None:
+    """`kubectl apply` stores the whole CRD as compact JSON in an annotation. A second version repeats the schema."""
+    last_applied = json.dumps(crd.render(), separators=(",", ":"))
+    assert len(last_applied) < ANNOTATIONS_LIMIT_BYTES / 2
 
 
 def test_the_schema_is_structural() -> None:
