@@ -59,7 +59,7 @@ async def test_a_burst_moves_replicas_in_one_tick(stage: Stage) -> None:
 
 
 async def quiet(stage: Stage, replicas: int) -> None:
-    """A service that has `replicas` pods, needs one, and has been known for long enough to shrink."""
+    """Create a service that has `replicas` pods and needs one. The runs of each pod are unknown, which keeps them."""
     stage.apply(
         tuning={
             "intervalSeconds": 5,
@@ -68,13 +68,11 @@ async def quiet(stage: Stage, replicas: int) -> None:
         signals={"windowSeconds": 60},
         replicas=replicas,
     )
-    stage.agents.values |= {SignalName.IN_FLIGHT: float(replicas * 4), SignalName.IN_FLIGHT_MAX: 4.0}
-    stage.agents.values |= dict.fromkeys(RATES, float(replicas * 4))
+    # The load is light from the start. After a heavier load, the operator would remove the pods in steps.
+    stage.agents.values |= dict.fromkeys((SignalName.IN_FLIGHT, *RATES), 0.2)
     await stage.until(lambda: (stage.find(DEPLOYMENTS.path(stage.namespace, "one")) or {}).get("spec"), "a Deployment")
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] >= replicas, f"{replicas} replicas")
     await stage.settle()
-    stage.agents.values |= {SignalName.IN_FLIGHT: 0.2, SignalName.IN_FLIGHT_MAX: 1.0}
-    stage.agents.values |= dict.fromkeys(RATES, 0.1)
 
 
 def assert_held_by(stage: Stage, cause: str, size: int) -> None:
