@@ -9,7 +9,7 @@ from typing import Final
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.limits import Cause
 from agentscaler.kube.write.events import QUIET_SECONDS
-from agentscaler.kube.write.status_writer import _TOLD as WARNING_STATUS
+from agentscaler.kube.write.status_writer import WARNING_STATUS
 from hack import markdown
 from hack.docstrings import assignments
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from agentscaler.core.policy import Policy, Range
 from agentscaler.frameworks import generic, signature, units
-from agentscaler.frameworks.adapter import MOST_COUNT, Adapter, Enforced, Feed, Place, Setting
+from agentscaler.frameworks.adapter import MAX_INTEGER, Adapter, Enforced, Feed, Place, Setting
 from agentscaler.frameworks.catalogue import CONTRACT
 from agentscaler.frameworks.preset import Preset
 from agentscaler.frameworks.registry import PRESETS
@@ -89,9 +89,9 @@ def _source(setting: Setting) -> str:
 
 
 def _bounds(setting: Setting) -> str:
-    if setting.low <= 1 and setting.high == MOST_COUNT:
+    if setting.low <= 1 and setting.high == MAX_INTEGER:
         return ""
-    return f", {setting.low:g} to {setting.high:g}" if setting.high < MOST_COUNT else f", at least {setting.low:g}"
+    return f", {setting.low:g} to {setting.high:g}" if setting.high < MAX_INTEGER else f", at least {setting.low:g}"
 
 
 def _default(setting: Setting) -> str:

@@ -43,7 +43,7 @@ def _rows(*, object_metrics: bool) -> Iterator[tuple[str, ...]]:
     telemetry = Telemetry(object_metrics=object_metrics)
     # Custom collectors reveal their label names only in samples, so give each of them something to report.
     telemetry.follow_requests({("get", "pods"): 1}, {})
-    telemetry.in_force("namespace", "name", Settings(1, 1, Cache(1, 1), Breaker(1, 1, 1, 1, 1), 1))
+    telemetry.record_settings("namespace", "name", Settings(1, 1, Cache(1, 1), Breaker(1, 1, 1, 1, 1), 1))
     for collector in telemetry.registry._collector_to_names:  # noqa: SLF001 (the registry has no public list)
         for family in collector.collect():
             if not family.name.startswith("agentscaler_"):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agentscaler.simulate.model import MemoryLaw, Routing, StartUp, Variant, Workers
+from agentscaler.simulate.model import MemoryDistribution, Routing, StartUp, Variant, Workers
 from benchmarks.control.bars import Bar
 from benchmarks.control.cells import Entry
 
@@ -45,7 +45,7 @@ class Part:
 
 FROZEN = Variant()
 FREE = Variant(workers=Workers.FREE)
-HEAVY = Variant(workers=Workers.FREE, memory=MemoryLaw.HEAVY)
+HEAVY = Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY)
 
 PARTS = (
     Part(
@@ -151,7 +151,7 @@ MORE = (
     Part(
         "heavy-scrape-5s-free",
         "Shared queue, free workers, heavy memory, 5 s scrape interval",
-        Variant(workers=Workers.FREE, memory=MemoryLaw.HEAVY, scrape_seconds=5.0),
+        Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY, scrape_seconds=5.0),
         (OURS, HPA),
         Bar(),
     ),

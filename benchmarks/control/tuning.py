@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from agentscaler.simulate.hindsight import LIMITS, Pair, best_pair
-from agentscaler.simulate.model import MemoryLaw, Variant
+from agentscaler.simulate.model import MemoryDistribution, Variant
 from agentscaler.simulate.score import Row
 from benchmarks.control.cells import Entry, Group, rows_of
 from benchmarks.control.loads import AnyLoad
@@ -39,7 +39,7 @@ def tuned(search: Search) -> Entry | None:
     """Return the cheapest entry within 1 % of violations, else the one with the fewest (None for a pair)."""
     run = partial(_row, search)
     if search.kind == "pair":
-        limits = TYPICAL_LIMITS if search.variant.memory is MemoryLaw.TYPICAL else LIMITS
+        limits = TYPICAL_LIMITS if search.variant.memory is MemoryDistribution.TYPICAL else LIMITS
         found = best_pair(lambda pair: run(_pair(pair)), limits, holds=partial(_holds, search))
         return None if found is None else _pair(found)
     policy, name, windows = (

@@ -42,7 +42,7 @@ The API server accepts JSON nested 10,000 levels deep, and such an object must n
 """
 
 
-class Died(Exception):  # noqa: N818 (the name describes the event)
+class ComponentStoppedError(Exception):
     """A component that must run for the lifetime of the process has stopped."""
 
 
@@ -66,7 +66,7 @@ async def run(settings: OperatorSettings) -> int:
     except (CannotStart, ConfigException) as error:
         logger.error("cannot start", extra={"error": str(error)})  # noqa: TRY400 (a configuration error needs no traceback)
         return 1
-    except Died as error:
+    except ComponentStoppedError as error:
         logger.error("exiting after a fatal error", extra={"error": str(error)})  # noqa: TRY400 (as above)
         return 1
     except Exception:
@@ -118,7 +118,7 @@ class Operator:
 
         Raises:
             CannotStart: The CRD or an RBAC permission is missing.
-            Died: The CRD was deleted.
+            ComponentStoppedError: The CRD was deleted.
             ExceptionGroup: A component has failed.
         """
         server = await self._serve()
@@ -128,7 +128,9 @@ class Operator:
             await self._work(stop, server)
         except ExceptionGroup as error:
             if await self._resync.finds_no_crd():
-                raise Died(f"The CRD was deleted while the operator was running. {MISSING_CRD}") from error
+                raise ComponentStoppedError(
+                    f"The CRD was deleted while the operator was running. {MISSING_CRD}"
+                ) from error
             raise
 
     async def _work(self, stop: asyncio.Event, server: web.AppRunner) -> None:
@@ -245,7 +247,7 @@ async def _essential(name: str, work: Awaitable[None], stop: asyncio.Event) -> N
     """Run a component that must not return before `stop` is set."""
     await work
     if not stop.is_set():
-        raise Died(f"The {name} task stopped unexpectedly.")
+        raise ComponentStoppedError(f"The {name} task stopped unexpectedly.")
 
 
 async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:

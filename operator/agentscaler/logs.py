@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
-_LONGEST_VALUE = 300
+_MAX_VALUE_LENGTH = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class TextFormatter(logging.Formatter):
 
 def _short(text: str) -> str:
     """Truncate a long value, such as a decision record. `agentscaler explain` shows those in readable form."""
-    return text if len(text) <= _LONGEST_VALUE else f"{text[:_LONGEST_VALUE]}..."
+    return text if len(text) <= _MAX_VALUE_LENGTH else f"{text[:_MAX_VALUE_LENGTH]}..."
 
 
 def configure(log_format: str, log_level: str) -> None:

@@ -28,7 +28,7 @@ from agentscaler.telemetry import FAILED_WRITES, Telemetry
 from agentscaler.watched_object import WatchedObject
 from agentscaler.wrong_framework import FrameworkCheck
 
-AT_ONCE: Final = 64
+MAX_CONCURRENT_RECONCILES: Final = 64
 """The number of objects that are reconciled concurrently."""
 FOLLOWED_SECONDS: Final = 180.0
 """A change in progress is checked in every tick for this long, and then at the object's own interval."""
@@ -77,7 +77,7 @@ class Loop:
         self._wall = wall
         self._clock = clock
         self._watched: dict[str, WatchedObject] = {}
-        self._slots = asyncio.Semaphore(AT_ONCE)
+        self._slots = asyncio.Semaphore(MAX_CONCURRENT_RECONCILES)
         self._shift = 0.0
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -123,7 +123,7 @@ class Loop:
         everyone = self._store.snapshot()
         self._forget({record.uid for record in everyone})
         phases = tick_schedule.phases(record.namespace for record in everyone)
-        chosen = [watched for record in everyone if (watched := self._look(record, phases, now)) is not None]
+        chosen = [watched for record in everyone if (watched := self._select(record, phases, now)) is not None]
         self._telemetry.counted(
             valid=sum(record.spec is not None for record in everyone),
             invalid=sum(record.spec is None for record in everyone),
@@ -143,7 +143,7 @@ class Loop:
         departures = asyncio.ensure_future(_departures(chosen, looking, now))
         lives, observations, _ = await asyncio.gather(looking, self._collect(chosen, now, departures), departures)
         _name_containers(chosen, lives)
-        await self._recall(chosen, lives, now)
+        await self._restore(chosen, lives, now)
         for watched in chosen:
             uid = watched.record.uid
             watched.task = asyncio.create_task(
@@ -153,7 +153,7 @@ class Loop:
         await asyncio.wait([w.task for w in chosen if w.task is not None], timeout=self._tick_seconds)
         self._report(chosen, observations, lives, now)
 
-    def _look(self, record: AgentDeploymentRecord, phases: Mapping[str, float], now: float) -> WatchedObject | None:
+    def _select(self, record: AgentDeploymentRecord, phases: Mapping[str, float], now: float) -> WatchedObject | None:
         """Return the state of an object if this pass must process it, and None otherwise."""
         if record.deleting:
             return None
@@ -189,7 +189,7 @@ class Loop:
         )
         return await self._framework_check.annotate(requests, observations, now)
 
-    async def _recall(self, chosen: Iterable[WatchedObject], lives: Mapping[str, LiveState], now: float) -> None:
+    async def _restore(self, chosen: Iterable[WatchedObject], lives: Mapping[str, LiveState], now: float) -> None:
         """Restore the controller state of objects that this process sees for the first time."""
         new = [watched for watched in chosen if watched.memory is None and watched.policy is not None]
         # A new object has no history.
@@ -199,7 +199,7 @@ class Loop:
             live = lives[watched.record.uid]
             try:
                 if live.known:
-                    watched.memory = watched_object.recalled(watched, live, history.get(watched.record.uid, ()))
+                    watched.memory = watched_object.restored_state(watched, live, history.get(watched.record.uid, ()))
             except Exception:  # A failure on one object must not affect the others.
                 log.exception("object failed", extra=watched.place)
                 self._failed(watched)
@@ -216,7 +216,7 @@ class Loop:
         self, watched: WatchedObject, live: LiveState, observation: Observation, now: float
     ) -> None:
         if live.unread:
-            live = watched.progress.brought_up(live)
+            live = watched.progress.with_own_writes(live)
         if watched.progress.is_ahead_of(live, now):
             watched.due.at = now  # The LIST predates the operator's last write. Retry in the next pass.
             return
@@ -229,14 +229,14 @@ class Loop:
         inputs = outcome.revised or inputs
         if inputs.fresh and inputs.decision is not None and policy is not None:
             self._telemetry.decided(str(inputs.decision.reason))
-            if not watched.nothing_done:  # Otherwise this decision repeats that of the previous pass.
+            if not watched.is_unapplied:  # Otherwise this decision repeats that of the previous pass.
                 self._records.add(watched_object.record_of(watched, inputs, outcome.held(inputs.decision)))
         watched.acted(inputs, outcome, now)
         if "scale" in outcome.writes and outcome.replicas is not None:
             self._targets.scaled(record.uid, outcome.replicas)
         self._wrote(outcome)
         if inputs.decision is not None:
-            self._telemetry.in_force(record.namespace, record.name, inputs.decision.settings)
+            self._telemetry.record_settings(record.namespace, record.name, inputs.decision.settings)
 
     def _inputs(self, watched: WatchedObject, live: LiveState, observation: Observation, now: float) -> Inputs:
         in_flight = self._in_flight(watched, now)
@@ -280,7 +280,9 @@ class Loop:
             uid = watched.record.uid
             watched.observation, watched.conflict = observations.get(uid), lives[uid].conflict
         everyone = self._watched.values()
-        self._telemetry.observed(w.observation for w in everyone if w.observation is not None and not w.at_rest)
+        self._telemetry.observed(
+            w.observation for w in everyone if w.observation is not None and not w.is_scaled_to_zero
+        )
         self._telemetry.conflicting(Counter(str(w.conflict.reason) for w in everyone if w.conflict is not None))
         fast = [w for w in everyone if w.policy is not None and w.policy.interval_seconds <= self._tick_seconds]
         samples = [
@@ -300,7 +302,7 @@ async def _departures(
 
 def _name_containers(chosen: Iterable[WatchedObject], lives: Mapping[str, LiveState]) -> None:
     for watched in chosen:
-        watched.sees(lives[watched.record.uid].container)
+        watched.note_container(lives[watched.record.uid].container)
 
 
 async def _sleep(stop: asyncio.Event, seconds: float) -> None:

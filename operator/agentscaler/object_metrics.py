@@ -9,12 +9,12 @@ from typing import Final
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from agentscaler.api.knob_values import KNOB_VALUES, Gauge
+from agentscaler.api.setting_values import SETTING_VALUES, Gauge
 from agentscaler.core.settings import Settings
 
 _GAUGES: Final = {
     "replicas": Gauge("replicas", "Desired number of replicas", "replicas"),
-    **{value.field: value.gauge for value in KNOB_VALUES if value.gauge is not None},
+    **{value.field: value.gauge for value in SETTING_VALUES if value.gauge is not None},
 }
 """Gauges by attribute path in `Settings`. The value there is None if the operator does not tune the setting."""
 

@@ -82,7 +82,7 @@ class OperatorSettings(BaseModel):
         return [part.strip() for part in value.split(",") if part.strip()] if isinstance(value, str) else value
 
     @model_validator(mode="after")
-    def _default_is_there(self) -> OperatorSettings:
+    def _default_server_exists(self) -> OperatorSettings:
         if self.default_server and self.default_server not in self.prometheus:
             known = ", ".join(sorted(self.prometheus)) or "the servers there (none is defined yet)"
             raise ValueError(

@@ -104,9 +104,9 @@ class Telemetry:
             buckets=_TICK_BUCKETS,
             registry=self.registry,
         )
-        self._knobs = ObjectGauges() if object_metrics else None
-        if self._knobs is not None:
-            self.registry.register(self._knobs)
+        self._object_gauges = ObjectGauges() if object_metrics else None
+        if self._object_gauges is not None:
+            self.registry.register(self._object_gauges)
 
     def ticked(self, seconds: float) -> None:
         """Record the end of a reconcile pass that took `seconds`."""
@@ -121,8 +121,8 @@ class Telemetry:
         if not is_leader:
             for gauge in (self._objects, self._conflicts, self._signals):
                 gauge.clear()
-            if self._knobs is not None:
-                self._knobs.clear()
+            if self._object_gauges is not None:
+                self._object_gauges.clear()
 
     def skipped(self) -> None:
         """Record that a pass overran and delayed the next one."""
@@ -180,15 +180,15 @@ class Telemetry:
         self._query_failures.inc(failures)
         self._query_seconds.observe(seconds)
 
-    def in_force(self, namespace: str, name: str, settings: Settings) -> None:
+    def record_settings(self, namespace: str, name: str, settings: Settings) -> None:
         """Record the current settings of an object, if per-object gauges are enabled."""
-        if self._knobs is not None:
-            self._knobs.put(namespace, name, settings)
+        if self._object_gauges is not None:
+            self._object_gauges.put(namespace, name, settings)
 
     def forget(self, namespace: str, name: str) -> None:
         """Remove the gauges of a deleted object."""
-        if self._knobs is not None:
-            self._knobs.forget(namespace, name)
+        if self._object_gauges is not None:
+            self._object_gauges.forget(namespace, name)
 
     def follow_requests(self, requests: Mapping[tuple[str, str], int], failures: Mapping[str, int]) -> None:
         """Export the API client's counters whenever /metrics is scraped.

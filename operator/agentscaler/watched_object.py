@@ -14,7 +14,7 @@ from agentscaler.core.learn import restore
 from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.policy import Mode, Policy
-from agentscaler.core.settings import Knob, without
+from agentscaler.core.settings import SettingName, without
 from agentscaler.core.target import Target
 from agentscaler.frameworks import choices
 from agentscaler.frameworks.effective import DEFAULTS
@@ -50,7 +50,7 @@ class WatchedObject:
     policy: Policy | None = None
     """None while the spec is invalid."""
     effective: Mapping[str, Any] = field(default_factory=dict)
-    absent: frozenset[Knob] = frozenset()
+    absent: frozenset[SettingName] = frozenset()
     """The settings that have no effect in the object's pods."""
     request: SignalRequest | None = None
     memory: ControllerState | None = None
@@ -66,7 +66,7 @@ class WatchedObject:
     waits_since: float = 0.0
     observation: Observation | None = None
     conflict: ConflictFacts | None = None
-    nothing_done: bool = False
+    is_unapplied: bool = False
     """Whether the last decision had no effect and will have none until the user acts."""
     followed: bool = False
     """Whether a change is in progress and recent enough to be checked in every pass."""
@@ -88,7 +88,7 @@ class WatchedObject:
         return {"namespace": self.record.namespace, "object": self.record.name}
 
     @property
-    def at_rest(self) -> bool:
+    def is_scaled_to_zero(self) -> bool:
         """Whether the object is scaled to zero, so that no signals are expected."""
         return self.decision is not None and self.decision.settings.replicas == 0
 
@@ -104,10 +104,10 @@ class WatchedObject:
         resolved = resolve(record.spec)
         self.policy, self.effective, self.absent = resolved.policy, resolved.effective, resolved.absent
         self.request = _request(record, self.policy)
-        self.sees(choices.container(record.spec) or self.container)
+        self.note_container(choices.container(record.spec) or self.container)
         return True
 
-    def sees(self, container: str) -> None:
+    def note_container(self, container: str) -> None:
         """Record the name of the agent's container, which can change in an adopted Deployment."""
         self.container = container or self.container
         if self.request is not None and self.request.container != self.container:
@@ -123,7 +123,7 @@ class WatchedObject:
         """Record the outcome of a pass."""
         if inputs.fresh and inputs.decision is not None:
             self.memory, self.decision = outcome.memory, inputs.decision
-        self.nothing_done = status_conditions.nothing_done(inputs, outcome)
+        self.is_unapplied = status_conditions.is_unapplied(inputs, outcome)
         deployment = inputs.live.deployment
         changing = deployment is None or deployment.changing or outcome.replicas != deployment.replicas
         waits = outcome.problem is None and bool(
@@ -148,7 +148,7 @@ class WatchedObject:
         return outcome.delivered.waiting or any(inputs.observation.value(name) is None for name in REQUIRED)
 
 
-def recalled(watched: WatchedObject, live: LiveState, history: tuple[Observation, ...]) -> ControllerState:
+def restored_state(watched: WatchedObject, live: LiveState, history: tuple[Observation, ...]) -> ControllerState:
     """Restore the controller state of an object from its status, its live settings and its history in Prometheus."""
     record, policy = watched.record, watched.policy
     assert policy is not None
@@ -173,8 +173,8 @@ def inputs(
     if watched.record.spec is not None and watched.record.spec.gate is not None:
         observation = gate_conditions.named(observation, watched.record, live)
         if watched.fresh:
-            watched.gates.look(watched.record.spec.gate, observation)
-        live = watched.gates.tell(live)
+            watched.gates.record(watched.record.spec.gate, observation)
+        live = watched.gates.with_conditions(live)
     made = Inputs(
         record=watched.record,
         live=live,
@@ -196,13 +196,13 @@ def inputs(
     return replace(made, fresh=True, target=target, decision=decision)
 
 
-def _without(memory: ControllerState | None, absent: frozenset[Knob]) -> ControllerState | None:
+def _without(memory: ControllerState | None, absent: frozenset[SettingName]) -> ControllerState | None:
     """Remove settings that no longer have an effect from the state. Otherwise they would be delivered forever."""
     if memory is None or memory.settings is None:
         return memory
     settings = memory.settings
-    for knob in absent:
-        settings = without(settings, knob)
+    for setting in absent:
+        settings = without(settings, setting)
     return memory if settings == memory.settings else replace(memory, settings=settings)
 
 

@@ -13,7 +13,7 @@ from agentscaler.frameworks.signature import metrics_mismatch
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.request import SignalRequest
 
-PATIENCE_SECONDS: Final = 60.0
+FIRST_CHECK_SECONDS: Final = 60.0
 """How long scraped pods may export nothing. Some agents export a metric only after its first event."""
 RECHECK_SECONDS: Final = 600.0
 """Time between two queries for one object."""
@@ -60,7 +60,7 @@ class FrameworkCheck:
             note = self._notes.get(request.uid)
             if note is None or note.request != request:
                 note = self._notes[request.uid] = _Note(request, now)
-            if now - note.since >= PATIENCE_SECONDS and now - note.asked_at >= RECHECK_SECONDS:
+            if now - note.since >= FIRST_CHECK_SECONDS and now - note.asked_at >= RECHECK_SECONDS:
                 due.append(note)
         await asyncio.gather(*(self._ask(note, now) for note in due[:MAX_QUERIES_PER_PASS]))
         for request in requests:

@@ -13,7 +13,7 @@ import pytest
 
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.kube.read import base_files, conflicts, targets
-from agentscaler.kube.write.write_progress import PATIENCE_SECONDS
+from agentscaler.kube.write.write_progress import REPORT_AFTER_SECONDS
 from e2e.harness.cluster import ControlPlane
 from tests.component.act_stage import AT_LEAST_TWO, RATES, TEMPLATE, Stage
 from tests.component.api_recorder import Fault, Kind, Recorder
@@ -84,7 +84,7 @@ async def withstands(
     for _ in range(TICKS):
         await stage.tick()
         assert knobs(stage, target) == set_to, part
-        if stage.now - began <= PATIENCE_SECONDS:
+        if stage.now - began <= REPORT_AFTER_SECONDS:
             assert told(stage) == before, part
         stage.now += STEP_SECONDS
     now = told(stage)
@@ -143,7 +143,7 @@ async def test_reads_before_a_write(stage: Stage, recorder: Recorder) -> None:
     await stage.tick(3)
     assert recorder.fault.played
     assert (stage.conditions()["Ready"], stage.deployment()["spec"]["replicas"]) == (before, 3)
-    stage.now += PATIENCE_SECONDS
+    stage.now += REPORT_AFTER_SECONDS
     await stage.tick()
     assert stage.condition("Ready")["reason"] == "WriteFailed"
     recorder.fault = None
@@ -164,7 +164,7 @@ async def test_signals_that_cannot_be_read(stage: Stage) -> None:
     for _ in range(TICKS):
         await stage.tick()
         assert knobs(stage, "one") == set_to
-        assert told(stage) == before | ({} if stage.now - began <= PATIENCE_SECONDS else {"Ready": "False"})
+        assert told(stage) == before | ({} if stage.now - began <= REPORT_AFTER_SECONDS else {"Ready": "False"})
         stage.now += STEP_SECONDS
     stage.agents.values = values
     await stage.settle()

@@ -27,7 +27,7 @@ async def test_metrics_outage_reduces_nothing(stage: Stage) -> None:
     assert stage.deployment()["spec"]["replicas"] == 2
     assert stage.conditions()["Delivered"] == "True"
     assert stage.conditions()["Ready"] == "True", "others wait on it, and most outages are over soon"
-    stage.now += write_progress.PATIENCE_SECONDS
+    stage.now += write_progress.REPORT_AFTER_SECONDS
     await stage.tick(3)
     assert (stage.conditions()["MetricsAvailable"], stage.conditions()["Ready"]) == ("False", "False")
     stage.agents.values = values
@@ -144,7 +144,7 @@ async def test_spec_replicas_is_applied_although_another_write_fails(
     stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=9")
     await stage.tick(2)
     assert stage.deployment()["spec"]["replicas"] == 9
-    stage.now += write_progress.PATIENCE_SECONDS
+    stage.now += write_progress.REPORT_AFTER_SECONDS
     await stage.tick()
     assert stage.condition("AbleToScale")["reason"] == "WriteFailed"
 

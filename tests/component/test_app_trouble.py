@@ -42,14 +42,14 @@ app()
 FORGETFUL = f"""
 from agentscaler import watched_object
 
-recalled = watched_object.recalled
+restored_state = watched_object.restored_state
 
 def break_down(watched, *rest):
     if watched.policy.interval_seconds == {FAULTY_INTERVAL_SECONDS}:
         raise ZeroDivisionError("a bug")
-    return recalled(watched, *rest)
+    return restored_state(watched, *rest)
 
-watched_object.recalled = break_down
+watched_object.restored_state = break_down
 from agentscaler.cli import app
 app()
 """

@@ -49,7 +49,7 @@ async def at_rest(world: World, targets: Targets) -> LiveState:
 @pytest.fixture
 def now_and_then(monkeypatch: pytest.MonkeyPatch) -> None:
     """Limits are read again at once."""
-    monkeypatch.setattr(pod_limits, "AGAIN_SECONDS", 0.0)
+    monkeypatch.setattr(pod_limits, "REREAD_SECONDS", 0.0)
 
 
 async def test_a_limit_range_sets_the_limit_on_pods_and_it_is_known_at_the_first_look(world: World) -> None:

@@ -21,7 +21,7 @@ from agentscaler.core.memory import ControllerState, Learned, Moments
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Mode, Policy
 from agentscaler.core.schedules import apply_schedules
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import SettingName
 from agentscaler.core.target import Target
 from agentscaler.kube.stored.stored_memory import decode, encode
 from tests.effort import examples
@@ -291,7 +291,7 @@ def test_deciding_changes_none_of_its_inputs(
 def test_step_names_and_messages_do_not_affect_decisions(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
-    def wordless(_rule: str, knob: Knob, before: int, after: int, reason: Reason, _message: str) -> Step:
+    def wordless(_rule: str, knob: SettingName, before: int, after: int, reason: Reason, _message: str) -> Step:
         return Step("", knob, before, after, reason, "")
 
     with pytest.MonkeyPatch.context() as patch:

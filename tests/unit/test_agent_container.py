@@ -11,7 +11,7 @@ from agentscaler.frameworks import choices
 from agentscaler.kube.manifests import owned_objects
 from agentscaler.kube.read.live_state import DeploymentFacts, Limits, LiveState, PodFacts
 from agentscaler.kube.read.live_state_parser import deployment_facts, pod_facts
-from agentscaler.kube.read.pod_limits import AGAIN_SECONDS, SINGLE_READS, PodLimits
+from agentscaler.kube.read.pod_limits import REREAD_SECONDS, SINGLE_READS, PodLimits
 from agentscaler.kube.watch.store import AgentDeploymentRecord, project
 
 MEBIBYTE = 2**20
@@ -149,15 +149,15 @@ def test_limits_of_pods_are_remembered_and_read_again_now_and_then() -> None:
     assert pod_limits.due([facts], 0.0) == [facts]
     assert limit_of(pod_limits, facts) == 1024
     pod_limits.learn(facts, [pod("512Mi"), pod("768Mi")], 0.0)
-    assert pod_limits.due([facts], AGAIN_SECONDS - 1) == []
+    assert pod_limits.due([facts], REREAD_SECONDS - 1) == []
     rolled = deployment(template="2Gi")
     assert pod_limits.due([rolled], 1.0) == [rolled], "a rollout may be over before anybody has looked"
     assert limit_of(pod_limits, facts) == 512
-    assert pod_limits.due([facts], AGAIN_SECONDS) == [facts]
-    pod_limits.learn(facts, [], AGAIN_SECONDS)
+    assert pod_limits.due([facts], REREAD_SECONDS) == [facts]
+    pod_limits.learn(facts, [], REREAD_SECONDS)
     assert limit_of(pod_limits, facts) == 512, "a list without pods tells nothing"
     pod_limits.forget_all_but([])
-    assert pod_limits.due([facts], AGAIN_SECONDS) == [facts]
+    assert pod_limits.due([facts], REREAD_SECONDS) == [facts]
 
 
 def test_the_limits_of_the_last_pods_hold_until_others_come_unless_the_template_changes_meanwhile() -> None:
@@ -175,7 +175,7 @@ def test_adopted_deployments_at_rest_are_read_a_few_at_a_time_the_oldest_first()
     assert pod_limits.due(several, 0.0) == several, "what is not known is needed at once"
     for number, facts in enumerate(several):
         pod_limits.learn(facts, [pod("512Mi")], -float(number))
-    assert pod_limits.due(several, AGAIN_SECONDS) == several[:4:-1]
+    assert pod_limits.due(several, REREAD_SECONDS) == several[:4:-1]
 
 
 def test_pod_without_a_limit_takes_precedence_over_the_template() -> None:

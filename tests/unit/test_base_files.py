@@ -7,7 +7,7 @@ from typing import Any
 
 from agentscaler.kube.client.errors import KubeError, Throttled
 from agentscaler.kube.client.paths import access
-from agentscaler.kube.read.base_files import MOST_AT_ONCE, PACE_SECONDS, BaseFiles
+from agentscaler.kube.read.base_files import MAX_READS_PER_PASS, PACE_SECONDS, BaseFiles
 from agentscaler.kube.watch.store import AgentDeploymentRecord, project
 from tests.api_corpus import owned
 
@@ -60,13 +60,13 @@ async def test_new_base_is_read_bypassing_the_server_cache() -> None:
 async def test_many_bases_are_refreshed_in_rotation() -> None:
     api = Api()
     base_files = BaseFiles(api)  # type: ignore[arg-type]  # it only lists
-    records = [based_on(f"b{number:02}") for number in range(2 * MOST_AT_ONCE)]
+    records = [based_on(f"b{number:02}") for number in range(2 * MAX_READS_PER_PASS)]
     await base_files.refresh(records, clock=0.0)
-    assert len(api.names()) == 2 * MOST_AT_ONCE, "what is not known is not waited for"
+    assert len(api.names()) == 2 * MAX_READS_PER_PASS, "what is not known is not waited for"
     await base_files.refresh(records, clock=PACE_SECONDS)
     first = api.names()
     await base_files.refresh(records, clock=PACE_SECONDS + 5)
-    assert (len(first), len({*first, *api.names()})) == (MOST_AT_ONCE, 2 * MOST_AT_ONCE)
+    assert (len(first), len({*first, *api.names()})) == (MAX_READS_PER_PASS, 2 * MAX_READS_PER_PASS)
 
 
 async def test_failed_read_keeps_the_last_content_or_reports_the_error() -> None:

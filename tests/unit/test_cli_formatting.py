@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler.cli.formatting import age, breaker_words, cache_words, quantity, unix
+from agentscaler.cli.formatting import age, format_breaker, format_cache, quantity, unix
 
 
 @pytest.mark.parametrize(
@@ -38,11 +38,11 @@ def test_times_of_status_become_unix_seconds() -> None:
 
 
 def test_settings_that_are_left_to_the_agent_are_a_dash() -> None:
-    assert cache_words({}) == "-"
-    assert cache_words({"cache": {"size": "64Mi"}}) == "64Mi"
-    assert cache_words({"cache": {"size": "64Mi", "ttlSeconds": 60}}) == "64Mi/60s"
-    assert breaker_words({}) == "-"
-    assert breaker_words({"circuitBreaker": {"failureRateThresholdPercent": 50}}) == "50%/-"
-    assert breaker_words(
+    assert format_cache({}) == "-"
+    assert format_cache({"cache": {"size": "64Mi"}}) == "64Mi"
+    assert format_cache({"cache": {"size": "64Mi", "ttlSeconds": 60}}) == "64Mi/60s"
+    assert format_breaker({}) == "-"
+    assert format_breaker({"circuitBreaker": {"failureRateThresholdPercent": 50}}) == "50%/-"
+    assert format_breaker(
         {"circuitBreaker": {"failureRateThresholdPercent": 50, "waitDurationInOpenStateSeconds": 10}}
     ) == ("50%/10s")

@@ -26,7 +26,7 @@ from agentscaler.core.policy import (
     WorkerPolicy,
 )
 from agentscaler.core.replicas import HOLD_SECONDS
-from agentscaler.core.settings import Breaker, Cache, Knob
+from agentscaler.core.settings import Breaker, Cache, SettingName
 from agentscaler.core.target import Pod, Target
 from agentscaler.core.work import MEAN_SECONDS
 from tests.worlds import (
@@ -315,7 +315,7 @@ def test_replica_constraint_is_reported_first() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.policy = replace(POLICY, paused_scale_out=True)
     decision = loop.ticks(3, **BUSY)
-    assert decision.kept[0].knob is Knob.REPLICAS
+    assert decision.kept[0].knob is SettingName.REPLICAS
     assert decision.kept[0].message in decision.summary
     assert decision.reason is decision.kept[0].reason
 

@@ -9,7 +9,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.drain import CUT_SHARE, cut_runs
 from agentscaler.core.learn import build_context
 from agentscaler.core.policy import ReplicaPolicy
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import SettingName
 from agentscaler.core.target import Target
 from tests.worlds import POLICY, TARGET, Loop, observe, without_hold
 
@@ -44,7 +44,7 @@ def test_runs_that_outlive_the_grace_period_keep_their_pods() -> None:
     loop = settled()
     decision = loop.ticks(60, **work(12.0, 1200.0))
     assert decision.settings.replicas == 8
-    assert Reason.DRAINING in {step.reason for step in decision.steps if step.knob is Knob.REPLICAS}
+    assert Reason.DRAINING in {step.reason for step in decision.steps if step.knob is SettingName.REPLICAS}
 
 
 def test_longer_grace_period_allows_earlier_scale_in() -> None:

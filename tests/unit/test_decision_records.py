@@ -10,11 +10,11 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Kept
+from agentscaler.core.decision import BindingLimit
 from agentscaler.core.limits import Cause
 from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Observation
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import SettingName
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.stored import legacy_keys
 from agentscaler.kube.stored.decision_records import DecisionRecord, Records, from_json, to_json
@@ -64,7 +64,7 @@ def test_unchanged_passes_are_not_retained_but_the_latest_is_shown() -> None:
 
 def test_new_cause_with_the_same_reason_is_retained() -> None:
     def held_by(cause: Cause) -> DecisionRecord:
-        made, kept = record(), Kept(Knob.REPLICAS, cause.label, 2, cause.reason, cause.clause)
+        made, kept = record(), BindingLimit(SettingName.REPLICAS, cause.label, 2, cause.reason, cause.clause)
         return replace(made, decision=replace(made.decision, settings=made.decision.current, kept=(kept,)))
 
     records = Records()

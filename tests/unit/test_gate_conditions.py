@@ -9,7 +9,7 @@ import pytest
 from agentscaler.api.gate import Gate
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.kube.read.live_state import LiveState
-from agentscaler.kube.write.gate_conditions import LOOKS, GateHistory, still_meant
+from agentscaler.kube.write.gate_conditions import HISTORY_LENGTH, GateHistory, without_obsolete
 
 WITH_LINE = Gate.model_validate({"line": ["openai"]})
 
@@ -20,8 +20,8 @@ def told(
     """The conditions after some looks at the same values."""
     signals = {SignalName(name): Signal(value, Health.FRESH) for name, value in values.items()}
     for _ in range(times):
-        history.look(gate, Observation(at, signals))
-    return {str(each.type): each.status for each in history.tell(LiveState()).problems}
+        history.record(gate, Observation(at, signals))
+    return {str(each.type): each.status for each in history.with_conditions(LiveState()).problems}
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_condition_changes_after_several_observations(
     told(history, 1, {"providerCallRate": 0.0})  # the line is there
     assert kind not in told(history, 2, so, at=600.0)
     assert told(history, 1, so, at=600.0)[kind] is True
-    assert told(history, LOOKS - 3, not_so)[kind] is True, "three of the latest looks have shown it"
+    assert told(history, HISTORY_LENGTH - 3, not_so)[kind] is True, "three of the latest looks have shown it"
     assert kind not in told(history, 2, not_so), "it stays as status has it"
     assert told(history, 1, not_so)[kind] is False
 
@@ -51,8 +51,8 @@ def test_condition_changes_after_several_observations(
 def test_runs_before_the_egress_proxy_was_enabled_do_not_count() -> None:
     history = GateHistory()
     before = {"requestRate600": 1.0, "requestRate60": 0.0, "providerCallRate": 0.0}
-    assert told(history, LOOKS, before, at=1000.0) == {}
-    assert told(history, LOOKS, before, at=1100.0) == {}
+    assert told(history, HISTORY_LENGTH, before, at=1000.0) == {}
+    assert told(history, HISTORY_LENGTH, before, at=1100.0) == {}
     assert told(history, 3, {**before, "requestRate60": 1.0}, at=1200.0) == {"LineUnused": True}
 
 
@@ -69,27 +69,27 @@ def test_runs_before_the_egress_proxy_was_enabled_do_not_count() -> None:
 def test_unknown_signals_set_no_condition(gate: Gate, values: dict[str, float]) -> None:
     history = GateHistory()
     told(history, 1, {"providerCallRate": 0.0}, gate)
-    assert told(history, LOOKS, values, gate, at=600.0) == {}
+    assert told(history, HISTORY_LENGTH, values, gate, at=600.0) == {}
 
 
 def test_conditions_are_removed_with_the_gate_or_egress_proxy() -> None:
     kinds = ["Ready", "Bypassed", "LineUnused", "RunsInBackground"]
     status: list[Any] = [{"type": kind} for kind in kinds]
     status[-1]["reason"] = "CallsOutsideRuns"
-    assert [each["type"] for each in still_meant(status, WITH_LINE)] == kinds
-    assert [each["type"] for each in still_meant(status, Gate())] == kinds[:2]
-    assert [each["type"] for each in still_meant(status, None)] == kinds[:1]
+    assert [each["type"] for each in without_obsolete(status, WITH_LINE)] == kinds
+    assert [each["type"] for each in without_obsolete(status, Gate())] == kinds[:2]
+    assert [each["type"] for each in without_obsolete(status, None)] == kinds[:1]
     status[-1]["reason"] = "EarlyResponses"
-    assert [each["type"] for each in still_meant(status, Gate())] == [*kinds[:2], "RunsInBackground"]
-    assert [each["type"] for each in still_meant(status, None)] == kinds[:1]
+    assert [each["type"] for each in without_obsolete(status, Gate())] == [*kinds[:2], "RunsInBackground"]
+    assert [each["type"] for each in without_obsolete(status, None)] == kinds[:1]
 
 
 def test_early_responses_are_reported_without_the_egress_proxy() -> None:
     history = GateHistory()
-    assert told(history, LOOKS, {"requestRate600": 1.0}, Gate()) == {}, "an older gate has no such counter"
-    assert told(history, LOOKS, {"requestRate600": 0.01, "earlyResponseRate": 0.01}, Gate()) == {}
+    assert told(history, HISTORY_LENGTH, {"requestRate600": 1.0}, Gate()) == {}, "an older gate has no such counter"
+    assert told(history, HISTORY_LENGTH, {"requestRate600": 0.01, "earlyResponseRate": 0.01}, Gate()) == {}
     assert told(history, 3, {"requestRate600": 1.0, "earlyResponseRate": 0.9}, Gate()) == {"RunsInBackground": True}
-    assert told(history, LOOKS, {"requestRate600": 1.0, "earlyResponseRate": 0.1}, Gate()) == {
+    assert told(history, HISTORY_LENGTH, {"requestRate600": 1.0, "earlyResponseRate": 0.1}, Gate()) == {
         "RunsInBackground": False
     }
 
@@ -97,5 +97,5 @@ def test_early_responses_are_reported_without_the_egress_proxy() -> None:
 def test_either_sign_of_background_work_sets_one_condition() -> None:
     history = GateHistory()
     told(history, 3, {"requestRate600": 1.0, "earlyResponseRate": 1.0, "providerCallRate": 1.0, "outsideCallRate": 0.0})
-    found = [each.reason for each in history.tell(LiveState()).problems if each.type == "RunsInBackground"]
+    found = [each.reason for each in history.with_conditions(LiveState()).problems if each.type == "RunsInBackground"]
     assert found == ["EarlyResponses"]

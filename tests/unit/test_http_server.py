@@ -95,7 +95,7 @@ def test_standby_exports_no_object_metrics_and_stays_live() -> None:
     telemetry.ticked(0.1)
     telemetry.counted(valid=3, invalid=1)
     telemetry.conflicting({"ForeignWriter": 2})
-    telemetry.in_force("research", "one", Settings(replicas=3))
+    telemetry.record_settings("research", "one", Settings(replicas=3))
     assert samples(telemetry)["agentscaler_leader", ()] == 1
     telemetry.leads(is_leader=False)
     seen = samples(telemetry)
@@ -153,7 +153,7 @@ def test_no_object_is_named_unless_the_administrator_asks_for_it() -> None:
     settings = Settings(replicas=3)
     silent, talking = Telemetry(), Telemetry(object_metrics=True)
     for telemetry in (silent, talking):
-        telemetry.in_force("research", "one", settings)
+        telemetry.record_settings("research", "one", settings)
     assert "research" not in silent.text().decode()
     assert "research" in talking.text().decode()
     talking.forget("research", "one")
@@ -163,7 +163,7 @@ def test_no_object_is_named_unless_the_administrator_asks_for_it() -> None:
 def test_each_setting_has_its_own_gauge_and_the_combined_one() -> None:
     telemetry = Telemetry(object_metrics=True)
     one = (("name", "one"), ("namespace", "research"))
-    telemetry.in_force("research", "one", Settings(3, 8, Cache(1024, 600), Breaker(35, 10)))
+    telemetry.record_settings("research", "one", Settings(3, 8, Cache(1024, 600), Breaker(35, 10)))
     seen = samples(telemetry)
     expected = {
         "replicas": ("replicas", 3, 3),
@@ -176,7 +176,7 @@ def test_each_setting_has_its_own_gauge_and_the_combined_one() -> None:
     for knob, (metric, of_all, own) in expected.items():
         assert seen["agentscaler_object_knob", (("knob", knob), *one)] == of_all
         assert seen[f"agentscaler_object_{metric}", one] == own
-    telemetry.in_force("research", "one", Settings(4))
+    telemetry.record_settings("research", "one", Settings(4))
     of_objects = {name: value for (name, labels), value in samples(telemetry).items() if set(one) <= set(labels)}
     assert of_objects == {"agentscaler_object_knob": 4, "agentscaler_object_replicas": 4}
 

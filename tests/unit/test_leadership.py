@@ -11,7 +11,7 @@ from urllib3.connection import HTTPConnection
 
 from agentscaler.kube.client import checked_connection
 from agentscaler.kube.client.errors import NotLeader
-from agentscaler.kube.client.leadership import LEAST_SECONDS, LONGEST_SECONDS, MARGIN_SECONDS
+from agentscaler.kube.client.leadership import MARGIN_SECONDS, MAX_WRITE_SECONDS, MIN_WRITE_SECONDS
 from agentscaler.kube.client.lease import LEASE_SECONDS
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from tests.lease_world import PATH, World, lease_world, until, write
@@ -34,10 +34,10 @@ async def test_a_write_gets_no_more_time_than_is_left_of_the_lease(world: World)
     assert query["timeout"] == "3500ms"
     world.leadership.extend(world.clock.now + 3600)
     await write(world)
-    assert world.server.written[-1][1]["timeout"] == f"{LONGEST_SECONDS * 1000:.0f}ms"
+    assert world.server.written[-1][1]["timeout"] == f"{MAX_WRITE_SECONDS * 1000:.0f}ms"
 
 
-@pytest.mark.parametrize("left", [-1.0, 0.0, MARGIN_SECONDS + LEAST_SECONDS - 0.01])
+@pytest.mark.parametrize("left", [-1.0, 0.0, MARGIN_SECONDS + MIN_WRITE_SECONDS - 0.01])
 async def test_with_too_little_left_nothing_is_sent(world: World, left: float) -> None:
     world.leadership.begin(world.clock.now + left)
     for attempt in (

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason, told
+from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.decide import decide
 from agentscaler.core.memory import Change, ControllerState, Lateness, Sample
 from agentscaler.core.settings import Breaker, Cache, Settings
@@ -126,9 +126,9 @@ def test_status_without_state_gives_an_empty_state(status: dict[str, Any]) -> No
 
 def test_condition_with_an_unknown_reason_is_kept() -> None:
     newer = {"type": "Delivered", "status": "False", "reason": "FromTomorrow", "message": "some words"}
-    kept = told([newer], ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
+    kept = find_condition([newer], ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
     assert kept == Condition(ConditionType.DELIVERED, False, Reason.WAITING_FOR_REPORT, "some words")
-    assert told([newer], ConditionType.NATIVE_SETTINGS, Reason.RENDERED) is None
+    assert find_condition([newer], ConditionType.NATIVE_SETTINGS, Reason.RENDERED) is None
 
 
 def test_settings_file_of_the_first_version_is_read_unchanged() -> None:

@@ -52,7 +52,7 @@ def test_every_value_stands_in_the_contract_and_in_status() -> None:
     jsonschema.validate(json.loads(settings_file.text(whole, 1)), SCHEMA)
     api.Settings.model_validate(settings_file.to_status(whole, 1))
     assert settings_file.settings_of(settings_file.text(whole, 1)) == replace(whole, replicas=0), (
-        "give each field a row in api/knob_values.py"
+        "give each field a row in api/setting_values.py"
     )
 
 

@@ -12,7 +12,7 @@ from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.settings import Breaker
 from agentscaler.simulate import product
 from agentscaler.simulate import state as c
-from agentscaler.simulate.model import Dependency, MemoryLaw, Routing, ServiceModel, Slowdown, Variant, Workers
+from agentscaler.simulate.model import Dependency, MemoryDistribution, Routing, ServiceModel, Slowdown, Variant, Workers
 from agentscaler.simulate.policies import Static
 from agentscaler.simulate.recording import Trace
 from agentscaler.simulate.run import play, prepare, simulate
@@ -100,7 +100,7 @@ def test_an_abandoned_trial_call_does_not_block_the_breaker() -> None:
 
 
 def test_a_fixed_heap_does_not_follow_runs() -> None:
-    variant = Variant(memory=MemoryLaw.HEAVY, model=replace(LIGHT.with_memory(850.5, 0), memory_noise_mb=3))
+    variant = Variant(memory=MemoryDistribution.HEAVY, model=replace(LIGHT.with_memory(850.5, 0), memory_noise_mb=3))
     trace = Trace("burst", np.full(8, 300.0), 900.0, service_seconds=np.full(8, 300.0))
     w = world(draw(trace, variant, 0), 1, variant)
     samples = np.array([gauge_at(w, at, "memory_max") for at in range(15, 900, 15)])

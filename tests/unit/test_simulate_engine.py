@@ -10,7 +10,7 @@ import pytest
 
 from agentscaler.core.settings import Breaker
 from agentscaler.simulate import state as c
-from agentscaler.simulate.model import GIBIBYTE, RESILIENCE4J, MemoryLaw, Routing, StartUp, Variant, Workers
+from agentscaler.simulate.model import GIBIBYTE, RESILIENCE4J, MemoryDistribution, Routing, StartUp, Variant, Workers
 from agentscaler.simulate.policies import Static
 from agentscaler.simulate.recording import Trace
 from agentscaler.simulate.run import play, prepare, simulate
@@ -197,7 +197,7 @@ def test_pods_may_have_queues_of_their_own() -> None:
 
 
 def test_every_request_ends_exactly_once() -> None:
-    variant = Variant(workers=Workers.FREE, memory=MemoryLaw.HEAVY, startup=StartUp.LOGNORMAL, outages=True)
+    variant = Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY, startup=StartUp.LOGNORMAL, outages=True)
     for routing in Routing:
         case = prepare(poisson(3000, 3.0, 12.0), replace(variant, routing=routing), 5, reference=False)
         w, _, _ = play(case, Chaos())
@@ -214,7 +214,7 @@ def test_every_request_ends_exactly_once() -> None:
 
 
 def test_the_same_seed_gives_the_same_run_and_policies_share_their_draws() -> None:
-    variant = Variant(workers=Workers.FREE, memory=MemoryLaw.HEAVY, startup=StartUp.LOGNORMAL, outages=True)
+    variant = Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY, startup=StartUp.LOGNORMAL, outages=True)
     trace = poisson(2000, 2.0, 10.0)
     first, second = (prepare(trace, variant, 5, reference=False) for _ in range(2))
     assert simulate(first, Chaos()) == simulate(second, Chaos())
@@ -237,9 +237,9 @@ def test_mean_waits_are_those_of_erlang() -> None:
 
 def test_memory_distributions_have_the_measured_quantiles() -> None:
     model, uniform = Variant().model, np.array([0.5, 0.9, 0.99, 0.9999])
-    assert list(model.peaks(uniform, MemoryLaw.HEAVY)) == pytest.approx([291, 441, 2050, 4060], rel=0.01)
-    assert list(model.peaks(uniform, MemoryLaw.TYPICAL))[:2] == pytest.approx([291, 441], rel=0.01)
-    assert max(model.peaks(uniform, MemoryLaw.TYPICAL)) <= 1000
+    assert list(model.peaks(uniform, MemoryDistribution.HEAVY)) == pytest.approx([291, 441, 2050, 4060], rel=0.01)
+    assert list(model.peaks(uniform, MemoryDistribution.TYPICAL))[:2] == pytest.approx([291, 441], rel=0.01)
+    assert max(model.peaks(uniform, MemoryDistribution.TYPICAL)) <= 1000
     many = model.cores(np.random.default_rng(0).random(200_000))
     assert float(many.mean()) == pytest.approx(0.13, rel=0.02)
 

@@ -156,7 +156,7 @@ def test_condition_is_removed_when_the_core_stops_reporting_it() -> None:
     assert held(old)["ObjectiveUnreachable"][0] == "True"
     new = build(with_occasional_condition(inputs(old), reported=False))
     assert set(held(old)) - set(held(new)) == {"ObjectiveUnreachable"}
-    assert status_document.is_worth_a_write(new, old)
+    assert status_document.needs_write(new, old)
 
 
 def test_condition_of_the_core_stays_while_there_is_no_decision() -> None:
@@ -175,14 +175,14 @@ def test_drifting_numbers_cause_no_write() -> None:
     assert not later.decision.changed
     new = build(later)
     assert new["signals"] != old["signals"]
-    assert not status_document.is_worth_a_write(new, old)
+    assert not status_document.needs_write(new, old)
 
 
 @pytest.mark.parametrize("health", [Health.EMPTY, Health.INVALID, Health.STALE, Health.ERROR])
 def test_only_lasting_signal_problems_cause_a_write(health: Health) -> None:
     old = build(inputs())
     new = build(inputs(old, observe(START + 15, memory_max_bytes=health), now=START + 15))
-    assert status_document.is_worth_a_write(new, old) == (health in {Health.EMPTY, Health.INVALID})
+    assert status_document.needs_write(new, old) == (health in {Health.EMPTY, Health.INVALID})
 
 
 @pytest.mark.parametrize(
@@ -193,21 +193,21 @@ def test_user_request_is_written_once_and_urgently(order: dict[str, Any]) -> Non
     later = inputs(old, now=START + 15)
     done = outcome(later, memory=replace(outcome(later).memory, **order))
     shown = status_document.shown(later, done, "f1")
-    assert status_document.is_worth_a_write(shown, old)
+    assert status_document.needs_write(shown, old)
     assert status_document.is_urgent(shown, old)
-    assert not status_document.is_worth_a_write(shown, status_document.whole(shown, later, done))
+    assert not status_document.needs_write(shown, status_document.whole(shown, later, done))
 
 
 def test_idle_and_fresh_are_both_known() -> None:
     old = build(inputs())
     idle = observe(START + 15, service_time=Health.IDLE, error_ratio=Health.IDLE)
-    assert not status_document.is_worth_a_write(build(inputs(old, idle, now=START + 15)), old)
+    assert not status_document.needs_write(build(inputs(old, idle, now=START + 15)), old)
 
 
 @pytest.mark.parametrize("seen", [live(2, 1), live(3, 2), replace(live(), problems=(REPORTED,), deployment=None)])
 def test_a_change_of_pods_is_written(seen: LiveState) -> None:
     old = build(inputs())
-    assert status_document.is_worth_a_write(build(inputs(old, seen=seen, now=START + 15)), old)
+    assert status_document.needs_write(build(inputs(old, seen=seen, now=START + 15)), old)
 
 
 def test_a_transition_time_moves_only_when_the_status_flips() -> None:
@@ -317,7 +317,7 @@ def test_status_is_at_most_eight_kibibytes_and_keeps_what_matters() -> None:
     made = inputs({"records": records}, seen=live(problems=problems), before=before)
     built = whole(made, problem=Problem(Reason.FORBIDDEN, long, stalled=True))
     AgentDeploymentStatus.model_validate_json(json.dumps(built))
-    assert len(json.dumps(built, separators=(",", ":"))) <= status_document.LARGEST_BYTES
+    assert len(json.dumps(built, separators=(",", ":"))) <= status_document.MAX_STATUS_BYTES
     assert len(built["conditions"]) == len(ConditionType)
     assert built["memory"]["core"]
 

@@ -448,17 +448,19 @@ class Condition:
     message: str
 
 
-def told(conditions: Iterable[Mapping[str, Any]], kind: ConditionType, otherwise: Reason) -> Condition | None:
+def find_condition(
+    conditions: Iterable[Mapping[str, Any]], kind: ConditionType, default_reason: Reason
+) -> Condition | None:
     """Return the condition of this type from a stored status, or None if it is absent.
 
     Args:
         conditions: `status.conditions`.
         kind: The type to look for.
-        otherwise: Replaces a reason that a newer version wrote and this version does not know.
+        default_reason: Replaces a reason that a newer version wrote and this version does not know.
     """
     for each in conditions:
         if each.get("type") == kind:
             status = {"True": True, "False": False}.get(each["status"])
-            reason = Reason(each["reason"]) if each["reason"] in set(map(str, Reason)) else otherwise
+            reason = Reason(each["reason"]) if each["reason"] in set(map(str, Reason)) else default_reason
             return Condition(kind, status, reason, each["message"])
     return None

@@ -8,7 +8,7 @@ import sys
 from typing import Any, Final
 
 from agentscaler.api.crd import repository, write
-from agentscaler.api.knob_values import KNOB_VALUES, SECTIONS
+from agentscaler.api.setting_values import SECTIONS, SETTING_VALUES
 
 _GENERATION: Final = "Required. Increases with every change. The agent reports the generation that it has applied."
 _GENERATIONS: Final = (1, 2**53 - 1)
@@ -41,7 +41,7 @@ def _number(meaning: str, bounds: tuple[int, int]) -> dict[str, Any]:
 def with_table(page: str) -> str:
     """Return the page with its table of keys regenerated."""
     rows = [("generation", "count", _GENERATIONS, _GENERATION)]
-    rows += [(f"{value.section}.{value.key}", value.unit, value.bounds, value.meaning) for value in KNOB_VALUES]
+    rows += [(f"{value.section}.{value.key}", value.unit, value.bounds, value.meaning) for value in SETTING_VALUES]
     lines = (f"| `{key}` | {unit} | {low:,} … {high:,} | {meaning} |\n" for key, unit, (low, high), meaning in rows)
     before, rest = page.split(_HEAD)
     return before + _HEAD + "".join(lines) + re.sub(r"\A(\|.*\n)*", "", rest)

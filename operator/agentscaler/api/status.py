@@ -10,8 +10,8 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, GetPydanticSchema, create_model
 from pydantic.alias_generators import to_snake
 
-from agentscaler.api.knob_values import SECTIONS
 from agentscaler.api.rules import Checked, Model
+from agentscaler.api.setting_values import SECTIONS
 
 MAX_RECORDS = 10
 

@@ -17,7 +17,7 @@ INT_OR_STRING: Final = (("x-kubernetes-int-or-string", True), ("maxLength", 24))
 DNS_LABEL: Final = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
 _QUANTILE: Final = r"^0?[.][0-9]{0,5}[1-9][0-9]{0,5}$"
 _DECIMAL: Final = r"^[0-9]{1,12}([.][0-9]{1,12})?$"
-_MOST: Final = 10**12 - 1
+_MAX_DECIMAL: Final = 10**12 - 1
 _POSITIVE: Final = r"^(0*[1-9][0-9]{0,11}([.][0-9]{1,12})?|0+[.][0-9]*[1-9][0-9]*)$"
 """A decimal above 0 and below 10^12."""
 METRIC_NAME: Final = r"^[a-zA-Z_:][a-zA-Z0-9_:./-]*$"
@@ -106,12 +106,12 @@ Scale = Annotated[
     Checked(
         # No CEL rule: API servers up to about 1.29 assume that an int-or-string is 3 MB long. With one for each
         # override, the estimated cost of the rule would get the whole CRD rejected.
-        schema=(*INT_OR_STRING, ("pattern", _POSITIVE), ("minimum", 1), ("maximum", _MOST)),
+        schema=(*INT_OR_STRING, ("pattern", _POSITIVE), ("minimum", 1), ("maximum", _MAX_DECIMAL)),
         rules=(
             Rule(
                 "",
                 'scale must be a positive factor: write it as 1024 or as a string such as "0.001"',
-                lambda value: 1 <= value <= _MOST if isinstance(value, int) else _matches(_POSITIVE)(value),
+                lambda value: 1 <= value <= _MAX_DECIMAL if isinstance(value, int) else _matches(_POSITIVE)(value),
             ),
         ),
     ),

@@ -18,8 +18,8 @@ from agentscaler.cli.simulate_options import ConnectionClose, RoutingChoice, Rou
 from agentscaler.cli.simulation_extra import extra
 
 _UNITS = {"m": 60.0, "h": 3600.0, "d": 86_400.0, "w": 7 * 86_400.0}
-_LONGEST_SECONDS = 31 * 86_400.0
-_SHORTEST_SECONDS = 1800.0
+_MAX_SECONDS = 31 * 86_400.0
+_MIN_SECONDS = 1800.0
 
 
 def backtest(
@@ -85,7 +85,7 @@ def duration(text: str) -> float:
     """
     match = re.fullmatch(r"(\d+(?:\.\d+)?)([mhdw])", text)
     seconds = float(match[1]) * _UNITS[match[2]] if match else 0.0
-    if not _SHORTEST_SECONDS <= seconds <= _LONGEST_SECONDS:
+    if not _MIN_SECONDS <= seconds <= _MAX_SECONDS:
         raise CliError(f"Invalid --since {text!r}. Use a duration from 30m to 31d, such as 7d or 12h.", exit_code=2)
     return seconds
 

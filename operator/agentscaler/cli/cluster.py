@@ -15,7 +15,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 
 TIMEOUT_SECONDS = (3.0, 15.0)
 RETRIES = 3
-LONGEST_WAIT_SECONDS = 2.0
+MAX_WAIT_SECONDS = 2.0
 NO_CRD = "the CRD is not installed in this cluster: run `agentscaler crds | kubectl apply -f -`"
 _SERVICE_ACCOUNT_NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
@@ -91,7 +91,7 @@ class Cluster:
             try:
                 return self._connection.call(request)
             except Throttled as error:  # also happens briefly after the CRD is installed
-                time.sleep(min(error.retry_after_seconds, LONGEST_WAIT_SECONDS))
+                time.sleep(min(error.retry_after_seconds, MAX_WAIT_SECONDS))
         return self._connection.call(request)
 
     def forward(self, namespace: str, pod: str, port: int, path: str) -> tuple[int, Any]:

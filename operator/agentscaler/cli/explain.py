@@ -17,7 +17,7 @@ from agentscaler.core.memory import Capacity, ControllerState, PodLimit
 from agentscaler.core.routing import SEPARATE_QUEUES
 from agentscaler.kube.stored import stored_memory
 
-_KNOBS = ("replicas", "workers", "cache", "circuitBreaker")
+_SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
 _RECENT_CHANGES = 5
 _NORMAL_IS_FALSE = {
     "Stalled",
@@ -33,7 +33,7 @@ _NORMAL_IS_FALSE = {
 
 
 @dataclass(frozen=True, slots=True)
-class SignalSeen:
+class SignalRow:
     """A signal at the time of the decision. Times are Unix seconds."""
 
     name: str
@@ -45,7 +45,7 @@ class SignalSeen:
 
 
 @dataclass(frozen=True, slots=True)
-class LimitHeld:
+class ConstraintRow:
     """A constraint on a setting, and the value at which it holds the setting."""
 
     knob: str
@@ -55,7 +55,7 @@ class LimitHeld:
 
 
 @dataclass(frozen=True, slots=True)
-class StepTaken:
+class StepRow:
     """One rule's change to the proposed value of a setting."""
 
     rule: str
@@ -74,8 +74,8 @@ class Explanation:
     diagnosis: str
     reason: str
     summary: str
-    signals: tuple[SignalSeen, ...]
-    steps: tuple[StepTaken, ...]
+    signals: tuple[SignalRow, ...]
+    steps: tuple[StepRow, ...]
     conditions: tuple[dict[str, Any], ...]
     moves: tuple[dict[str, Any], ...]
     """`status.records`: the latest decisions that changed a setting, newest first."""
@@ -83,7 +83,7 @@ class Explanation:
     """Whether the source is the operator's full decision record, not only the status."""
     needed: int | None = None
     """Replicas that the load needs, before constraints."""
-    limits: tuple[LimitHeld, ...] | None = None
+    limits: tuple[ConstraintRow, ...] | None = None
     """For each setting, the binding constraint and then those behind it. None in records of older versions."""
     replicas: int | None = None
     hpa_replicas: int | None = None
@@ -107,7 +107,7 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
     status = body.get("status") or {}
     last = status.get("lastDecision") or {}
     signals = [
-        SignalSeen(
+        SignalRow(
             each["name"], each.get("value"), each["health"], unix(each.get("observedAt")), each.get("derived", False)
         )
         for each in status.get("signals") or ()
@@ -140,17 +140,17 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
     decision, observation = record["decision"], record["observation"]
     status = body.get("status") or {}
     signals = [
-        SignalSeen(name, each.get("value"), each["health"], each.get("observed_at"), each.get("derived", False))
+        SignalRow(name, each.get("value"), each["health"], each.get("observed_at"), each.get("derived", False))
         for name, each in observation["signals"].items()
     ]
     steps = [
-        StepTaken(each["rule"], each["knob"], each["before"], each["after"], each["message"])
+        StepRow(each["rule"], each["knob"], each["before"], each["after"], each["message"])
         for each in decision["steps"]
     ]
     kept = decision.get("kept")
     limits = None
     if kept is not None:
-        limits = tuple(LimitHeld(each["knob"], each["limit"], each["value"], each["message"]) for each in kept)
+        limits = tuple(ConstraintRow(each["knob"], each["limit"], each["value"], each["message"]) for each in kept)
     return Explanation(
         name=_name(body),
         at=float(record.get("now") or observation["evaluated_at"]),
@@ -219,14 +219,14 @@ def _decision(e: Explanation, now: float) -> list[RenderableType]:
     return lines
 
 
-def _constraints(limits: Sequence[LimitHeld]) -> list[RenderableType]:
+def _constraints(limits: Sequence[ConstraintRow]) -> list[RenderableType]:
     """Describe the binding constraint of each setting, then those that would apply without it."""
     lines: list[RenderableType] = []
-    for knob in dict.fromkeys(each.knob for each in limits):
-        first, *others = [each for each in limits if each.knob == knob]
-        shown = _bytes if knob == "cache" else str
+    for setting in dict.fromkeys(each.knob for each in limits):
+        first, *others = [each for each in limits if each.knob == setting]
+        shown = _bytes if setting == "cache" else str
         lines.append(
-            Text(sentence(f"{knob.capitalize()} held at {shown(first.value)} by {first.limit}: {first.message}"))
+            Text(sentence(f"{setting.capitalize()} held at {shown(first.value)} by {first.limit}: {first.message}"))
         )
         lines += [
             _indented(Text(sentence(f"Without that, held at {shown(each.value)} by {each.limit}: {each.message}")))
@@ -305,10 +305,10 @@ def _steps(e: Explanation) -> RenderableType:
     if not e.steps:
         return Text("No rule proposed a change.")
     shown = plain_table("SETTING", "RULE", "FROM", "TO", "WHY")
-    for knob in _KNOBS:
+    for setting in _SETTING_NAMES:
         for step in e.steps:
-            if step.knob == knob:
-                shown.add_row(knob, step.rule, _or_dash(step.before), _or_dash(step.after), step.message)
+            if step.knob == setting:
+                shown.add_row(setting, step.rule, _or_dash(step.before), _or_dash(step.after), step.message)
     return shown
 
 
@@ -341,9 +341,9 @@ def _configuration(effective: Mapping[str, Any], *, full: bool) -> list[str]:
         return limits
     lines = [f"framework {framework}" + _file(effective.get("delivery") or {})]
     lines += [f"{name}: {_range(value)}" for name, value in (effective.get("objectives") or {}).items()]
-    for knob, values in (effective.get("tuning") or {}).items():
+    for setting, values in (effective.get("tuning") or {}).items():
         if isinstance(values, dict):
-            lines.append(f"{knob}: {_range(values)}")
+            lines.append(f"{setting}: {_range(values)}")
     unavailable = (effective.get("signals") or {}).get("unavailable") or {}
     lines += [f"not in the framework's own metrics: {signal} ({why})" for signal, why in unavailable.items()]
     return lines + limits

@@ -99,14 +99,14 @@ def quantity(name: str, value: float | str | None) -> str:
             return f"{number:.4g}"
 
 
-def cache_words(settings: dict[str, Any]) -> str:
+def format_cache(settings: dict[str, Any]) -> str:
     """Format the cache size and TTL of `status.settings`, for example `256Mi/900s`."""
     cache = settings.get("cache") or {}
     ttl = cache.get("ttlSeconds")
     return f"{cache.get('size', DASH)}/{ttl}s" if ttl is not None else str(cache.get("size", DASH))
 
 
-def breaker_words(settings: dict[str, Any]) -> str:
+def format_breaker(settings: dict[str, Any]) -> str:
     """Format the breaker's failure threshold and open time of `status.settings`, for example `50%/30s`."""
     breaker = settings.get("circuitBreaker") or {}
     threshold = breaker.get("failureRateThresholdPercent")

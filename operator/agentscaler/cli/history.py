@@ -28,10 +28,10 @@ from agentscaler.cli.common_options import (
 from agentscaler.cli.formatting import (
     DASH,
     age,
-    breaker_words,
-    cache_words,
     clock,
     console,
+    format_breaker,
+    format_cache,
     only_status,
     plain_table,
     sentence,
@@ -42,7 +42,7 @@ from agentscaler.core.settings import Settings
 from agentscaler.kube.stored.settings_file import to_status
 
 _SETTINGS = TypeAdapter(Settings)
-_KNOBS = ("replicas", "workers", "cache", "circuitBreaker")
+_SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ def wide_table(entries: list[Entry], now: float | None = None) -> Table:
     for each in entries:
         shown.add_row(
             f"{clock(each.at)}, {age(moment - each.at)} ago",
-            *(_move(each, knob) for knob in _KNOBS),
+            *(_move(each, setting) for setting in _SETTING_NAMES),
             DASH if each.forecast_runs is None else f"{each.forecast_runs:.1f}",
             DASH if each.hpa_replicas is None else str(each.hpa_replicas),
             each.reason,
@@ -177,14 +177,18 @@ def _of_record(record: dict[str, Any]) -> Entry:
     decision = record["decision"]
     before, after = (to_status(_SETTINGS.validate_python(decision[each])) for each in ("current", "settings"))
     held = str(record.get("held") or "")
-    moved = [knob for knob in _KNOBS if before.get(knob) != after.get(knob) and not (held and knob == "replicas")]
+    moved = [
+        setting
+        for setting in _SETTING_NAMES
+        if before.get(setting) != after.get(setting) and not (held and setting == "replicas")
+    ]
     return Entry(
         at=float(record["now"]),
         reason=str(decision["reason"]),
         summary=str(decision["summary"]),
         diagnosis=str(decision["diagnosis"]),
-        moved_from={knob: before[knob] for knob in moved if knob in before},
-        moved_to={knob: after[knob] for knob in moved if knob in after},
+        moved_from={setting: before[setting] for setting in moved if setting in before},
+        moved_to={setting: after[setting] for setting in moved if setting in after},
         forecast_runs=decision.get("demand_runs"),
         margin_runs=decision.get("margin_runs"),
         hpa_replicas=decision.get("hpa_replicas"),
@@ -193,17 +197,17 @@ def _of_record(record: dict[str, Any]) -> Entry:
     )
 
 
-def _move(entry: Entry, knob: str) -> str:
-    if knob not in entry.moved_to and knob not in entry.moved_from:
+def _move(entry: Entry, setting: str) -> str:
+    if setting not in entry.moved_to and setting not in entry.moved_from:
         return DASH
-    return f"{_value(entry.moved_from, knob)} -> {_value(entry.moved_to, knob)}"
+    return f"{_value(entry.moved_from, setting)} -> {_value(entry.moved_to, setting)}"
 
 
-def _value(values: dict[str, Any], knob: str) -> str:
-    match knob:
+def _value(values: dict[str, Any], setting: str) -> str:
+    match setting:
         case "cache":
-            return cache_words(values)
+            return format_cache(values)
         case "circuitBreaker":
-            return breaker_words(values)
+            return format_breaker(values)
         case _:
-            return str(values.get(knob, DASH))
+            return str(values.get(setting, DASH))

@@ -11,7 +11,7 @@ from agentscaler.cli.simulate_options import RoutingChoice, ServiceOptions
 from agentscaler.simulate.model import (
     MEGABYTE,
     Dependency,
-    MemoryLaw,
+    MemoryDistribution,
     Routing,
     ServiceModel,
     Slowdown,
@@ -60,7 +60,7 @@ def variant_of(options: ServiceOptions) -> Variant:
     return replace(
         variant,
         workers=Workers.FROZEN if options.freeze_workers else Workers.FREE,
-        memory=MemoryLaw(options.memory),
+        memory=MemoryDistribution(options.memory),
         startup=StartUp(options.startup),
         outages=options.outages,
         scrape_seconds=options.scrape_seconds,
@@ -81,10 +81,13 @@ def _validate(options: ServiceOptions) -> None:
     for name, value in asdict(options).items():
         if isinstance(value, float) and not isfinite(value):
             raise CliError(f"--{name.replace('_', '-')} must be a finite number, not {value}.", exit_code=2)
-    for flag, value, choices in (("--memory", options.memory, MemoryLaw), ("--startup", options.startup, StartUp)):
+    for flag, value, choices in (
+        ("--memory", options.memory, MemoryDistribution),
+        ("--startup", options.startup, StartUp),
+    ):
         if value not in list(choices):
             raise CliError(f"{flag} must be {' or '.join(choices)}, not {value!r}.", exit_code=2)
-    if options.heap_percent is not None and (options.retain_memory or options.memory != MemoryLaw.TYPICAL):
+    if options.heap_percent is not None and (options.retain_memory or options.memory != MemoryDistribution.TYPICAL):
         raise CliError(
             "--heap-percent makes memory independent of runs. Remove it, or remove --memory and --retain-memory.",
             exit_code=2,

@@ -9,7 +9,7 @@ from typing import Any
 from rich.table import Table
 from rich.text import Text
 
-from agentscaler.cli.formatting import DASH, age, breaker_words, cache_words, coloured, plain_table, quantity, unix
+from agentscaler.cli.formatting import DASH, age, coloured, format_breaker, format_cache, plain_table, quantity, unix
 
 _HEALTHY = ("Fresh", "Idle")
 
@@ -51,8 +51,8 @@ def table(bodies: list[dict[str, Any]], *, with_namespace: bool, now: float | No
             coloured(r["ready"]),
             f"{_or_dash(r['readyReplicas'], 0)}/{_or_dash(r['replicas'])}",
             _or_dash(r["workers"]),
-            cache_words(settings),
-            breaker_words(settings),
+            format_cache(settings),
+            format_breaker(settings),
             coloured(r["diagnosis"] or DASH),
             _healths(r["signals"]),
             DASH if decided is None else age(moment - decided),

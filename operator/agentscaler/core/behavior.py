@@ -9,7 +9,7 @@ from __future__ import annotations
 from agentscaler.core.memory import Change
 from agentscaler.core.policy import PolicyType, ScalingPolicy, ScalingRules, SelectPolicy
 
-MOST_REPLICAS, LONGEST_PERIOD_SECONDS, HPA_TOLERANCE = 1_000_000, 1800.0, 0.1
+REPLICA_COUNT_BOUND, MAX_PERIOD_SECONDS, HPA_TOLERANCE = 1_000_000, 1800.0, 0.1
 """A replica count that bounds absurd inputs, the longest period of an HPA scaling policy, and the HPA's default
 tolerance."""
 HPA_SCALE_UP = ScalingRules(
@@ -26,7 +26,7 @@ def allowed(current: int, rules: ScalingRules, changes: tuple[Change, ...], now:
         return current
     select = max if up == (rules.select_policy is SelectPolicy.MAX) else min
     limits = [_limit(current, policy, changes, now, up=up) for policy in rules.policies]
-    return max(select(limits or [MOST_REPLICAS]), current) if up else max(min(select(limits or [0]), current), 0)
+    return max(select(limits or [REPLICA_COUNT_BOUND]), current) if up else max(min(select(limits or [0]), current), 0)
 
 
 def _limit(current: int, policy: ScalingPolicy, changes: tuple[Change, ...], now: float, *, up: bool) -> int:

@@ -12,7 +12,7 @@ from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.proposal import Proposal
 from agentscaler.core.provider import DEGRADED_SHARE, DOWN_SHARE, MIN_CALLS, MIN_FAILURES
-from agentscaler.core.settings import Breaker, Knob
+from agentscaler.core.settings import Breaker, SettingName
 from agentscaler.core.values import replace
 
 RECOVERY_SECONDS = 120.0
@@ -38,7 +38,7 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     current = replace(
         first, **{name: value for name, value in vars(proposal.settings.breaker).items() if value is not None}
     )
-    proposal = proposal.set("first", Knob.CIRCUIT_BREAKER, current, Reason.INITIAL, "initial values")
+    proposal = proposal.set("first", SettingName.CIRCUIT_BREAKER, current, Reason.INITIAL, "initial values")
     start = replace(current, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)
     if since is None:
         if start == current or ctx.now - (ctx.memory.upstream_calm_since or ctx.now) < RECOVERY_SECONDS:
@@ -82,4 +82,4 @@ def _tightened(ctx: DecisionContext, current: Breaker, age: float) -> Breaker:
 
 
 def _propose(proposal: Proposal, breaker: Breaker, reason: Reason, why: str) -> Proposal:
-    return proposal.set("tune-breaker", Knob.CIRCUIT_BREAKER, breaker, reason, f"{why} ({breaker})")
+    return proposal.set("tune-breaker", SettingName.CIRCUIT_BREAKER, breaker, reason, f"{why} ({breaker})")

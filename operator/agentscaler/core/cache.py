@@ -12,7 +12,7 @@ from agentscaler.core.modes import map_values
 from agentscaler.core.observation import SignalName
 from agentscaler.core.policy import Mode, Range
 from agentscaler.core.proposal import Proposal
-from agentscaler.core.settings import Cache, Knob
+from agentscaler.core.settings import Cache, SettingName
 from agentscaler.core.values import replace
 
 SETTLED_SECONDS = 420.0
@@ -32,7 +32,11 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     if policy.mode is Mode.OFF or ctx.is_paused:
         return proposal
     proposal = proposal.set(
-        "first", Knob.CACHE, map_values(proposal.settings.cache, policy, _start), Reason.INITIAL, "initial values"
+        "first",
+        SettingName.CACHE,
+        map_values(proposal.settings.cache, policy, _start),
+        Reason.INITIAL,
+        "initial values",
     )
     current, size, ttl = proposal.settings.cache, proposal.settings.cache.max_bytes, proposal.settings.cache.ttl_seconds
     available = _available_bytes(ctx, proposal, conservative=False)
@@ -78,4 +82,4 @@ def _available_bytes(ctx: DecisionContext, proposal: Proposal, *, conservative: 
 
 
 def _propose(proposal: Proposal, cache: Cache, reason: Reason, why: str) -> Proposal:
-    return proposal.set("tune-cache", Knob.CACHE, cache, reason, f"{why} ({cache})")
+    return proposal.set("tune-cache", SettingName.CACHE, cache, reason, f"{why} ({cache})")

@@ -17,7 +17,7 @@ Invariants, whatever the signals say:
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.behavior import LONGEST_PERIOD_SECONDS
+from agentscaler.core.behavior import MAX_PERIOD_SECONDS
 from agentscaler.core.breaker import tune_breaker
 from agentscaler.core.cache import tune_cache
 from agentscaler.core.context import DecisionContext
@@ -34,7 +34,7 @@ from agentscaler.core.proposal import Proposal, apply_limits
 from agentscaler.core.replicas import compute_replicas, slots
 from agentscaler.core.report import conditions, diagnose, hpa_replicas, reason_and_summary
 from agentscaler.core.schedules import apply_schedules
-from agentscaler.core.settings import Knob, Settings
+from agentscaler.core.settings import SettingName, Settings
 from agentscaler.core.target import Target
 from agentscaler.core.values import replace
 from agentscaler.core.workers import compute_workers, effective_workers
@@ -56,13 +56,13 @@ def decide(policy: Policy, target: Target, observation: Observation, memory: Con
         return _conclude(
             ctx,
             proposal.set(
-                "zero", Knob.REPLICAS, 0, Reason.SCALED_TO_ZERO, "the service is scaled to zero, so tuning stops"
+                "zero", SettingName.REPLICAS, 0, Reason.SCALED_TO_ZERO, "the service is scaled to zero, so tuning stops"
             ),
         )
     found = limits(ctx)
-    proposal = apply_limits(compute_workers(ctx, proposal), Knob.WORKERS, found)
-    proposal = apply_limits(tune_cache(ctx, proposal), Knob.CACHE, found)
-    proposal = apply_limits(compute_replicas(ctx, proposal), Knob.REPLICAS, found)
+    proposal = apply_limits(compute_workers(ctx, proposal), SettingName.WORKERS, found)
+    proposal = apply_limits(tune_cache(ctx, proposal), SettingName.CACHE, found)
+    proposal = apply_limits(compute_replicas(ctx, proposal), SettingName.REPLICAS, found)
     return _conclude(ctx, tune_breaker(ctx, proposal))
 
 
@@ -74,7 +74,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
     memory = _next_state(ctx, settings)
     kept = (*manual_overrides(ctx, recommended, settings, proposal.kept), *proposal.kept)
     # List replicas first, because users ask about them most often.
-    proposal = replace(proposal, kept=tuple(sorted(kept, key=lambda each: each.knob is not Knob.REPLICAS)))
+    proposal = replace(proposal, kept=tuple(sorted(kept, key=lambda each: each.knob is not SettingName.REPLICAS)))
     reason, summary = reason_and_summary(ctx, proposal, settings, diagnosis)
     requested = ctx.current != ctx.live and not ctx.is_stopped
     return Decision(
@@ -101,7 +101,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
 
 def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
     memory, added, requested = ctx.memory, settings.replicas - ctx.target.replicas, ctx.memory.open_order
-    changes = tuple(change for change in memory.changes if ctx.now - change.at < LONGEST_PERIOD_SECONDS)
+    changes = tuple(change for change in memory.changes if ctx.now - change.at < MAX_PERIOD_SECONDS)
     # A request for fewer replicas ends when it is reached or the load adds pods. Stateless pods need no request,
     # because they are removed automatically.
     is_open = (

@@ -7,7 +7,7 @@ from enum import StrEnum
 
 from agentscaler.api.conditions import Condition, Reason
 from agentscaler.core.memory import ControllerState, Work
-from agentscaler.core.settings import Knob, Settings
+from agentscaler.core.settings import SettingName, Settings
 
 
 class Diagnosis(StrEnum):
@@ -31,7 +31,7 @@ class Step:
     """One change to a proposed setting, and the rule or limit that made it."""
 
     rule: str
-    knob: Knob
+    knob: SettingName
     before: int | str | None
     after: int | str | None
     reason: Reason
@@ -39,10 +39,10 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class BindingLimit:
     """A constraint that holds a setting away from what the load needs."""
 
-    knob: Knob
+    knob: SettingName
     limit: str
     value: int
     """The value of the setting under this constraint."""
@@ -82,7 +82,7 @@ class Decision:
     """The replicas that an HPA targeting 70 % busy workers would request. It is for comparison only."""
     needed: int | None = None
     """The replicas that the load needs before any constraint applies; None if that is unknown."""
-    kept: tuple[Kept, ...] = ()
+    kept: tuple[BindingLimit, ...] = ()
     """For each setting, the binding constraint, followed by those that would bind without it."""
     ordered: bool | None = None
     """True if the user requested this count, by `spec.replicas` or a schedule, and it does not follow from load."""

@@ -24,7 +24,7 @@ from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
 from agentscaler.core.routing import reached_replicas
 from agentscaler.core.schedules import window
-from agentscaler.core.settings import Knob, in_mebibytes, size_of
+from agentscaler.core.settings import SettingName, in_mebibytes, size_of
 
 DEGRADED_GROWTH = 4
 """Factor by which replicas may grow during a partial provider outage, in which hanging calls occupy workers."""
@@ -173,7 +173,7 @@ class Limit(NamedTuple):
     cause: Cause
     min: int | None = None
     max: int | None = None
-    knob: Knob = Knob.REPLICAS
+    knob: SettingName = SettingName.REPLICAS
     numbers: Mapping[str, object] = {}
     """Values for the message placeholders, in addition to `min` and `max`."""
     reported: bool = False
@@ -190,7 +190,7 @@ class Limit(NamedTuple):
         return self._format(self.cause.message)
 
     def _format(self, template: str) -> str:
-        shown = in_mebibytes if self.knob is Knob.CACHE else str
+        shown = in_mebibytes if self.knob is SettingName.CACHE else str
         return template.format(min=shown(self.min), max=shown(self.max), **self.numbers)
 
 
@@ -202,7 +202,7 @@ def limits(ctx: DecisionContext) -> tuple[Limit, ...]:
 def _no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iterator[Limit]:
     """Forbid reducing replicas and workers. The cache may still shrink, because that interrupts no run."""
     yield Limit(cause, min=ctx.current.replicas, numbers=numbers)
-    yield Limit(cause, min=ctx.current.workers, knob=Knob.WORKERS, numbers=numbers)
+    yield Limit(cause, min=ctx.current.workers, knob=SettingName.WORKERS, numbers=numbers)
 
 
 def consolidation(ctx: DecisionContext) -> Iterator[Limit]:
@@ -216,7 +216,7 @@ def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
         yield Limit(Cause.UNEVEN_LOAD, max=reached, reported=True)
     if (replicas := ctx.memory.capacity.bottleneck) is not None:
         yield Limit(Cause.SHARED_BOTTLENECK, max=replicas, reported=True)
-        yield Limit(Cause.SHARED_BOTTLENECK, max=ctx.current.workers, knob=Knob.WORKERS)
+        yield Limit(Cause.SHARED_BOTTLENECK, max=ctx.current.workers, knob=SettingName.WORKERS)
 
 
 def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
@@ -238,13 +238,13 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
             max=max(before * (DEGRADED_GROWTH if provider.most_calls_succeed(ctx) else 1), current),
             reported=True,
         )
-        yield Limit(cause, max=ctx.current.workers, knob=Knob.WORKERS)
+        yield Limit(cause, max=ctx.current.workers, knob=SettingName.WORKERS)
     elif before:  # it is unknown whether the outage has ended, which does not block scale-out
         yield Limit(Cause.UNKNOWN_DEMAND, min=min(before, current))
     elif budget_burns(ctx):
         released = ctx.memory.capacity.released  # the pods of a trial were seen not to help
         yield Limit(Cause.FAILING_RUNS, min=min(current, int(released.value)) if released else current)
-        yield Limit(Cause.FAILING_RUNS, min=ctx.current.workers, knob=Knob.WORKERS)
+        yield Limit(Cause.FAILING_RUNS, min=ctx.current.workers, knob=SettingName.WORKERS)
 
 
 def saturation(ctx: DecisionContext) -> Iterator[Limit]:
@@ -252,10 +252,10 @@ def saturation(ctx: DecisionContext) -> Iterator[Limit]:
     capacity = ctx.memory.capacity
     if capacity.trial is not None:
         yield Limit(Cause.TRIAL, capacity.trial.replicas, trials.replica_cap(ctx, capacity.trial))
-        yield Limit(Cause.TRIAL, max=capacity.trial.workers, knob=Knob.WORKERS)
+        yield Limit(Cause.TRIAL, max=capacity.trial.workers, knob=SettingName.WORKERS)
     if ctx.policy.workers.mode is not Mode.OFF and (maximum := worker_cap(ctx)) is not None:
         cause = Cause.RETEST if capacity.retesting else Cause.CEILING
-        yield Limit(cause, max=maximum, knob=Knob.WORKERS, numbers={"ceiling": capacity.ceiling})
+        yield Limit(cause, max=maximum, knob=SettingName.WORKERS, numbers={"ceiling": capacity.ceiling})
 
 
 def unknown(ctx: DecisionContext) -> Iterator[Limit]:
@@ -314,9 +314,12 @@ def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
     if ctx.policy.paused_scale_in:
         yield from _no_reduction(ctx, Cause.PAUSED_SCALE_IN)
     if ctx.policy.paused_scale_out:
-        for knob in _SIZES:
+        for setting in _SIZES:
             yield Limit(
-                Cause.PAUSED_SCALE_OUT, max=size_of(ctx.current, knob), knob=knob, reported=knob is not Knob.CACHE
+                Cause.PAUSED_SCALE_OUT,
+                max=size_of(ctx.current, setting),
+                knob=setting,
+                reported=setting is not SettingName.CACHE,
             )
 
 
@@ -325,19 +328,19 @@ def memory(ctx: DecisionContext) -> Iterator[Limit]:
     if ctx.policy.workers.mode is not Mode.OFF and (fits := fit(ctx)) is not None:
         cause = Cause.KILLS if fits >= int(ctx.memory.pod_limit.most_workers) else Cause.MEMORY
         minimum = max(ctx.policy.workers.min, 1)
-        yield Limit(cause, max=fits, knob=Knob.WORKERS, numbers={"runs": max(fits, minimum)})
-        yield Limit(Cause.LEAST_WORKERS, min=minimum, knob=Knob.WORKERS, reported=True)
+        yield Limit(cause, max=fits, knob=SettingName.WORKERS, numbers={"runs": max(fits, minimum)})
+        yield Limit(Cause.LEAST_WORKERS, min=minimum, knob=SettingName.WORKERS, reported=True)
     if excess := ctx.bytes_above_objective:
         if not is_memory_fixed(ctx):
-            yield Limit(Cause.MEMORY_PRESSURE, max=ctx.current.workers, knob=Knob.WORKERS)
+            yield Limit(Cause.MEMORY_PRESSURE, max=ctx.current.workers, knob=SettingName.WORKERS)
         if (held := ctx.value(SignalName.CACHE_BYTES)) is not None:
-            yield Limit(Cause.MEMORY_PRESSURE, max=max(int(held - excess), 0), knob=Knob.CACHE)
+            yield Limit(Cause.MEMORY_PRESSURE, max=max(int(held - excess), 0), knob=SettingName.CACHE)
 
 
 def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
     """Freeze all settings when both directions are paused. This overrides the memory guard, too."""
-    for knob in _SIZES if ctx.is_paused else ():
-        yield Limit(Cause.PAUSED, size_of(ctx.current, knob), size_of(ctx.current, knob), knob)
+    for setting in _SIZES if ctx.is_paused else ():
+        yield Limit(Cause.PAUSED, size_of(ctx.current, setting), size_of(ctx.current, setting), setting)
 
 
 def bounds(ctx: DecisionContext) -> Iterator[Limit]:
@@ -346,13 +349,13 @@ def bounds(ctx: DecisionContext) -> Iterator[Limit]:
     numbers = {"names": ", ".join(found.names), "low": replicas.min, "high": replicas.max} if found else {}
     yield Limit(Cause.SCHEDULE if found else Cause.MINIMUM, min=replicas.min, numbers=numbers)
     yield Limit(Cause.SCHEDULE if found else Cause.MAXIMUM, max=replicas.max, numbers=numbers, reported=True)
-    for knob, given in ((Knob.WORKERS, ctx.policy.workers), (Knob.CACHE, ctx.policy.cache.max_bytes)):
+    for setting, given in ((SettingName.WORKERS, ctx.policy.workers), (SettingName.CACHE, ctx.policy.cache.max_bytes)):
         if given is not None:
-            yield Limit(Cause.MINIMUM, min=given.min, knob=knob)
-            yield Limit(Cause.MAXIMUM, max=given.max, knob=knob)
+            yield Limit(Cause.MINIMUM, min=given.min, knob=setting)
+            yield Limit(Cause.MAXIMUM, max=given.max, knob=setting)
 
 
-_SIZES = (Knob.REPLICAS, Knob.WORKERS, Knob.CACHE)
+_SIZES = (SettingName.REPLICAS, SettingName.WORKERS, SettingName.CACHE)
 GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
     consolidation,
     failures,

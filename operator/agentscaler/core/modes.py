@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from agentscaler.core.context import DecisionContext
-from agentscaler.core.decision import Kept
+from agentscaler.core.decision import BindingLimit
 from agentscaler.core.limits import Cause
 from agentscaler.core.memory import ControllerState, Sample
 from agentscaler.core.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range, ReplicaPolicy
-from agentscaler.core.settings import Breaker, Cache, Knob, Settings, size_of
+from agentscaler.core.settings import Breaker, Cache, SettingName, Settings, size_of
 from agentscaler.core.values import replace
 
 _Values = TypeVar("_Values", Cache, Breaker)
@@ -80,15 +80,18 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
 
 
 def manual_overrides(
-    ctx: DecisionContext, recommended: Settings, settings: Settings, kept: tuple[Kept, ...]
-) -> Iterator[Kept]:
+    ctx: DecisionContext, recommended: Settings, settings: Settings, kept: tuple[BindingLimit, ...]
+) -> Iterator[BindingLimit]:
     """Yield the conflicts and modes that override all limits, even if a limit in `kept` gives the same value."""
-    for knob, mode in ((Knob.REPLICAS, ctx.policy.replicas.mode), (Knob.WORKERS, ctx.policy.workers.mode)):
-        manual = mode is not Mode.AUTO or (knob is Knob.REPLICAS and ctx.target.conflict)
-        value, limited = size_of(settings, knob), any(each.knob is knob for each in kept)
-        if value is not None and manual and (limited or value != size_of(recommended, knob)):
+    for setting, mode in (
+        (SettingName.REPLICAS, ctx.policy.replicas.mode),
+        (SettingName.WORKERS, ctx.policy.workers.mode),
+    ):
+        manual = mode is not Mode.AUTO or (setting is SettingName.REPLICAS and ctx.target.conflict)
+        value, limited = size_of(settings, setting), any(each.knob is setting for each in kept)
+        if value is not None and manual and (limited or value != size_of(recommended, setting)):
             cause = Cause.OTHER_WRITER if mode is Mode.AUTO else Cause.MODE
-            yield Kept(knob, cause.label, value, cause.reason, cause.clause.format(mode=mode))
+            yield BindingLimit(setting, cause.label, value, cause.reason, cause.clause.format(mode=mode))
 
 
 def map_values(

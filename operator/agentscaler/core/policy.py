@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import SettingName
 
 
 class Mode(StrEnum):
@@ -190,6 +190,8 @@ class Policy:
     """No setting changes toward more capacity. `paused: true` sets both flags."""
 
     @property
-    def modes(self) -> dict[Knob, Mode]:
+    def modes(self) -> dict[SettingName, Mode]:
         """The mode of each setting."""
-        return dict(zip(Knob, (self.replicas.mode, self.workers.mode, self.cache.mode, self.breaker.mode), strict=True))
+        return dict(
+            zip(SettingName, (self.replicas.mode, self.workers.mode, self.cache.mode, self.breaker.mode), strict=True)
+        )

@@ -17,7 +17,7 @@ from statistics import fmean
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core import provider
-from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
+from agentscaler.core.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.capacity import latency_concurrency
 from agentscaler.core.context import DecisionContext, Knowledge
 from agentscaler.core.footprint import GROWN_FACTOR, grown_run_bytes
@@ -28,7 +28,7 @@ from agentscaler.core.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.proposal import Proposal
 from agentscaler.core.routing import safe_concurrency
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import SettingName
 from agentscaler.core.values import replace
 from agentscaler.core.workers import effective_workers, planned_runs
 
@@ -56,16 +56,16 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     """Propose the replicas that the forecast load needs, and the low-priority limits that stabilize the count."""
     policy, work, current, external = ctx.policy.replicas, ctx.work, ctx.current.replicas, _external_replicas(ctx)
     proposal = proposal.set(
-        "restart-from-size", Knob.REPLICAS, current, Reason.RESTARTED_FROM_SIZE, "spec.replicas was changed"
+        "restart-from-size", SettingName.REPLICAS, current, Reason.RESTARTED_FROM_SIZE, "spec.replicas was changed"
     )
     idle = work is not None and work.certain and work.running + work.queued == 0
     if policy.min == 0 and external == 0 and (current == 0 or (idle and ctx.value(SignalName.REQUEST_RATE_600) == 0)):
         why = "the service is idle, and a schedule allows zero replicas"
-        return replace(proposal, needed=0).set("rest", Knob.REPLICAS, 0, Reason.SCHEDULED, why)
+        return replace(proposal, needed=0).set("rest", SettingName.REPLICAS, 0, Reason.SCHEDULED, why)
     external = external or 0
     why = f"external demand needs {external} replicas at {policy.external_target or 0:g} each"
     if work is None:
-        proposal = proposal.set("plan", Knob.REPLICAS, max(current, external), Reason.EXTERNAL_DEMAND, why)
+        proposal = proposal.set("plan", SettingName.REPLICAS, max(current, external), Reason.EXTERNAL_DEMAND, why)
         return replace(proposal, needed=external or None)
     workers, each = effective_workers(ctx, proposal.settings.workers), planned_runs(ctx, proposal.settings.workers)
     # Runs that have grown may grow again, so fewer may fit by the time that new pods are ready.
@@ -91,18 +91,18 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     )
     if fits and current and policy.behavior is None:
         limits.append(Limit(Cause.STILL_FITS, max=current))
-    return replace(proposal, needed=need, limits=tuple(limits)).set("plan", Knob.REPLICAS, need, reason, why)
+    return replace(proposal, needed=need, limits=tuple(limits)).set("plan", SettingName.REPLICAS, need, reason, why)
 
 
 def _explain_need(work: Work, replicas: int, workers: int, slots_needed: float) -> str:
     load = f"{work.running:.0f} running and {work.queued:.0f} queued runs"
     if slots_needed > work.running + work.queued:  # a queue of short runs needs fewer workers than it has runs
-        load += f" ({min(slots_needed, MOST_REPLICAS):.0f} with forecast and headroom)"
+        load += f" ({min(slots_needed, REPLICA_COUNT_BOUND):.0f} with forecast and headroom)"
     return f"{load} need {replicas} replicas with {workers} workers each"
 
 
 def _replicas_for(runs: float, each: float, minimum: int = 1) -> int:
-    return max(ceil(min(runs / each, MOST_REPLICAS) - 1e-9), minimum)
+    return max(ceil(min(runs / each, REPLICA_COUNT_BOUND) - 1e-9), minimum)
 
 
 def _external_replicas(ctx: DecisionContext) -> int | None:

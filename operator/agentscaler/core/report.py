@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
-from agentscaler.core.behavior import HPA_TOLERANCE, MOST_REPLICAS
+from agentscaler.core.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.capacity import worker_cap
 from agentscaler.core.context import DecisionContext, Knowledge
 from agentscaler.core.decision import Diagnosis, Step
@@ -18,7 +18,7 @@ from agentscaler.core.policy import Mode
 from agentscaler.core.proposal import Proposal
 from agentscaler.core.provider import hides_demand
 from agentscaler.core.schedules import unknown_zone
-from agentscaler.core.settings import Settings, changed_knobs, describe
+from agentscaler.core.settings import Settings, changed_settings, describe
 from agentscaler.core.trials import can_add_pods
 
 IDLE_SHARE = 0.4
@@ -185,12 +185,12 @@ def reason_and_summary(
     """Return the reason for the most important change, and a summary such as `replicas 2 -> 5: ...`."""
     moves: list[str] = []
     causes: list[tuple[Reason, str]] = []
-    for knob in changed_knobs(ctx.live, settings):
-        before, after = (describe(each, knob) for each in (ctx.live, settings))
-        moves.append(f"{knob} {'unset' if before is None else before} -> {'unset' if after is None else after}")
+    for setting in changed_settings(ctx.live, settings):
+        before, after = (describe(each, setting) for each in (ctx.live, settings))
+        moves.append(f"{setting} {'unset' if before is None else before} -> {'unset' if after is None else after}")
         # Outside Auto mode, the steps are only recommendations, so any change comes from the user.
-        acts = ctx.policy.modes[knob] is Mode.AUTO or ctx.is_stopped
-        steps = _causes([step for step in proposal.steps if acts and step.knob is knob], before, after)
+        acts = ctx.policy.modes[setting] is Mode.AUTO or ctx.is_stopped
+        steps = _causes([step for step in proposal.steps if acts and step.knob is setting], before, after)
         causes += [(step.reason, step.message) for step in steps] or [(Reason.MANUAL, "set in the spec")]
     if not moves:
         why = NO_CHANGE_SUMMARIES[diagnosis] + (f"; {proposal.kept[0].message}" if proposal.kept else "")
@@ -228,7 +228,7 @@ def hpa_replicas(ctx: DecisionContext, workers: int) -> int | None:
     if running is None or ready < 1:
         return None if running is None else ctx.target.replicas
     ratio = (
-        round(1000 * min(running, MOST_REPLICAS * workers)) // ready / round(700 * workers)
+        round(1000 * min(running, REPLICA_COUNT_BOUND * workers)) // ready / round(700 * workers)
     )  # the HPA counts in thousandths
     wanted = ctx.target.replicas if abs(ratio - 1.0) <= HPA_TOLERANCE else ceil(ratio * ready)
     return min(max(wanted, bounds.min), bounds.max)

@@ -9,7 +9,7 @@ from typing import Any
 from agentscaler.core.values import replace
 
 
-class Knob(StrEnum):
+class SettingName(StrEnum):
     """The four settings that the operator tunes."""
 
     REPLICAS = "replicas"
@@ -60,33 +60,42 @@ class Settings:
     """Concurrent provider calls in one pod. This is the pod's part of the service's limit, set outside the core."""
 
 
-_FIELDS = {Knob.REPLICAS: "replicas", Knob.WORKERS: "workers", Knob.CACHE: "cache", Knob.CIRCUIT_BREAKER: "breaker"}
+_FIELDS = {
+    SettingName.REPLICAS: "replicas",
+    SettingName.WORKERS: "workers",
+    SettingName.CACHE: "cache",
+    SettingName.CIRCUIT_BREAKER: "breaker",
+}
 
 
-def with_value(settings: Settings, knob: Knob, value: int | Cache | Breaker | None) -> Settings:
+def with_value(settings: Settings, setting: SettingName, value: int | Cache | Breaker | None) -> Settings:
     """Return the settings with a new value for one of them. For the cache, a number sets its size."""
-    new: Any = replace(settings.cache, max_bytes=value) if knob is Knob.CACHE and isinstance(value, int) else value
-    return replace(settings, **{_FIELDS[knob]: new})
+    new: Any = (
+        replace(settings.cache, max_bytes=value) if setting is SettingName.CACHE and isinstance(value, int) else value
+    )
+    return replace(settings, **{_FIELDS[setting]: new})
 
 
-def without(settings: Settings, knob: Knob) -> Settings:
+def without(settings: Settings, setting: SettingName) -> Settings:
     """Return the settings with one of them left to the agent."""
-    return with_value(settings, knob, getattr(Settings(settings.replicas), _FIELDS[knob]))
+    return with_value(settings, setting, getattr(Settings(settings.replicas), _FIELDS[setting]))
 
 
-def size_of(settings: Settings, knob: Knob) -> int | None:
+def size_of(settings: Settings, setting: SettingName) -> int | None:
     """Return the number that limits apply to: replicas, workers, or the cache size in bytes."""
-    return {Knob.REPLICAS: settings.replicas, Knob.WORKERS: settings.workers}.get(knob, settings.cache.max_bytes)
+    return {SettingName.REPLICAS: settings.replicas, SettingName.WORKERS: settings.workers}.get(
+        setting, settings.cache.max_bytes
+    )
 
 
-def changed_knobs(before: Settings, after: Settings) -> list[Knob]:
+def changed_settings(before: Settings, after: Settings) -> list[SettingName]:
     """Return the settings that differ, the most important first."""
-    return [knob for knob, name in _FIELDS.items() if getattr(before, name) != getattr(after, name)]
+    return [setting for setting, name in _FIELDS.items() if getattr(before, name) != getattr(after, name)]
 
 
-def describe(settings: Settings, knob: Knob) -> int | str | None:
+def describe(settings: Settings, setting: SettingName) -> int | str | None:
     """Return the value of one setting for messages and decision records."""
-    value = getattr(settings, _FIELDS[knob])
+    value = getattr(settings, _FIELDS[setting])
     return value if value is None or isinstance(value, int) else str(value)
 
 

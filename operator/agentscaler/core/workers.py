@@ -9,7 +9,7 @@ from agentscaler.core.fit import fit, fit_with_outlier
 from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.proposal import Proposal
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import SettingName
 
 MIN_GAIN, MIN_GAIN_WITH_RESTART = 1.08, 1.25
 """Workers are only raised if this multiple of the current workers fits, so that the setting settles. The second factor
@@ -29,7 +29,7 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         return proposal
     if proposal.settings.workers is None and not ctx.is_paused and (start := policy.initial or ctx.applied_workers):
         proposal = proposal.set(
-            "first", Knob.WORKERS, min(max(start, policy.min), policy.max), Reason.INITIAL, "initial value"
+            "first", SettingName.WORKERS, min(max(start, policy.min), policy.max), Reason.INITIAL, "initial value"
         )
     current, fits = proposal.settings.workers, fit(ctx, conservative=True)
     if work is None or fits is None or current is None:
@@ -47,7 +47,11 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     # A recommendation is not applied, so it does not grow in steps.
     wanted = min(fits, step) if policy.mode is Mode.AUTO else fits
     why = f"a pod has room for {fits} concurrent runs"
-    return proposal.set("plan", Knob.WORKERS, wanted, Reason.ECONOMY, why) if fits >= min_gain * current else proposal
+    return (
+        proposal.set("plan", SettingName.WORKERS, wanted, Reason.ECONOMY, why)
+        if fits >= min_gain * current
+        else proposal
+    )
 
 
 def effective_workers(ctx: DecisionContext, workers: int | None) -> int:

@@ -62,7 +62,7 @@ class Feed(StrEnum):
     BREAKER_TRIALS = "circuitBreaker.permittedCallsInHalfOpenState"
 
 
-MOST_COUNT: Final = 2**31 - 1
+MAX_INTEGER: Final = 2**31 - 1
 """The largest integer that all supported languages can parse."""
 
 Value = int | float | str | bool
@@ -81,7 +81,7 @@ class Setting:
     place: Place = Place.FILE
     low: float = 1
     """The lowest value that the framework accepts, in `unit`."""
-    high: float = MOST_COUNT
+    high: float = MAX_INTEGER
     """The highest value that the framework or the setting's type accepts."""
     hot: bool = False
     """Whether a running process can apply a change. Otherwise the setting is read only at startup."""

@@ -63,7 +63,7 @@ class Source:
     """The aggregation across the series of one pod."""
     window: int = 0
     """The window of a rate in seconds; 0 for a last value, or for a signal that uses the object's metrics window."""
-    query: Literal["", "running", "waiting", "knobs", "rates", "refusals", "cache"] = ""
+    query: Literal["", "running", "waiting", "settings", "rates", "refusals", "cache"] = ""
     """The shared query that includes the signal; empty if it has its own template in `signals.templates`."""
     past: bool = False
     """Whether the signal is part of the history that is read after a restart and for a backtest."""
@@ -86,13 +86,13 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.IN_FLIGHT_MAX: Source("runs", "in_flight", "max", query="running", past=True),
     S.PODS_REPORTING: Source("pods", "in_flight", "count", query="running", past=True),
     S.QUEUE_DEPTH: Source("runs", "queue_depth", query="waiting", past=True),
-    S.WORKER_LIMIT: Source("runs", "worker_limit", "min", query="knobs", past=True),
-    S.CACHE_BYTES: Source("bytes", "cache_bytes", "max", query="knobs"),
+    S.WORKER_LIMIT: Source("runs", "worker_limit", "min", query="settings", past=True),
+    S.CACHE_BYTES: Source("bytes", "cache_bytes", "max", query="settings"),
     S.CACHE_ENTRIES: Source(
-        "entries", "cache_entries", "max", query="knobs", about="highest count, for presets with one"
+        "entries", "cache_entries", "max", query="settings", about="highest count, for presets with one"
     ),
-    S.BREAKER_STATE: Source("0 closed, 1 half-open, 2 open", "breaker_state", "max", "max", query="knobs"),
-    S.APPLIED_GENERATION: Source("generation", "applied_generation", "min", "min", query="knobs"),
+    S.BREAKER_STATE: Source("0 closed, 1 half-open, 2 open", "breaker_state", "max", "max", query="settings"),
+    S.APPLIED_GENERATION: Source("generation", "applied_generation", "min", "min", query="settings"),
     S.REQUEST_RATE_60: Source("1/s", "requests", window=60, query="rates", past=True),
     S.REQUEST_RATE_120: Source("1/s", "requests", window=120, query="rates", past=True),
     S.REQUEST_RATE_300: Source("1/s", "requests", window=300, query="rates", past=True),

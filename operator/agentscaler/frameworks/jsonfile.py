@@ -18,7 +18,7 @@ _STRING: Final = r'"(?:[^"\\\n]|\\.)*"?'
 _STRING_OR_COMMENT: Final = re.compile(rf"{_STRING}|//[^\n]*|/\*.*?(?:\*/|\Z)", re.DOTALL)
 _TRAILING_COMMA: Final = re.compile(rf"{_STRING}|,(?=\s*[}}\]])", re.DOTALL)
 _HALF: Final = re.compile("[\ud800-\udfff]")
-_DEEPEST: Final = 64
+_MAX_DEPTH: Final = 64
 """The maximum nesting depth that .NET reads."""
 
 
@@ -121,7 +121,7 @@ def _values(root: dict[str, Any]) -> set[str]:
     found: set[str] = set()
 
     def walk(at: Any, path: str, level: int) -> None:
-        if level > _DEEPEST:
+        if level > _MAX_DEPTH:
             raise BrokenFile("the JSON is nested too deeply")
         for key, value in enumerate(at) if isinstance(at, list) else at.items():
             here = f"{path}{key}".lower()

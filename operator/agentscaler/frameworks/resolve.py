@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range
-from agentscaler.core.settings import Knob
+from agentscaler.core.settings import SettingName
 from agentscaler.frameworks import choices, units
 from agentscaler.frameworks.adapter import Adapter, Feed
 from agentscaler.frameworks.effective import describe, effective
@@ -27,7 +27,7 @@ class Resolved:
     """One sentence for each bound that the framework's limits narrow and each setting that has no effect."""
     effective: Mapping[str, Any]
     """The content of `status.effective`."""
-    absent: frozenset[Knob] = frozenset()
+    absent: frozenset[SettingName] = frozenset()
     """The settings that have no effect in these pods. They are neither tuned nor shown."""
 
 
@@ -43,33 +43,34 @@ def resolve(spec: AgentDeploymentSpec) -> Resolved:
     if preset.adapter is not None:
         policy, narrowed = within_limits(policy, preset.adapter, restart=choices.delivery(spec).restart)
     absent = _absent(spec, preset.adapter)
-    if Knob.CACHE in absent:
+    if SettingName.CACHE in absent:
         policy = replace(policy, cache=CachePolicy(Mode.OFF))
-    if Knob.CIRCUIT_BREAKER in absent:
+    if SettingName.CIRCUIT_BREAKER in absent:
         policy = replace(policy, breaker=BreakerPolicy(Mode.OFF))
     written = spec.tuning.model_dump(by_alias=True, exclude_none=True) if spec.tuning is not None else {}
-    narrowed += tuple(_NO_EFFECT[knob] for knob in sorted(absent) if knob in written)
+    narrowed += tuple(_NO_EFFECT[setting] for setting in sorted(absent) if setting in written)
     described = describe(spec, policy, preset.adapter, PRESETS[choices.exporter(spec)].metrics.unavailable, narrowed)
     described["tuning"] = {name: value for name, value in described["tuning"].items() if name not in absent}
     return Resolved(preset, policy, narrowed, described, absent)
 
 
 _NO_EFFECT: Final = {
-    Knob.CACHE: "tuning.cache has no effect, because the gate has no cache.",
-    Knob.CIRCUIT_BREAKER: "tuning.circuitBreaker has no effect, because gate.providers is not set.",
+    SettingName.CACHE: "tuning.cache has no effect, because the gate has no cache.",
+    SettingName.CIRCUIT_BREAKER: "tuning.circuitBreaker has no effect, because gate.providers is not set.",
 }
 
 
-def _absent(spec: AgentDeploymentSpec, adapter: Adapter | None) -> frozenset[Knob]:
+def _absent(spec: AgentDeploymentSpec, adapter: Adapter | None) -> frozenset[SettingName]:
     """Return the settings that the gate does not have, unless the framework's native settings use them."""
     if spec.gate is None:
         return frozenset()
     fed = [str(each.feed) for each in adapter.settings if each.written] if adapter is not None else []
     has_breaker = spec.gate.providers is not None
     return frozenset(
-        knob
-        for knob in (Knob.CACHE, Knob.CIRCUIT_BREAKER)
-        if not (has_breaker and knob is Knob.CIRCUIT_BREAKER) and not any(feed.startswith(knob) for feed in fed)
+        setting
+        for setting in (SettingName.CACHE, SettingName.CIRCUIT_BREAKER)
+        if not (has_breaker and setting is SettingName.CIRCUIT_BREAKER)
+        and not any(feed.startswith(setting) for feed in fed)
     )
 
 

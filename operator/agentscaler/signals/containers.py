@@ -28,7 +28,7 @@ def labels_of(metrics: Iterable[Metric]) -> str:
 
     There are none for process metrics, or if a matcher already selects the container.
     """
-    return ",".join(_LABELS) if any(map(_tells_containers, metrics)) else ""
+    return ",".join(_LABELS) if any(map(_identifies_containers, metrics)) else ""
 
 
 def container_of(labels: Mapping[str, str]) -> str:
@@ -36,7 +36,7 @@ def container_of(labels: Mapping[str, str]) -> str:
     return labels.get("exported_container") or labels.get("container", "")
 
 
-def _tells_containers(metric: Metric) -> bool:
+def _identifies_containers(metric: Metric) -> bool:
     chosen = any(label in _LABELS and (label, value) != ANY for label, value in metric.matchers)
     return metric.name.startswith("container_") and not chosen
 
@@ -58,7 +58,7 @@ def _containers_first(metrics: Iterable[Metric]) -> Iterator[Metric]:
     Without a matcher, an override also selects whole pods. Those count only if no container series exists.
     """
     for metric in metrics:
-        if _tells_containers(metric) and not any(label in _LABELS for label, _ in metric.matchers):
+        if _identifies_containers(metric) and not any(label in _LABELS for label, _ in metric.matchers):
             yield replace(metric, matchers=(*metric.matchers, ANY))
         yield metric
 

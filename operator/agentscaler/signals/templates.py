@@ -291,7 +291,7 @@ def buckets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
 FAMILIES: Final[tuple[Family, ...]] = (
     targets,  # First, because it is the probe after a server failure.
     load,
-    _only("knobs"),
+    _only("settings"),
     _only("rates"),
     errors,
     _only("refusals"),

@@ -30,7 +30,7 @@ class Workers(StrEnum):
     FREE = "free"
 
 
-class MemoryLaw(StrEnum):
+class MemoryDistribution(StrEnum):
     """The distribution of a run's peak memory."""
 
     TYPICAL = "typical"
@@ -162,7 +162,7 @@ class ServiceModel:
         """Return a model whose runs each use `run_cores`."""
         return replace(self, cpu_median_cores=run_cores, cpu_mean_cores=run_cores, cpu_sigma=0.0)
 
-    def peaks(self, uniform: Floats, law: MemoryLaw) -> Floats:
+    def peaks(self, uniform: Floats, law: MemoryDistribution) -> Floats:
         """Map uniform draws to the peak memory of runs, in whole megabytes."""
         if self.typical_max_mb == self.heavy_max_mb == self.run_mb:
             return np.full(len(uniform), float(self.run_mb))
@@ -170,7 +170,7 @@ class ServiceModel:
         sigma = log(self.peak_p90_mb / self.peak_median_mb) / Z90
         logs = log(self.peak_median_mb) + sigma * z
         most = self.typical_max_mb
-        if law is MemoryLaw.HEAVY:
+        if law is MemoryDistribution.HEAVY:
             points = (Z90, Z99, self.heavy_max_quantile_z)
             values = np.log([self.peak_p90_mb, self.heavy_p99_mb, self.heavy_max_mb])
             logs = np.where(z > Z90, np.interp(z, points, values), logs)
@@ -196,7 +196,7 @@ class Variant:
     """The properties of the service that differ between simulations."""
 
     workers: Workers = Workers.FROZEN
-    memory: MemoryLaw = MemoryLaw.TYPICAL
+    memory: MemoryDistribution = MemoryDistribution.TYPICAL
     startup: StartUp = StartUp.FIXED
     outages: bool = False
     scrape_seconds: float = 15.0

@@ -146,7 +146,7 @@ class Agentscaler:
     def act(self, view: View, now: float) -> Orders:
         """Run one reconcile pass."""
         assert self.policy is not None
-        target = self._look(view)
+        target = self._read_target(view)
         observation = self._observe(view, now)
         begun = perf_counter()
         decision = decide(self.policy, target, observation, self.memory, self.epoch + now)
@@ -159,7 +159,7 @@ class Agentscaler:
         breaker = settings.breaker if settings.breaker != Breaker() else None
         return Orders(settings.replicas, settings.workers, settings.cache.max_bytes, breaker)
 
-    def _look(self, view: View) -> Target:
+    def _read_target(self, view: View) -> Target:
         """Return the target. As in a cluster, pods are listed only while it is changing."""
         ready = view.ready_replicas
         changing = view.changed or ready != view.replicas

@@ -17,7 +17,7 @@ from agentscaler.kube.client.errors import KubeError
 
 _PATH: Final = f"/openapi/v3/apis/{crd.API_VERSION}"
 _KIND: Final = {"group": crd.GROUP, "version": crd.VERSION, "kind": crd.KIND}
-_PATIENCE_SECONDS: Final = 10
+_WAIT_SECONDS: Final = 10
 """OpenAPI lags a change of the CRD by a second or two."""
 
 logger = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ async def require(api: KubeApi) -> str:
     Args:
         api: The API server.
     """
-    for _ in range(_PATIENCE_SECONDS):
+    for _ in range(_WAIT_SECONDS):
         lacking = await _lacking(api)
         if not lacking:
             return ""

@@ -12,9 +12,9 @@ from agentscaler.kube.client.paths import Access
 
 MARGIN_SECONDS: Final = 0.5
 """Safety margin at the end of a Lease, for clock drift and network latency."""
-LEAST_SECONDS: Final = 1.0
+MIN_WRITE_SECONDS: Final = 1.0
 """A write is not started with less time than this."""
-LONGEST_SECONDS: Final = 10.0
+MAX_WRITE_SECONDS: Final = 10.0
 
 _CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
@@ -85,6 +85,6 @@ class Leadership:
             NotLeader: The term has ended, or too little of it is left.
         """
         left = self._until - self._clock() - MARGIN_SECONDS
-        if term != self._term or left < LEAST_SECONDS:
+        if term != self._term or left < MIN_WRITE_SECONDS:
             raise NotLeader(f"did not {access}: this process does not hold the Lease", access=access)
-        return min(left, LONGEST_SECONDS)
+        return min(left, MAX_WRITE_SECONDS)

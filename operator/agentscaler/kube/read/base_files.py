@@ -17,7 +17,7 @@ from agentscaler.kube.read.live_state_parser import base_facts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 PACE_SECONDS: Final = 15.0
-MOST_AT_ONCE: Final = 20
+MAX_READS_PER_PASS: Final = 20
 """The most known files to read again in one pass. With very many, each is refreshed less often."""
 
 Key = tuple[str, str]
@@ -56,7 +56,7 @@ class BaseFiles:
         self._read_at = {key: at for key, at in self._read_at.items() if key in self._known}
         self._failures = {key: error for key, error in self._failures.items() if key in wanted}
         due = sorted((at, key) for key, at in self._read_at.items() if clock - at >= PACE_SECONDS)
-        again = [key for _, key in due[:MOST_AT_ONCE]]
+        again = [key for _, key in due[:MAX_READS_PER_PASS]]
         await asyncio.gather(*(self._read(key, clock) for key in [*again, *sorted(wanted - self._known.keys())]))
 
     async def _read(self, key: Key, clock: float) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from agentscaler.api.conditions import ConditionType, Reason, told
+from agentscaler.api.conditions import ConditionType, Reason, find_condition
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, sentence
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, HORIZONTAL_POD_AUTOSCALERS, SCALED_OBJECTS, Resource
@@ -216,7 +216,7 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Autoscalers)
 
 def stored_conflict(record: AgentDeploymentRecord) -> ConflictFacts | None:
     """Return the autoscaler conflict stored in status, for use until autoscalers can be listed."""
-    conflict = told(record.status.get("conditions") or (), ConditionType.CONFLICT, Reason.NO_CONFLICT)
+    conflict = find_condition(record.status.get("conditions") or (), ConditionType.CONFLICT, Reason.NO_CONFLICT)
     if conflict is None or not conflict.status or conflict.reason is not Reason.FOREIGN_AUTOSCALER:
         return None
     return ConflictFacts(conflict.reason, conflict.message)

@@ -46,7 +46,7 @@ _STUCK = {
     "InvalidImageName",
     "RunContainerError",
 }
-_LONGEST_PROBLEM = 200
+_MAX_PROBLEM_LENGTH = 200
 
 
 def deployment_facts(body: Body) -> DeploymentFacts:
@@ -160,7 +160,7 @@ def pod_facts(body: Body, current_hash: str | None = None) -> PodFacts:
         deletion_cost=_integer(annotations.get(DELETION_COST)),
         template_hash=template_hash,
         killed_at=MappingProxyType(dict(_killed_at(status))),
-        limits=MappingProxyType(dict(_limits_in_force(body.get("spec") or {}, status))),
+        limits=MappingProxyType(dict(_applied_limits(body.get("spec") or {}, status))),
         was_ready=not is_ready and _has_flipped(ready, status),
     )
 
@@ -262,25 +262,25 @@ def _deployment_failure(conditions: Iterable[Body]) -> str:
         kind, status, reason = condition.get("type"), condition.get("status"), condition.get("reason", "")
         failed = kind == "ReplicaFailure" and status == "True"
         if failed or (kind == "Progressing" and status == "False" and reason == "ProgressDeadlineExceeded"):
-            return f"{reason}: {condition.get('message', '')}"[:_LONGEST_PROBLEM]
+            return f"{reason}: {condition.get('message', '')}"[:_MAX_PROBLEM_LENGTH]
     return ""
 
 
 def _stuck(conditions: Mapping[str, Body], status: Body) -> Stuck | None:
     scheduled = conditions.get("PodScheduled") or {}
     if scheduled.get("status") == "False":
-        return Stuck(scheduled.get("reason", "Unschedulable"), (scheduled.get("message") or "")[:_LONGEST_PROBLEM])
+        return Stuck(scheduled.get("reason", "Unschedulable"), (scheduled.get("message") or "")[:_MAX_PROBLEM_LENGTH])
     for key in ("initContainerStatuses", "containerStatuses"):
         for container in status.get(key) or ():
             waiting = (container.get("state") or {}).get("waiting") or {}
             if waiting.get("reason") in _STUCK:
                 # The kubelet alternates between the two reasons, which would make a condition flap.
                 reason = waiting["reason"].replace("ErrImagePull", "ImagePullBackOff")
-                return Stuck(reason, (waiting.get("message") or "")[:_LONGEST_PROBLEM], container["name"])
+                return Stuck(reason, (waiting.get("message") or "")[:_MAX_PROBLEM_LENGTH], container["name"])
     return None
 
 
-def _limits_in_force(pod_spec: Body, status: Body) -> Iterator[tuple[str, Limits]]:
+def _applied_limits(pod_spec: Body, status: Body) -> Iterator[tuple[str, Limits]]:
     """Yield the limits that the kubelet applied, else those in the spec. Pod-level limits bound each container."""
     applied = {each.get("name"): each for each in status.get("containerStatuses") or ()}
     for container in pod_spec.get("containers") or ():

@@ -9,7 +9,7 @@ from typing import Final
 
 from agentscaler.kube.read.live_state import DeploymentFacts, Limits, PodFacts
 
-AGAIN_SECONDS: Final = 300.0
+REREAD_SECONDS: Final = 300.0
 """How often the pods of an unchanged Deployment are read, because an in-place resize does not show on it."""
 SINGLE_READS: Final = 20
 """The most unchanged adopted Deployments to read again in one round, since each takes its own LIST."""
@@ -47,7 +47,7 @@ class PodLimits:
                 continue
             if seen is None or seen.template != deployment.template_fingerprint:
                 unknown.append(deployment)
-            elif clock - seen.at >= AGAIN_SECONDS:
+            elif clock - seen.at >= REREAD_SECONDS:
                 old.append((seen.at, deployment))
         single = sorted((each for each in old if not each[1].owned), key=lambda each: each[0])
         return [*unknown, *(each for _, each in old if each.owned), *(each for _, each in single[:SINGLE_READS])]

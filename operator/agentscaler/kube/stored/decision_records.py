@@ -87,7 +87,7 @@ def _migrated_memory(holder: Mapping[str, Any], version: object) -> dict[str, An
 
 
 @dataclass(frozen=True, slots=True)
-class _Kept:
+class _Stored:
     """What the next record is compared with: the essentials of the last retained one."""
 
     now: float
@@ -103,7 +103,7 @@ class Records:
         self._max_total = max_total
         self._rings: OrderedDict[tuple[str, str], deque[bytes]] = OrderedDict()
         self._latest: dict[tuple[str, str], DecisionRecord] = {}
-        self._kept: dict[tuple[str, str], _Kept] = {}
+        self._kept: dict[tuple[str, str], _Stored] = {}
         self._count = 0
 
     def add(self, record: DecisionRecord) -> bool:
@@ -115,7 +115,7 @@ class Records:
         # A repeated change is one that could not be applied. It is logged once, and again when it is applied.
         if kept is not None and kept.signature == _signature(record) and move in (None, kept.move):
             return False
-        self._kept[key] = _Kept(record.now, _signature(record), move)
+        self._kept[key] = _Stored(record.now, _signature(record), move)
         plain = _ADAPTER.dump_json(record)
         if log.isEnabledFor(logging.INFO):
             log.info("decision", extra={"record": JsonText(plain.decode())})

@@ -9,8 +9,8 @@ from functools import lru_cache
 from operator import attrgetter
 from typing import Any, Final
 
-from agentscaler.api.knob_values import KNOB_VALUES, SECTIONS
 from agentscaler.api.quantity import format_size, parse_size
+from agentscaler.api.setting_values import SECTIONS, SETTING_VALUES
 from agentscaler.core.settings import Breaker, Cache, Settings
 
 _GETTERS: Final = {section: {v.key: attrgetter(v.field) for v in values} for section, values in SECTIONS.items()}
@@ -87,7 +87,7 @@ def _written(settings: Settings, section: str) -> dict[str, int]:
 
 def _read(sections: Mapping[str, Any]) -> Settings:
     parts: dict[str, dict[str, Any]] = {"": {}, "cache": {}, "breaker": {}}
-    for value in KNOB_VALUES:
+    for value in SETTING_VALUES:
         part, _, name = value.field.rpartition(".")
         parts[part][name] = (sections.get(value.section) or {}).get(value.key)
     return Settings(0, cache=Cache(**parts["cache"]), breaker=Breaker(**parts["breaker"]), **parts[""])

@@ -18,8 +18,8 @@ from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, Unaut
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.kube.watch.store import Store
 
-_LONGEST_PAUSE_SECONDS = 30.0
-_PATIENCE_SECONDS = 60.0
+_MAX_BACKOFF_SECONDS = 30.0
+_UNREADY_AFTER_SECONDS = 60.0
 
 logger = logging.getLogger(__name__)
 
@@ -74,7 +74,7 @@ class Resync:
 
         Other tools wait on readiness, and the store is still usable.
         """
-        return self.failure if time.monotonic() - self._failing_since >= _PATIENCE_SECONDS else ""
+        return self.failure if time.monotonic() - self._failing_since >= _UNREADY_AFTER_SECONDS else ""
 
     async def once(self) -> None:
         """List all AgentDeployments and update the store.
@@ -124,7 +124,7 @@ class Resync:
                     extra={"error": str(error), "pause_seconds": pause_seconds},
                 )
                 await asyncio.sleep(pause_seconds)
-                pause_seconds = min(2 * pause_seconds, _LONGEST_PAUSE_SECONDS)
+                pause_seconds = min(2 * pause_seconds, _MAX_BACKOFF_SECONDS)
             else:
                 logger.info("synced", extra={"objects": len(self._store)})
                 return
@@ -142,7 +142,7 @@ class Resync:
     async def run(self) -> None:
         """Resync periodically. A failure is logged and retried after a shorter interval."""
         while True:
-            pace = self._every_seconds if not self.failure else min(self._every_seconds, _LONGEST_PAUSE_SECONDS)
+            pace = self._every_seconds if not self.failure else min(self._every_seconds, _MAX_BACKOFF_SECONDS)
             await asyncio.sleep(pace * random.uniform(0.9, 1.1))  # noqa: S311 (jitter, not security)
             try:
                 await self.once()

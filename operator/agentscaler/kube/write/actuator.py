@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason, told
+from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.decision import Decision
 from agentscaler.core.settings import Settings
 from agentscaler.kube.client.api import KubeApi
@@ -84,7 +84,7 @@ class Actuator:
             outcome = _with(outcome, Event(Reason.RESTORED, delivered.restored, warning=True, action="Restore"))
         if not inputs.record.adopts and outcome.problem is None:
             outcome = await self._build(inputs, wanted, outcome, progress)
-        if status_conditions.nothing_done(inputs, outcome):
+        if status_conditions.is_unapplied(inputs, outcome):
             return replace(outcome, memory=inputs.before)  # the first decision is still to come
         outcome = await self._refresh_volumes(inputs, outcome, progress)
         outcome = await self._scale(inputs, decision, outcome, progress)
@@ -199,7 +199,9 @@ def _live_replicas(inputs: Inputs) -> int | None:
 
 def _stored_delivery(inputs: Inputs) -> Delivered:
     """Return the delivery state from status, for a pass that did not check it. Unknown does not mean undelivered."""
-    kept = told(inputs.record.status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
+    kept = find_condition(
+        inputs.record.status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT
+    )
     unknown = Condition(ConditionType.DELIVERED, None, Reason.WAITING_FOR_REPORT, "No settings have been written yet.")
     return _as_before(inputs, kept or unknown)
 

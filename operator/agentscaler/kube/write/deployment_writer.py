@@ -28,7 +28,7 @@ from agentscaler.kube.manifests.owned_objects import (
 from agentscaler.kube.read.live_state import DeploymentFacts
 from agentscaler.kube.read.target_problems import deployment_taken
 from agentscaler.kube.write.reconciliation import Delivered, Inputs
-from agentscaler.kube.write.write_progress import NAME_AGAIN_SECONDS, WriteProgress
+from agentscaler.kube.write.write_progress import NAME_RETRY_SECONDS, WriteProgress
 
 RETRY_SECONDS = 60.0
 """Retry delay for a rejected template. An edited template is tried immediately."""
@@ -151,7 +151,7 @@ class DeploymentWriter:
         except Conflict:
             found = await self._api.get(DEPLOYMENTS.path(record.namespace, record.name))
             if not _may_take(found, inputs):
-                progress.refused_hash, progress.retry_at = wanted, inputs.now + NAME_AGAIN_SECONDS
+                progress.refused_hash, progress.retry_at = wanted, inputs.now + NAME_RETRY_SECONDS
                 progress.refused = Problem(Reason.NAME_TAKEN, deployment_taken(record.name), stalled=True)
                 return DeploymentResult(progress.refused)
             # It is ours but has lost the label that the LIST selects, or it is an orphan of this name.

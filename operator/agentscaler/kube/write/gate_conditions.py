@@ -21,7 +21,7 @@ NOT_SCRAPED: Final = (
         "or add a scrape job."
     ),
 )
-LOOKS: Final = 20
+HISTORY_LENGTH: Final = 20
 """The number of recent observations that count. A client that connects only at times appears in some of them."""
 MIN_AGREEING: Final = 3
 """The number of observations that must agree before a condition is set."""
@@ -85,11 +85,11 @@ class GateHistory:
 
     def __init__(self) -> None:
         """Start with an empty history."""
-        self._evidence: defaultdict[str, deque[bool]] = defaultdict(lambda: deque(maxlen=LOOKS))
+        self._evidence: defaultdict[str, deque[bool]] = defaultdict(lambda: deque(maxlen=HISTORY_LENGTH))
         """For each reason in `_ABNORMAL`, whether recent observations showed it."""
         self._egress_since: float | None = None
 
-    def look(self, gate: Gate, observation: Observation) -> None:
+    def record(self, gate: Gate, observation: Observation) -> None:
         """Record one observation."""
         if gate.providers is None:
             self._egress_since = None
@@ -99,7 +99,7 @@ class GateHistory:
         for reason, seen in _seen(gate, observation, self._egress_since):
             self._evidence[reason].append(seen)
 
-    def tell(self, live: LiveState) -> LiveState:
+    def with_conditions(self, live: LiveState) -> LiveState:
         """Add the conditions that have enough evidence to the live state. The others keep their stored values."""
         found: list[Condition] = []
         for normal in _NORMAL:
@@ -138,7 +138,7 @@ def _runs_since(observation: Observation, since: float) -> float:
     return max(((observation.value(name) or 0.0) * window for name, window in _RATES if window <= age), default=0.0)
 
 
-def still_meant(conditions: Iterable[Mapping[str, Any]], gate: Gate | None) -> list[Mapping[str, Any]]:
+def without_obsolete(conditions: Iterable[Mapping[str, Any]], gate: Gate | None) -> list[Mapping[str, Any]]:
     """Drop the stored conditions of a gate or an egress proxy that has been removed."""
     if gate is None:
         return [each for each in conditions if each.get("type") not in {_BYPASSED, _UNUSED, _BACKGROUND}]

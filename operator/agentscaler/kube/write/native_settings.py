@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason, told
+from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.core.settings import Settings
 from agentscaler.frameworks import choices, derive
@@ -105,7 +105,7 @@ def condition(inputs: Inputs) -> Condition:
 
 
 def _stored_condition(inputs: Inputs) -> Condition | None:
-    return told(inputs.record.status.get("conditions") or (), ConditionType.NATIVE_SETTINGS, Reason.RENDERED)
+    return find_condition(inputs.record.status.get("conditions") or (), ConditionType.NATIVE_SETTINGS, Reason.RENDERED)
 
 
 def _shadowed(inputs: Inputs, adapter: Adapter, *, restart: bool) -> list[str]:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason, told
+from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.policy import Mode
 from agentscaler.core.settings import Settings
@@ -39,8 +39,8 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.write.gate_conditions import lacks_gate
 from agentscaler.kube.write.native_settings import NativeFile, file_of, native
 from agentscaler.kube.write.reconciliation import Delivered, Inputs
-from agentscaler.kube.write.volume_refresh import MAX_TOUCHES
-from agentscaler.kube.write.write_progress import NAME_AGAIN_SECONDS, WriteProgress
+from agentscaler.kube.write.volume_refresh import MAX_REFRESHES
+from agentscaler.kube.write.write_progress import NAME_RETRY_SECONDS, WriteProgress
 
 SETTLE_SECONDS = 15.0
 """How long the second of two steps waits for the report of the first."""
@@ -85,7 +85,7 @@ class SettingsDelivery:
     ) -> Delivered:
         if facts is None and not settings_file.has_any(target) and not made.based:
             return Delivered(_delivered(True, Reason.NOT_NEEDED, "The operator tunes none of the agent's settings."))
-        if facts is None and inputs.now - progress.name_taken_at < NAME_AGAIN_SECONDS:
+        if facts is None and inputs.now - progress.name_taken_at < NAME_RETRY_SECONDS:
             return self._name_taken(inputs, progress)
         if (
             facts is not None
@@ -219,7 +219,7 @@ class SettingsDelivery:
             inputs.now,
         )
         # Pods that do not exist yet will start with the new file.
-        progress.touches = 0 if inputs.live.deployment is not None else MAX_TOUCHES
+        progress.touches = 0 if inputs.live.deployment is not None else MAX_REFRESHES
 
     async def _owned(self, inputs: Inputs, facts: ConfigMapFacts, progress: WriteProgress) -> Delivered:
         """Repair the ownerReference, which is outdated after the AgentDeployment or the Deployment was recreated."""
@@ -321,7 +321,7 @@ def _has_no_use_for_settings(inputs: Inputs) -> bool:
     if any(each.value is not None for each in signals):
         return False
     # A failed query says nothing about the pods, so the previous answer holds.
-    previous = told(status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
+    previous = find_condition(status.get("conditions") or (), ConditionType.DELIVERED, Reason.WAITING_FOR_REPORT)
     return all(each.health is Health.EMPTY for each in signals) or previous == _NOT_USED
 
 

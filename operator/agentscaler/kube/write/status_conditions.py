@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason, told
+from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.pods import patience_seconds
 from agentscaler.kube.client.errors import Problem, sentence
 from agentscaler.kube.manifests.gate_sidecar import CONTAINER
@@ -14,7 +14,7 @@ from agentscaler.kube.write import native_settings
 from agentscaler.kube.write.calls_per_pod import too_many_pods
 from agentscaler.kube.write.reconciliation import Inputs, Outcome
 
-LONGEST_MESSAGE = 1024
+MAX_MESSAGE_LENGTH = 1024
 
 # These reasons block all writes for an object. Other problems are reported while scaling continues.
 _BLOCKING = frozenset(
@@ -85,10 +85,12 @@ def unread(inputs: Inputs) -> Problem | None:
 
 def stored_metrics_condition(inputs: Inputs) -> Condition | None:
     """Return the stored MetricsAvailable condition, or None if there is none yet."""
-    return told(inputs.record.status.get("conditions") or (), ConditionType.METRICS_AVAILABLE, Reason.SIGNALS_FRESH)
+    return find_condition(
+        inputs.record.status.get("conditions") or (), ConditionType.METRICS_AVAILABLE, Reason.SIGNALS_FRESH
+    )
 
 
-def nothing_done(inputs: Inputs, outcome: Outcome) -> bool:
+def is_unapplied(inputs: Inputs, outcome: Outcome) -> bool:
     """Return whether a problem prevented the decision, or the creation of the Deployment until the user acts."""
     problem = outcome.problem
     return problem is not None and (inputs.decision is None or (problem.stalled and inputs.live.deployment is None))
@@ -98,7 +100,7 @@ def conditions(inputs: Inputs, outcome: Outcome) -> tuple[Condition, ...]:
     """Return the current conditions. Those that come from a decision are omitted if there is none."""
     decided = {c.type: c for c in inputs.decision.conditions} if inputs.decision is not None else {}
     problem = outcome.problem
-    if problem is not None and nothing_done(inputs, outcome):
+    if problem is not None and is_unapplied(inputs, outcome):
         decided[ConditionType.SCALING_ACTIVE] = Condition(
             ConditionType.SCALING_ACTIVE, False, problem.reason, problem.message
         )
@@ -166,7 +168,7 @@ def _stamp(found: Condition, before: Mapping[str, Any] | None, generation: int, 
         "type": str(found.type),
         "status": status,
         "reason": str(found.reason),
-        "message": found.message[:LONGEST_MESSAGE],
+        "message": found.message[:MAX_MESSAGE_LENGTH],
         "lastTransitionTime": before["lastTransitionTime"] if before is not None and same else now,
         "observedGeneration": generation,
     }

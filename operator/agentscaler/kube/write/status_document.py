@@ -15,19 +15,19 @@ from typing import Any, Final
 
 from agentscaler.core.decision import Decision, Diagnosis
 from agentscaler.core.observation import Health, Observation, SignalName
-from agentscaler.core.settings import Knob, Settings
+from agentscaler.core.settings import SettingName, Settings
 from agentscaler.frameworks.catalogue import IN_STATUS
 from agentscaler.kube.stored import settings_file, stored_memory
 from agentscaler.kube.write import status_conditions
-from agentscaler.kube.write.gate_conditions import still_meant
+from agentscaler.kube.write.gate_conditions import without_obsolete
 from agentscaler.kube.write.reconciliation import Inputs, Outcome
 
-MOST_RECORDS: Final = 10
-LARGEST_BYTES: Final = 8192
+MAX_RECORDS: Final = 10
+MAX_STATUS_BYTES: Final = 8192
 _SENTENCE: Final = 300
 
 # These diagnoses change with the load on every pass, so a change among them is not worth a write.
-_CALM: Final = frozenset(
+_NORMAL_DIAGNOSES: Final = frozenset(
     {Diagnosis.STEADY, Diagnosis.IDLE, Diagnosis.OVERSIZED, Diagnosis.WORKER_BOUND, Diagnosis.REPLICA_BOUND}
 )
 # The health of these signals restricts scaling. That of the others only follows the traffic.
@@ -87,7 +87,7 @@ def whole(shown: dict[str, Any], inputs: Inputs, outcome: Outcome) -> dict[str, 
     return _within_size({**shown, "memory": memory})
 
 
-def is_worth_a_write(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
+def needs_write(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     """Return whether the statuses differ in more than drifting numbers."""
     return _signature(new) != _signature(old)
 
@@ -107,7 +107,7 @@ def rfc3339(seconds: float) -> str:
 
 
 def _decides(inputs: Inputs, outcome: Outcome) -> Decision | None:
-    return None if status_conditions.nothing_done(inputs, outcome) else inputs.decision
+    return None if status_conditions.is_unapplied(inputs, outcome) else inputs.decision
 
 
 def _capacity(outcome: Outcome) -> dict[str, int]:
@@ -129,7 +129,7 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
     return [
         conditions,
         {name: health.get(name) in _LASTING for name in map(str, _WATCHED)},
-        "" if diagnosis in _CALM else diagnosis,
+        "" if diagnosis in _NORMAL_DIAGNOSES else diagnosis,
         (status.get("memory") or {}).get("template"),
         stored_memory.stored_replica_requests(status),
         *(
@@ -166,7 +166,7 @@ def _unseen(inputs: Inputs, count: str) -> int | None:
 def _before(inputs: Inputs) -> list[Mapping[str, Any]]:
     spec = inputs.record.spec
     conditions = inputs.record.status.get("conditions") or []
-    return still_meant(conditions, spec.gate) if spec is not None else conditions
+    return without_obsolete(conditions, spec.gate) if spec is not None else conditions
 
 
 def _gate(inputs: Inputs, outcome: Outcome) -> dict[str, Any] | None:
@@ -199,17 +199,17 @@ def _decided(inputs: Inputs, decision: Decision, outcome: Outcome, old: Mapping[
     records = list(old.get("records") or ())
     return parts | {
         "lastDecision": head,
-        "records": ([moved] if moved else []) + records[: MOST_RECORDS - bool(moved)],
+        "records": ([moved] if moved else []) + records[: MAX_RECORDS - bool(moved)],
     }
 
 
 def _moves(current: Settings, settings: Settings) -> dict[str, Any]:
     """Return the values before and after, for the settings that changed."""
     before, after = settings_file.to_status(current), settings_file.to_status(settings)
-    knobs = [str(knob) for knob in Knob if before.get(str(knob)) != after.get(str(knob))]
+    changed = [str(setting) for setting in SettingName if before.get(str(setting)) != after.get(str(setting))]
     return {
-        "from": {knob: before[knob] for knob in knobs if knob in before},
-        "to": {knob: after[knob] for knob in knobs if knob in after},
+        "from": {setting: before[setting] for setting in changed if setting in before},
+        "to": {setting: after[setting] for setting in changed if setting in after},
     }
 
 
@@ -245,15 +245,15 @@ def _restart_time(inputs: Inputs, outcome: Outcome) -> str | None:
 
 def _within_size(status: dict[str, Any]) -> dict[str, Any]:
     """Truncate to 8 KiB by dropping old records, signals, then effective values. Conditions and state are kept."""
-    if _size(status) <= LARGEST_BYTES:
+    if _size(status) <= MAX_STATUS_BYTES:
         return status
-    while _size(status) > LARGEST_BYTES and status.get("records"):
+    while _size(status) > MAX_STATUS_BYTES and status.get("records"):
         status["records"] = status["records"][:-1]
     for key in ("signals", "effective", "recommended"):
-        if _size(status) > LARGEST_BYTES:
+        if _size(status) > MAX_STATUS_BYTES:
             status.pop(key, None)
     for condition in status.get("conditions") or ():
-        if _size(status) > LARGEST_BYTES:
+        if _size(status) > MAX_STATUS_BYTES:
             condition["message"] = condition["message"][:256]
     return status
 

@@ -16,7 +16,7 @@ from agentscaler.kube.write.reconciliation import Event, Inputs, Outcome
 from agentscaler.kube.write.write_progress import WriteProgress
 
 # Conditions whose transitions are emitted as events, each with its abnormal value.
-_TOLD = {
+WARNING_STATUS = {
     ConditionType.STALLED: "True",
     ConditionType.CONFLICT: "True",
     ConditionType.METRICS_AVAILABLE: "False",
@@ -58,10 +58,10 @@ class StatusWriter:
             inputs = replace(inputs, decision=None)  # it changed nothing, and the outage may be brief
         old = dict(record.status)
         shown = status_document.shown(inputs, outcome, progress.fingerprint)
-        if not status_document.is_worth_a_write(shown, old):
+        if not status_document.needs_write(shown, old):
             return False, None, ()
         new = status_document.whole(shown, inputs, outcome)
-        if not status_document.is_worth_a_write(new, old):
+        if not status_document.needs_write(new, old):
             return False, None, ()
         if self._api.is_congested and not must and not status_document.is_urgent(new, old):
             return False, None, ()  # a later pass writes it, with whatever changes until then
@@ -96,7 +96,7 @@ def _transitions(new: Body, old: Body) -> list[Event]:
     before = {each["type"]: each["status"] for each in old.get("conditions") or ()}
     events = []
     for each in new["conditions"]:
-        bad = _TOLD.get(each["type"])
+        bad = WARNING_STATUS.get(each["type"])
         if each["type"] == ConditionType.METRICS_AVAILABLE and before.get(ConditionType.READY) != "True":
             continue  # new pods are not scraped yet
         known = before.get(each["type"])

@@ -17,8 +17,8 @@ from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.write.reconciliation import Delivered, Inputs
 from agentscaler.kube.write.write_progress import WriteProgress
 
-TOUCH_AGAIN_SECONDS: Final = 3.0
-MAX_TOUCHES: Final = 5
+REFRESH_RETRY_SECONDS: Final = 3.0
+MAX_REFRESHES: Final = 5
 """After this many attempts (about 90 s) the kubelet has refreshed the volume anyway, so more would not help."""
 
 
@@ -39,8 +39,8 @@ class VolumeRefresh:
             return False
         if not inputs.live.settings_mounted:
             return False
-        patience = TOUCH_AGAIN_SECONDS * 2 ** max(progress.touches - 1, 0)
-        if delivered.generation in {delivered.applied, progress.delivered} or progress.touches >= MAX_TOUCHES:
+        patience = REFRESH_RETRY_SECONDS * 2 ** max(progress.touches - 1, 0)
+        if delivered.generation in {delivered.applied, progress.delivered} or progress.touches >= MAX_REFRESHES:
             return False
         if progress.touches and (inputs.now - progress.touched_at < patience or self._api.is_congested):
             return False

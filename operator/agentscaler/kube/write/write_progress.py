@@ -11,11 +11,11 @@ from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.read.live_state import ConfigMapFacts, DeploymentFacts, LiveState
 from agentscaler.kube.read.live_state_parser import config_map_facts
 
-PATIENCE_SECONDS = 60.0
+REPORT_AFTER_SECONDS = 60.0
 """How long status hides a transient failure. Other tools wait on status, and most failures end sooner."""
-NAME_AGAIN_SECONDS = 10.0
+NAME_RETRY_SECONDS = 10.0
 """Retry delay after a name conflict. Shorter than the interval of blocked objects, so that every pass retries."""
-_OWN_AGAIN_SECONDS = 300.0
+_OWNER_RETRY_SECONDS = 300.0
 """Retry delay after an ownerReference was refused."""
 _CACHE_LAG_SECONDS = 15.0
 """The longest time for which a cached LIST may lack an object that the operator has just created."""
@@ -80,7 +80,7 @@ class WriteProgress:
 
     def is_owner_refused(self, now: float) -> bool:
         """Return whether an ownerReference was refused recently. Writes omit it during that time."""
-        return 0 <= now - self.owner_refused_at < _OWN_AGAIN_SECONDS
+        return 0 <= now - self.owner_refused_at < _OWNER_RETRY_SECONDS
 
     def wrote_deployment(self, answer: Mapping[str, Any], now: float) -> None:
         """Record a write to the Deployment or its `/scale`."""
@@ -92,7 +92,7 @@ class WriteProgress:
         self.config_map_version, self.config_map_written_at = _version(answer["metadata"]["resourceVersion"]), now
         self._config_map = config_map_facts(answer)
 
-    def brought_up(self, live: LiveState) -> LiveState:
+    def with_own_writes(self, live: LiveState) -> LiveState:
         """Apply the operator's own writes to the last known state, so that scaling can continue while reads fail."""
         deployment, config_map = live.deployment, live.configmap
         if deployment is not None and self._replicas is not None and _behind(deployment, self.deployment_version, 0.0):
@@ -109,7 +109,7 @@ class WriteProgress:
             return problem
         if self.transient_problem is None or now < self.transient_problem_since:
             self.transient_problem, self.transient_problem_since = problem, now
-        return self.transient_problem if now - self.transient_problem_since >= PATIENCE_SECONDS else None
+        return self.transient_problem if now - self.transient_problem_since >= REPORT_AFTER_SECONDS else None
 
     def is_metrics_outage_brief(self, observations: int, now: float) -> bool:
         """Return whether metrics are unavailable, but not yet for long enough to report it in status."""
@@ -117,7 +117,7 @@ class WriteProgress:
             self.metrics_missing_since = None
         elif self.metrics_missing_since is None or now < self.metrics_missing_since:
             self.metrics_missing_since = now
-        return self.metrics_missing_since is not None and now - self.metrics_missing_since < PATIENCE_SECONDS
+        return self.metrics_missing_since is not None and now - self.metrics_missing_since < REPORT_AFTER_SECONDS
 
     def is_ahead_of(self, live: LiveState, now: float) -> bool:
         """Return whether the live state predates the operator's last write, and so must not be acted on."""

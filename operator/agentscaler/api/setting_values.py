@@ -23,7 +23,7 @@ class Gauge:
 
 
 @dataclass(frozen=True, slots=True)
-class KnobValue:
+class SettingValue:
     """One integer setting in `tuning.json`."""
 
     section: str
@@ -36,8 +36,8 @@ class KnobValue:
     gauge: Gauge | None = None
 
 
-KNOB_VALUES: Final = (
-    KnobValue(
+SETTING_VALUES: Final = (
+    SettingValue(
         section="workers",
         key="maxConcurrent",
         field="workers",
@@ -46,7 +46,7 @@ KNOB_VALUES: Final = (
         meaning="Maximum number of runs that this pod executes concurrently.",
         gauge=Gauge("workers", "Concurrency limit per pod", "workers"),
     ),
-    KnobValue(
+    SettingValue(
         section="cache",
         key="maxBytes",
         field="cache.max_bytes",
@@ -55,7 +55,7 @@ KNOB_VALUES: Final = (
         meaning="Maximum size of the cache. 0 disables caching.",
         gauge=Gauge("cache_bytes", "Maximum cache size per pod", "cacheBytes"),
     ),
-    KnobValue(
+    SettingValue(
         section="cache",
         key="ttlSeconds",
         field="cache.ttl_seconds",
@@ -64,7 +64,7 @@ KNOB_VALUES: Final = (
         meaning="Time to live of a cache entry, in seconds.",
         gauge=Gauge("cache_ttl_seconds", "Time to live of cache entries", "cacheTtlSeconds"),
     ),
-    KnobValue(
+    SettingValue(
         section="circuitBreaker",
         key="failureRateThresholdPercent",
         field="breaker.failure_rate_threshold_percent",
@@ -78,7 +78,7 @@ KNOB_VALUES: Final = (
             divisor=100,
         ),
     ),
-    KnobValue(
+    SettingValue(
         section="circuitBreaker",
         key="waitDurationInOpenStateSeconds",
         field="breaker.wait_duration_in_open_state_seconds",
@@ -91,7 +91,7 @@ KNOB_VALUES: Final = (
             "waitDurationInOpenStateSeconds",
         ),
     ),
-    KnobValue(
+    SettingValue(
         section="circuitBreaker",
         key="slidingWindowSeconds",
         field="breaker.sliding_window_seconds",
@@ -99,7 +99,7 @@ KNOB_VALUES: Final = (
         bounds=(1, 3600),
         meaning="Seconds of completed calls to evaluate, limited to the latest 30 calls.",
     ),
-    KnobValue(
+    SettingValue(
         section="circuitBreaker",
         key="minimumNumberOfCalls",
         field="breaker.minimum_number_of_calls",
@@ -107,7 +107,7 @@ KNOB_VALUES: Final = (
         bounds=(1, 10_000),
         meaning="Calls needed in the window before the breaker can open, capped at 30.",
     ),
-    KnobValue(
+    SettingValue(
         section="circuitBreaker",
         key="permittedCallsInHalfOpenState",
         field="breaker.permitted_calls_in_half_open_state",
@@ -116,7 +116,7 @@ KNOB_VALUES: Final = (
         meaning="Number of trial calls after the wait. The breaker opens again if their failure rate reaches the "
         "threshold, and closes otherwise.",
     ),
-    KnobValue(
+    SettingValue(
         section="providers",
         key="maxConcurrentCalls",
         field="calls",
@@ -127,7 +127,7 @@ KNOB_VALUES: Final = (
     ),
 )
 SECTIONS: Final = {
-    section: tuple(value for value in KNOB_VALUES if value.section == section)
-    for section in dict.fromkeys(value.section for value in KNOB_VALUES)
+    section: tuple(value for value in SETTING_VALUES if value.section == section)
+    for section in dict.fromkeys(value.section for value in SETTING_VALUES)
 }
 """The settings by section, in file order."""
