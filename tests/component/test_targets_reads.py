@@ -9,8 +9,8 @@ from functools import partial
 
 import pytest
 
-from agentscaler.kube.client.paths import DEPLOYMENTS
-from agentscaler.kube.manifests.owned_objects import SCALE_MANAGER
+from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
+from agentscaler.kube.manifests.owned_objects import MANAGED_BY, SCALE_MANAGER
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from e2e.harness.cluster import ControlPlane
@@ -84,3 +84,22 @@ async def test_a_namespace_that_was_left_out_is_seen_as_it_is_now(world: World, 
     world.cluster.request("DELETE", DEPLOYMENTS.path(world.namespace, "one")).raise_for_status()
     await sees([there], {second: 2})
     await sees([here], {world.namespace: None})
+
+
+async def test_large_labeled_config_maps_of_one_namespace_are_not_loaded(world: World, second: str) -> None:
+    here, there = await made(world), await made(World(world.cluster, world.api, second))
+    for number in range(6):
+        body = {"metadata": {"name": f"large-{number}", "labels": MANAGED_BY}, "data": {"file": "x" * 1_000_000}}
+        world.cluster.request("POST", CONFIG_MAPS.path(second), body).raise_for_status()
+    targets = Targets(world.api)
+
+    async def read() -> tuple[list[int | None], int]:
+        lives = await targets.list([here, there], now=time.time())
+        generations = [live.configmap.generation if live.configmap else None for live in lives.values()]
+        return generations, world.api.failures["TooLarge"]
+
+    await eventually(read, lambda seen: seen == ([4, 4], 2), "one oversized LIST of the cluster and one of a namespace")
+    before = world.api.requests["list", "configmaps"]
+    assert await read() == ([4, 4], 2), "oversized LISTs are not repeated in every pass"
+    assert world.api.requests["list", "configmaps"] - before == 2
+    world.cluster.request("DELETE", CONFIG_MAPS.path(second)).raise_for_status()

@@ -14,7 +14,7 @@ import pytest
 from aiohttp import web
 from kubernetes import client
 
-from agentscaler.kube.client.api import APPLY, KubeApi, reads_within
+from agentscaler.kube.client.api import APPLY, MAX_LIST_BYTES, KubeApi, reads_within
 from agentscaler.kube.client.errors import (
     Conflict,
     Forbidden,
@@ -24,6 +24,7 @@ from agentscaler.kube.client.errors import (
     NotFound,
     Refused,
     Throttled,
+    TooLarge,
     Unauthorized,
     Unavailable,
     problem_of,
@@ -354,3 +355,26 @@ def test_token_bucket_allows_a_burst_and_then_limits_the_rate() -> None:
 )
 def test_a_request_is_named_as_rbac_names_it(method: str, path: str, words: str) -> None:
     assert str(access(method, path)) == words
+
+
+async def test_list_above_its_size_limit_fails_and_leaves_the_pool_usable() -> None:
+    async with serving() as (server, api):
+        server.answer = lambda _: web.json_response({"items": [{"data": "x" * 2**21}]})
+        for _ in range(15):  # more than the pool has connections
+            with pytest.raises(TooLarge, match="exceeds 1 MiB"):
+                await api.list(CONFIG_MAPS.path(), max_bytes=2**20)
+        assert len(server.asked) == 15
+        assert len(await api.list(CONFIG_MAPS.path())) == 1
+
+
+async def test_oversized_list_is_read_in_smaller_pages() -> None:
+    def answer(request: web.Request) -> web.StreamResponse:
+        if "resourceVersion" in request.query or int(request.query["limit"]) > 100:
+            return web.Response(body=b" " * (MAX_LIST_BYTES + 1))
+        following = {} if "continue" in request.query else {"continue": "next"}
+        return web.json_response({"items": [len(following)], "metadata": following})
+
+    async with serving() as (server, api):
+        server.answer = answer
+        assert await api.list(PODS.path()) == [1, 0]
+        assert [query["limit"] for _, _, query, _, _ in server.asked] == ["500", "500", "62", "62"]

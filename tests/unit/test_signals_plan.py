@@ -15,6 +15,7 @@ from agentscaler.frameworks.preset import Metric, MetricKind, Metrics, Preset
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.abilities import ALL, LONG_BYTES
 from agentscaler.signals.errors import InvalidOverride, TooManyQueries
+from agentscaler.signals.item import quantile_row
 from agentscaler.signals.plan import MAX_QUERIES, plan
 from agentscaler.signals.promql import Dialect, quote, spellings
 from agentscaler.signals.request import FIELDS, Override, SignalRequest, overrides_of
@@ -231,3 +232,49 @@ def test_gate_metrics_are_queried_only_for_gated_objects() -> None:
     )
     assert "agent_bypassing_connections" not in without
     assert "agent_bypassing_connections" in with_one
+
+
+def in_namespace(namespace: str, request: SignalRequest) -> SignalRequest:
+    return dataclasses.replace(request, namespace=namespace)
+
+
+def test_one_namespace_cannot_take_the_query_slots_of_others() -> None:
+    server = dataclasses.replace(SERVER, demand_templates=tuple((f"t{n}", "x") for n in range(30)))
+    greedy = [
+        in_namespace(
+            "greedy",
+            asked(
+                n,
+                overrides=(gauge(f"a_{n % 40}"),),
+                external_template=f"t{n % 29}",
+                window_seconds=WINDOWS_SECONDS[n % 4],
+            ),
+        )
+        for n in range(400)
+    ]
+    modest = [in_namespace(f"team-{n}", asked(500 + n, overrides=(gauge(f"z_{n}"),))) for n in range(3)]
+    made = plan(server, GENERIC, [*greedy, *modest, in_namespace("queue", asked(600, external_template="t29"))])
+    assert [made.own[request.overrides].error for request in modest] == [None] * 3
+    assert "t29" in made.demand_templates
+    assert len(made.quick) + len(made.demand_templates) + 1 == MAX_QUERIES
+
+
+def test_undefined_templates_and_invalid_overrides_take_no_slot() -> None:
+    invalid = [(Override("in_flight", Metric(f"a_{n}", MetricKind.COUNTER)),) for n in range(20)]
+    requests = [
+        in_namespace(f"n{n}", asked(n, overrides=overrides, external_template=f"missing-{n}"))
+        for n, overrides in enumerate(invalid)
+    ]
+    made = plan(SERVER, GENERIC, [*requests, asked(99, overrides=(gauge("z"),))])
+    assert (made.demand_templates, made.own[gauge("z"),].error) == ((), None)
+
+
+def test_one_namespace_cannot_take_the_quantiles_of_others() -> None:
+    greedy = [
+        in_namespace("greedy", asked(n, queue_wait_quantile=(n % 10 + 1) / 100, queue_wait_target_seconds=n % 10 + 1.0))
+        for n in range(100)
+    ]
+    modest = asked(200, queue_wait_quantile=0.999, queue_wait_target_seconds=30.0)
+    rows = {row for query in plan(SERVER, GENERIC, [*greedy, modest]).quick for row in query.rows}
+    assert quantile_row(SignalName.QUEUE_WAIT, 0.999, 120) in rows
+    assert quantile_row(SignalName.LATE_RATIO, 30.0, 120) in rows

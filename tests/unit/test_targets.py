@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.kube.client.api import Listing
-from agentscaler.kube.client.errors import Forbidden, KubeError, Throttled
+from agentscaler.kube.client.errors import Forbidden, KubeError, Throttled, TooLarge
 from agentscaler.kube.client.paths import (
     CONFIG_MAPS,
     DEPLOYMENTS,
@@ -150,3 +150,22 @@ async def test_few_adopted_deployments_are_read_by_name(count: int, lists: int) 
         assert asked == [{"resource_version": ""}], "by pages"
     else:
         assert {how["field_selector"] for how in asked} == {f"metadata.name=of-a{number}" for number in range(count)}
+
+
+async def test_labeled_objects_without_an_agent_deployment_are_not_parsed() -> None:
+    world = World()
+    world.api.bodies[CONFIG_MAPS.plural].append({"metadata": {"namespace": "ns", "name": "unrelated"}})
+    assert (await world.look()).configmap is not None
+
+
+async def test_failed_read_by_name_concerns_only_its_object() -> None:
+    class Crowded(Api):
+        async def list(self, path: str, *, keep: Any, **how: str) -> Listing:
+            if path.endswith(CONFIG_MAPS.plural) and how.get("field_selector") != "metadata.name=one-settings":
+                kind = Throttled if "field_selector" in how else TooLarge
+                raise kind("no", access=access("GET", path))
+            return await super().list(path, keep=keep, **how)
+
+    lives = await Targets(Crowded()).list([record(), record("two")], now=0.0)  # type: ignore[arg-type]  # it only lists
+    assert lives["one"].configmap is not None
+    assert (lives["one"].known, lives["two"].known) == (True, False)

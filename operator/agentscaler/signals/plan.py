@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -14,6 +14,7 @@ from agentscaler.frameworks.preset import OF_CONTAINERS, OF_GATES, Metrics
 from agentscaler.signals import containers, templates
 from agentscaler.signals.abilities import ALL, Abilities
 from agentscaler.signals.errors import InvalidOverride, QueryError, TooManyQueries
+from agentscaler.signals.fair_share import fair_share
 from agentscaler.signals.item import Item, quantile_row
 from agentscaler.signals.promql import Dialect, union
 from agentscaler.signals.request import FIELDS, Override, SignalRequest
@@ -130,8 +131,8 @@ def plan(
     slow += [_query(0, templates.saturation(metrics, dialect, wanted, window)) for window in _windows(wanted)]
     quick = [query for query in quick if query.rows]
     room = MAX_QUERIES - 1 - len(quick)  # One slot is reserved for the slow queries.
-    templates_asked = admitted(requests, room)
-    room -= len(templates_asked)
+    granted = fair_share(_claims(requests, metrics, dialect), room)
+    templates_asked = tuple(sorted(claim for claim in granted if isinstance(claim, str)))
     rows = [*_quick(metrics, dialect, wanted), *_slow(metrics, dialect, wanted)] if any(by_overrides) else []
     own: dict[Overrides, Own] = {}
     shared = sorted(
@@ -139,8 +140,9 @@ def plan(
     )
     for scope, overrides in enumerate(shared, start=1):
         mine, over = _wanted(server, by_overrides[overrides])
-        own[overrides], queries, later = _own(scope, overrides, metrics, dialect, rows=rows, wanted=mine, room=room)
-        room -= len(queries)
+        own[overrides], queries, later = _own(
+            scope, overrides, metrics, dialect, rows=rows, wanted=mine, granted=overrides in granted
+        )
         quick += queries
         slow += later
         refusals |= {(overrides, row) for row in over}
@@ -148,10 +150,21 @@ def plan(
     return Plan(dialect, metrics, tuple(quick), tuple(slow), own, frozenset(refusals), templates_asked)
 
 
-def admitted(requests: Iterable[SignalRequest], room: int) -> tuple[str, ...]:
-    """Return the demand templates to query, one query each. If not all fit, the most widely used ones win."""
-    counts = Counter(request.external_template for request in requests if request.external_template)
-    return tuple(sorted(sorted(counts, key=lambda name: (-counts[name], name))[: max(room, 0)]))
+def _claims(
+    requests: Sequence[SignalRequest], preset: Metrics, dialect: Dialect
+) -> Iterator[tuple[str, str | Overrides]]:
+    """Yield each demand template and set of overrides that needs a query, with the namespace that uses it."""
+    defined = dict(dialect.server.demand_templates)
+    valid: set[Overrides] = set()
+    for overrides in {request.overrides for request in requests if request.overrides}:
+        with suppress(InvalidOverride):
+            with_overrides(preset, overrides, dialect)
+            valid.add(overrides)
+    for request in requests:
+        if request.external_template in defined:
+            yield request.namespace, request.external_template
+        if request.overrides in valid:
+            yield request.namespace, request.overrides
 
 
 def _own(
@@ -162,7 +175,7 @@ def _own(
     *,
     rows: Sequence[Item],
     wanted: Wanted,
-    room: int,
+    granted: bool,
 ) -> tuple[Own, list[Query], list[Query]]:
     fields = frozenset(override.field for override in overrides)
     # A row that the overrides leave without a metric is unknown. It must not fall back to the preset's row.
@@ -173,7 +186,7 @@ def _own(
         metrics = with_overrides(preset, overrides, dialect)
     except InvalidOverride as invalid:
         error = invalid
-    if error is None and room < 1:
+    if error is None and not granted:
         error = TooManyQueries(
             "too many different sets of spec.signals.overrides; use the same overrides as another object, or rename "
             "the metrics in the scrape configuration"
@@ -233,33 +246,29 @@ def _along(metrics: Metrics, changes: Mapping[str, Any]) -> Metrics:
 
 def _wanted(server: Server, requests: Collection[SignalRequest]) -> tuple[Wanted, set[str]]:
     windows: set[int] = set()
-    counts: dict[S, Counter[tuple[float, int]]] = {
-        S.QUEUE_WAIT: Counter(),
-        S.LATENCY: Counter(),
-        S.LATE_RATIO: Counter(),
-    }
+    claims: dict[S, list[tuple[str, float, int]]] = {S.QUEUE_WAIT: [], S.LATENCY: [], S.LATE_RATIO: []}
     for request in requests:
         window = server.window(request.window_seconds)
         windows.add(window)
         if request.queue_wait_quantile is not None:
-            counts[S.QUEUE_WAIT][request.queue_wait_quantile, window] += 1
+            claims[S.QUEUE_WAIT].append((request.namespace, request.queue_wait_quantile, window))
             if request.queue_wait_target_seconds is not None:
-                counts[S.LATE_RATIO][request.queue_wait_target_seconds, window] += 1
+                claims[S.LATE_RATIO].append((request.namespace, request.queue_wait_target_seconds, window))
         if request.latency_quantile is not None:
-            counts[S.LATENCY][request.latency_quantile, window] += 1
+            claims[S.LATENCY].append((request.namespace, request.latency_quantile, window))
     refused: set[str] = set()
     taken: dict[S, tuple[tuple[float, int], ...]] = {}
-    for signal, counter in counts.items():
+    for signal, asked in claims.items():
         kept: list[tuple[float, int]] = []
         usual = () if signal is S.LATE_RATIO else USUAL_QUANTILES
         for window in sorted(windows):
-            ranked = sorted(
-                (pair for pair in counter if pair[1] == window),
-                key=lambda pair: (pair[0] not in usual, -counter[pair], pair),
-            )
-            kept += ranked[:MAX_QUANTILES]
+            here = [(namespace, value) for namespace, value, its_window in asked if its_window == window]
+            values = {value for _, value in here}
+            chosen = values.intersection(usual)
+            chosen.update(fair_share((claim for claim in here if claim[1] not in usual), MAX_QUANTILES - len(chosen)))
+            kept += [(value, window) for value in chosen]
             if signal is not S.LATE_RATIO:  # Without this row, the ratio is estimated from the quantile.
-                refused |= {quantile_row(signal, *pair) for pair in ranked[MAX_QUANTILES:]}
+                refused |= {quantile_row(signal, value, window) for value in values - chosen}
         taken[signal] = tuple(sorted(kept))
     names = containers.names_of(server, {request.container for request in requests})
     return Wanted(tuple(sorted(windows)), taken[S.QUEUE_WAIT], taken[S.LATENCY], taken[S.LATE_RATIO], names), refused

@@ -20,7 +20,7 @@ from typing import Any, Final
 from kubernetes import client
 
 from agentscaler.kube.client.connection import Body, Connection, Request
-from agentscaler.kube.client.errors import Forbidden, Gone, KubeError, Throttled, Unavailable
+from agentscaler.kube.client.errors import Forbidden, Gone, KubeError, Throttled, TooLarge, Unavailable
 from agentscaler.kube.client.leadership import Leadership
 from agentscaler.kube.client.paths import Access
 from agentscaler.kube.client.token_bucket import TokenBucket
@@ -28,6 +28,9 @@ from agentscaler.kube.client.token_bucket import TokenBucket
 APPLY: Final = "application/apply-patch+yaml"
 JSON: Final = "application/json-patch+json"
 MERGE: Final = "application/merge-patch+json"
+
+MAX_LIST_BYTES: Final = 24 * 2**20
+"""Size limit of one LIST response. Decoding it takes several times as much memory."""
 
 _THREADS = 12
 _WRITES_AT_ONCE = 8  # leaves threads for reads
@@ -130,8 +133,11 @@ class KubeApi:
         label_selector: str = "",
         field_selector: str = "",
         keep: Callable[[Body], Any] | None = None,
+        max_bytes: int | None = None,
     ) -> Listing:
         """Read a whole collection. If the list expires between two pages, it is read again without pagination.
+
+        If a response exceeds `MAX_LIST_BYTES`, the collection is read again in smaller pages.
 
         Args:
             path: Path of the collection.
@@ -141,6 +147,7 @@ class KubeApi:
             label_selector: Server-side filter on labels.
             field_selector: Server-side filter on fields; `named` selects a single object.
             keep: Maps each object to the value to keep, or to None to drop it. Runs in a thread.
+            max_bytes: Raise `TooLarge` if a response exceeds this size, instead of requesting smaller pages.
         """
         params: dict[str, str | int] = {
             "labelSelector": label_selector,
@@ -148,10 +155,18 @@ class KubeApi:
             "resourceVersion": resource_version,
         }
         params = {key: value for key, value in params.items() if value}
-        try:
-            return await self._pages(path, {**params, "limit": limit}, keep)
-        except Gone:
-            return await self._pages(path, params, keep)
+        request = Request("GET", path, keep=keep, max_bytes=max_bytes or MAX_LIST_BYTES)
+        while True:
+            try:
+                return await self._pages(request, {**params, "limit": limit})
+            except Gone:
+                return await self._pages(request, params)
+            except TooLarge:
+                if max_bytes is not None or limit == 1:
+                    raise
+            # The server ignores the page size as long as the request has a resourceVersion.
+            if not params.pop("resourceVersion", None):
+                limit = max(limit // 8, 1)
 
     async def ask(self, path: str, body: Body) -> Body:
         """Send a POST that stores nothing, such as an access review. It does not require leadership."""
@@ -215,10 +230,10 @@ class KubeApi:
         self._threads.shutdown(wait=True)
         self._connection.close()
 
-    async def _pages(self, path: str, params: dict[str, str | int], keep: Callable[[Body], Any] | None) -> Listing:
+    async def _pages(self, request: Request, params: dict[str, str | int]) -> Listing:
         items: list[Any] = []
         while True:
-            page = await self._read(Request("GET", path, params, keep=keep))
+            page = await self._read(replace(request, params=params))
             items += page.get("items") or ()
             metadata = page.get("metadata") or {}
             following = metadata.get("continue")

@@ -22,10 +22,12 @@ from kubernetes.client.exceptions import ApiException
 from kubernetes.client.rest import is_socks_proxy_url, should_bypass_proxies
 
 from agentscaler.kube.client import checked_connection
-from agentscaler.kube.client.errors import Unavailable, from_response
+from agentscaler.kube.client.errors import TooLarge, Unavailable, from_response
 from agentscaler.kube.client.paths import Access, access
 
 Body = dict[str, Any]
+
+_CHUNK_BYTES = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,8 @@ class Request:
     """Returns the time limit if the request is sent now, or raises if it must not be sent. None: default timeouts."""
     read_seconds: float | None = None
     """Read timeout, if it differs from the default."""
+    max_bytes: int | None = None
+    """Size limit of the response; None for no limit."""
 
     @property
     def access(self) -> Access:
@@ -176,7 +180,7 @@ class Connection:
                 response = self._client.rest_client.request(  # type: ignore[no-untyped-call]  # untyped library
                     request.method, url, headers=headers, body=request.body, _request_timeout=timeout
                 )
-            return response.status, response.read(), response.headers
+            return response.status, _read(response.response, request), response.headers
         except (urllib3.exceptions.HTTPError, ApiException, OSError) as error:
             raise Unavailable(f"cannot {request.access}: {_cause(error)}", access=request.access) from error
 
@@ -187,6 +191,23 @@ class Connection:
             return (connect, read if request.read_seconds is None else request.read_seconds), request.params
         seconds = min(request.budget(), sum(self._timeout_seconds))
         return seconds, {**request.params, "timeout": f"{seconds * 1000:.0f}ms"}
+
+
+def _read(response: urllib3.BaseHTTPResponse, request: Request) -> bytes:
+    """Read the response body, and stop as soon as it exceeds the request's size limit."""
+    if request.max_bytes is None:
+        return response.data
+    chunks: list[bytes] = []
+    size = 0
+    for chunk in response.stream(_CHUNK_BYTES):
+        size += len(chunk)
+        if size > request.max_bytes:
+            response.close()  # The unread rest makes the connection unusable.
+            response.release_conn()
+            message = f"cannot {request.access}: the response exceeds {request.max_bytes // 2**20} MiB"
+            raise TooLarge(message, access=request.access)
+        chunks.append(chunk)
+    return b"".join(chunks)
 
 
 def _cause(error: Exception) -> str:

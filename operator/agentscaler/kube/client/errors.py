@@ -11,6 +11,7 @@ Every failed request is a `KubeError`:
 - Refused: 403 for another reason: a quota, an admission policy, a terminating namespace
 - Throttled: 429
 - Unavailable: 5xx, a timeout, no connection, a response that is not JSON
+- TooLarge: the response exceeds the size limit of the request
 - NotLeader: not sent, because another replica may be the leader now
 """
 
@@ -116,6 +117,10 @@ class Unavailable(KubeError):  # noqa: N818 (see NotFound)
     def __init__(self, message: str, *, retry_after_seconds: float | None = None, **context: Any) -> None:
         super().__init__(message, **context)
         self.retry_after_seconds = retry_after_seconds
+
+
+class TooLarge(KubeError):  # noqa: N818 (see NotFound)
+    """The response exceeds the size limit of the request, so it was not read to the end."""
 
 
 class NotLeader(KubeError):  # noqa: N818 (see NotFound)

@@ -16,9 +16,10 @@ from agentscaler.frameworks import choices
 from agentscaler.kube.client.api import KubeApi, named, reads_within
 from agentscaler.kube.client.errors import Forbidden, KubeError
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS, Resource
-from agentscaler.kube.manifests.owned_objects import MANAGED_BY, settings_name
+from agentscaler.kube.manifests.owned_objects import settings_name
 from agentscaler.kube.read.base_files import BaseFiles
 from agentscaler.kube.read.conflicts import Autoscalers, ForeignWriters, autoscaler_conflict, shared, stored_conflict
+from agentscaler.kube.read.labeled import Key, Labeled
 from agentscaler.kube.read.live_state import ConfigMapFacts, ConflictFacts, DeploymentFacts, LiveState
 from agentscaler.kube.read.live_state_parser import config_map_facts, deployment_facts
 from agentscaler.kube.read.pod_limits import PodLimits
@@ -26,10 +27,6 @@ from agentscaler.kube.read.pods import Pods
 from agentscaler.kube.read.target_problems import autoscalers_forbidden, problems, unreadable, unreadable_pods
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
-Key = tuple[str, str]
-"""Namespace and name."""
-
-_OURS = ",".join(f"{key}={value}" for key, value in MANAGED_BY.items())
 _NAMESPACES_ONE_BY_ONE = 10
 _SPARED_BY_A_LIST = 50
 """One additional request costs as much as listing this many objects."""
@@ -53,7 +50,8 @@ class _ListRequest:
 
     def concerns(self, record: AgentDeploymentRecord) -> bool:
         """Return whether the object's state depends on this LIST."""
-        here = self.namespace in {"", record.namespace} and self.name in {"", record.target_name}
+        name = settings_name(record) if self.resource is CONFIG_MAPS else record.target_name
+        here = self.namespace in {"", record.namespace} and self.name in {"", name}
         return here and (record.adopts or not self.adopted)
 
 
@@ -89,6 +87,7 @@ class Targets:
         """
         self._api = api
         self._namespaces = tuple(namespaces)
+        self._labeled = {resource: Labeled(api, resource) for resource in (DEPLOYMENTS, CONFIG_MAPS)}
         self._pods = Pods(api, clusterwide=not namespaces)
         self._autoscalers = Autoscalers(api, namespaces)
         self._writers = ForeignWriters()
@@ -171,8 +170,9 @@ class Targets:
     ) -> _Found:
         found = _Found()
         adopted = {(record.namespace, record.target_name) for record in records if record.adopts}
-        keep_own = _keeper(self._last.deployments, deployment_facts)
-        keep_map = _keeper(self._last.config_maps, config_map_facts)
+        targets, settings = _targets(everyone), _settings(everyone)
+        keep_own = _keeper(self._last.deployments, deployment_facts, targets)
+        keep_map = _keeper(self._last.config_maps, config_map_facts, settings)
         keep_adopted = _keeper(self._last.adopted, deployment_facts, adopted)
 
         async def read(asked: _ListRequest, keep: Any, into: dict[Key, Any], **how: Any) -> None:
@@ -181,13 +181,15 @@ class Targets:
             except KubeError as error:
                 found.failures[asked] = error
 
+        async def read_labeled(resource: Resource, into: dict[Key, Any], *what: Any) -> None:
+            result = await self._labeled[resource].read(places, *what)
+            into.update(result.found)
+            found.failures |= {_ListRequest(resource, *scope): error for scope, error in result.failures.items()}
+
+        places = self._places(records, everyone)
         reads = [
-            read(_ListRequest(resource, place), keep, into, label_selector=_OURS)
-            for place in self._places(records, everyone)
-            for resource, keep, into in (
-                (DEPLOYMENTS, keep_own, found.deployments),
-                (CONFIG_MAPS, keep_map, found.config_maps),
-            )
+            read_labeled(DEPLOYMENTS, found.deployments, _targets(records), targets, keep_own),
+            read_labeled(CONFIG_MAPS, found.config_maps, _settings(records), settings, keep_map),
         ]
         for place, name in self._adopted_places(adopted):
             asked = _ListRequest(DEPLOYMENTS, place, name, adopted=True)
@@ -222,10 +224,8 @@ class Targets:
     ) -> None:
         """Store the results, and keep the earlier state of objects that were not read in this round."""
         seen = [record for record in records if not found.failed(record)]
-        targets = {(each.namespace, each.target_name) for each in everyone}
-        targets -= {(each.namespace, each.target_name) for each in seen}
-        settings = {(each.namespace, settings_name(each)) for each in everyone}
-        settings -= {(each.namespace, settings_name(each)) for each in seen}
+        targets = _targets(everyone) - _targets(seen)
+        settings = _settings(everyone) - _settings(seen)
         self._last = _Found(
             deployments=_kept(self._last.deployments, targets, found.deployments),
             adopted=_kept(self._last.adopted, targets, found.adopted),
@@ -284,25 +284,33 @@ class Targets:
         )
 
 
+def _targets(records: Iterable[AgentDeploymentRecord]) -> set[Key]:
+    return {(record.namespace, record.target_name) for record in records}
+
+
+def _settings(records: Iterable[AgentDeploymentRecord]) -> set[Key]:
+    return {(record.namespace, settings_name(record)) for record in records}
+
+
 def _kept(last: Mapping[Key, Any], wanted: Collection[Key], found: Mapping[Key, Any]) -> dict[Key, Any]:
     return {**{key: facts for key, facts in last.items() if key in wanted}, **found}
 
 
 def _keeper(
-    known: Mapping[Key, Any], facts: Callable[[Mapping[str, Any]], Any], wanted: Collection[Key] | None = None
+    known: Mapping[Key, Any], facts: Callable[[Mapping[str, Any]], Any], wanted: Collection[Key]
 ) -> Callable[[dict[str, Any]], tuple[Key, Any] | None]:
     """Return a `keep` function that maps an object to its key and facts, reusing the facts of unchanged objects.
 
     Args:
         known: Facts of the last round.
         facts: Parses an object.
-        wanted: The keys to keep; None for all.
+        wanted: The keys to keep.
     """
 
     def keep(body: dict[str, Any]) -> tuple[Key, Any] | None:
         metadata = body["metadata"]
         key = (metadata["namespace"], metadata["name"])
-        if wanted is not None and key not in wanted:
+        if key not in wanted:
             return None
         last = known.get(key)
         if last is not None and (last.uid, last.resource_version) == (metadata["uid"], metadata["resourceVersion"]):
