@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from agentscaler.frameworks.preset import Metric, MetricKind
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals import external
-from agentscaler.signals.abilities import ALL, LONG_BYTES
+from agentscaler.signals.capabilities import ALL, LONG_BYTES
 from agentscaler.signals.errors import InvalidDemand, TooManyQueries
 from agentscaler.signals.plan import MAX_QUERIES, plan
 from agentscaler.signals.promql import union

@@ -13,7 +13,7 @@ from agentscaler.core.observation import SignalName
 from agentscaler.frameworks.catalogue import CATALOGUE
 from agentscaler.frameworks.preset import Metric, MetricKind, Metrics, Preset
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.signals.abilities import ALL, LONG_BYTES
+from agentscaler.signals.capabilities import ALL, LONG_BYTES
 from agentscaler.signals.errors import InvalidOverride, TooManyQueries
 from agentscaler.signals.item import quantile_row
 from agentscaler.signals.plan import MAX_QUERIES, plan
@@ -173,8 +173,8 @@ def test_an_old_server_is_not_sent_what_it_cannot_read() -> None:
 
 def test_a_query_is_left_wide_where_its_namespaces_would_make_it_too_long() -> None:
     namespaces = [f"a-team-with-a-long-name-{number}" for number in range(80)]
-    for abilities, all_narrowed in ((ALL, True), (dataclasses.replace(ALL, long_queries=False), False)):
-        made = plan(SERVER, GENERIC, [asked(0)], abilities)
+    for capabilities, all_narrowed in ((ALL, True), (dataclasses.replace(ALL, long_queries=False), False)):
+        made = plan(SERVER, GENERIC, [asked(0)], capabilities)
         texts = [made.dialect.narrowed(query.promql, namespaces) for query in made.quick]
         assert all("a-team" in text for text in texts) == all_narrowed
         assert any("a-team" in text for text in texts)

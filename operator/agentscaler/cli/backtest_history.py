@@ -14,7 +14,7 @@ from agentscaler.cli.cluster import CliError
 from agentscaler.core.observation import Observation, SignalName
 from agentscaler.frameworks.preset import Metric
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.signals import abilities, distribution
+from agentscaler.signals import capabilities, distribution
 from agentscaler.signals.errors import QueryError
 from agentscaler.signals.history import Past
 from agentscaler.signals.plan import Plan, plan
@@ -124,8 +124,8 @@ class Archive:
 
     def _learn(self, client: PrometheusClient) -> None:
         """Detect the server's features, and adapt the queries to them."""
-        found = abilities.find(client, time.time(), self._server.timeout_seconds)
-        client.punctual = found.punctual
+        found = capabilities.detect(client, time.time(), self._server.timeout_seconds)
+        client.exact_time = found.exact_time
         self._plan = plan(self._server, PRESETS[self._request.preset].metrics, [self._request], found)
 
     def _observed(self, client: PrometheusClient, when: Period, advance: Callable[[], None]) -> dict[str, Floats]:

@@ -198,7 +198,7 @@ class Collector:
             return {}
         endpoint = self._endpoints[server]
         scraped = replace(endpoint.server, scrape_interval_seconds=self._intervals[server].of(request))
-        made = plan(scraped, self._presets[preset].metrics, [request], endpoint.abilities)
+        made = plan(scraped, self._presets[preset].metrics, [request], endpoint.capabilities)
         own = made.own.get(request.overrides)
         if own is not None and own.error is not None:
             return {}
@@ -229,7 +229,7 @@ class Collector:
         endpoint = self._endpoints.get(request.server)
         if endpoint is None:
             return None
-        text = Dialect(endpoint.server, abilities=endpoint.abilities).names(request.namespace, request.workload)
+        text = Dialect(endpoint.server, capabilities=endpoint.capabilities).names(request.namespace, request.workload)
         (answer,) = await endpoint.ask([(text, instant(text, now))])
         if isinstance(answer, QueryError):
             return None
@@ -290,10 +290,10 @@ class Collector:
         name, preset, interval_seconds = key
         group = self._groups.setdefault(key, _Group())
         endpoint = self._endpoints[name]
-        detected = (endpoint.abilities, self._intervals[name].container_seconds)
+        detected = (endpoint.capabilities, self._intervals[name].container_seconds)
         changed = group.saw(requests, self._clock())
         dialect = group.plan.dialect if group.plan is not None else None
-        if changed or dialect is None or (dialect.abilities, dialect.kubelet_interval_seconds) != detected:
+        if changed or dialect is None or (dialect.capabilities, dialect.kubelet_interval_seconds) != detected:
             server = replace(endpoint.server, scrape_interval_seconds=interval_seconds)
             group.plan = plan(server, self._presets[preset].metrics, group.requests, *detected)
         assert group.plan is not None
@@ -335,7 +335,7 @@ class Collector:
         probe, *others = [(query, namespaces[query.scope]) for query in made.quick if query.scope in namespaces]
         due = slow.due(made.slow, namespaces, clock)[: made.slow_slots]
         everywhere = set[str]()
-        demands = external.queries(endpoint.server, made.demand_templates, requests, endpoint.abilities)
+        demands = external.queries(endpoint.server, made.demand_templates, requests, endpoint.capabilities)
         others += [(query, everywhere) for query in demands]
         queries = [probe, *due, *others]  # Slow queries start early, so that none runs alone at the end.
         # Backoff identifies a query by its text without namespaces, which change between passes.

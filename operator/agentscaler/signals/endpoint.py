@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Final
 
-from agentscaler.signals import abilities
+from agentscaler.signals import capabilities
 from agentscaler.signals.credentials import lacking
 from agentscaler.signals.errors import NotConfigured, QueryError, TimedOut
 from agentscaler.signals.prometheus import Answer, PrometheusClient
@@ -70,12 +70,12 @@ class Endpoint:
         clock: Monotonic seconds.
 
     Attributes:
-        abilities: The capabilities of the server, as far as `learn` has detected them.
+        capabilities: The capabilities of the server, as far as `learn` has detected them.
     """
 
     def __init__(self, server: Server, clock: Callable[[], float]) -> None:
         self.server = server
-        self.abilities = abilities.ALL
+        self.capabilities = capabilities.ALL
         self.usage = Usage()
         self._clock = clock
         self._down: Backoff | None = None
@@ -108,12 +108,12 @@ class Endpoint:
         limit = self.server.timeout_seconds / 2  # The other half is reserved for the pass.
         loop = asyncio.get_running_loop()
         try:
-            found = await loop.run_in_executor(self._threads, lambda: abilities.find(self._client(), at, limit))
+            found = await loop.run_in_executor(self._threads, lambda: capabilities.detect(self._client(), at, limit))
         except QueryError:
             return
-        if found != self.abilities:
+        if found != self.capabilities:
             _logger.info("Detected the capabilities of Prometheus server %s: %s", self.server.name, found)
-        self.abilities = found
+        self.capabilities = found
 
     async def ask(
         self, calls: Sequence[tuple[str, Call]], timeout_seconds: float | None = None
@@ -183,7 +183,7 @@ class Endpoint:
         if left < MIN_TIMEOUT_SECONDS:
             raise TimedOut(f"no response within {self.server.timeout_seconds:g} s")
         client = self._client()
-        client.punctual = self.abilities.punctual
+        client.exact_time = self.capabilities.exact_time
         self.usage.queries += 1
         try:
             return call(client, left)
@@ -204,7 +204,7 @@ class Endpoint:
     def _unquotable(self) -> str:
         """Describe a configured label name that the server cannot parse. Return "" if there is none."""
         unusual = [label for label in self.server.labels if not is_classic(label)]
-        if not unusual or self.abilities.quoted_names:
+        if not unusual or self.capabilities.quoted_names:
             return ""
         return f"prometheus.{self.server.name}: label {unusual[0]}: {NEEDS_QUOTES}"
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from agentscaler.core.observation import SignalName
-from agentscaler.signals.abilities import ALL, LONG_BYTES, Abilities
+from agentscaler.signals.capabilities import ALL, LONG_BYTES, Capabilities
 from agentscaler.signals.errors import InvalidDemand, QueryError, TooManyQueries
 from agentscaler.signals.placeholders import Part, parse
 from agentscaler.signals.plan import Query
@@ -68,7 +68,7 @@ def queries(
     server: Server,
     templates: Sequence[str],
     requests: Sequence[SignalRequest],
-    abilities: Abilities = ALL,
+    capabilities: Capabilities = ALL,
 ) -> list[Query]:
     """Build one query for each template in use, or several if the server limits the query length.
 
@@ -76,7 +76,7 @@ def queries(
         server: The server that defines the templates.
         templates: The templates that fit into the query budget.
         requests: The objects of the pass.
-        abilities: The capabilities of the server.
+        capabilities: The capabilities of the server.
     """
     found: dict[str, dict[tuple[str, str], str]] = {}
     for request in requests:
@@ -90,16 +90,16 @@ def queries(
     return [
         Query(0, frozenset({row(template)}), union(part), name=f"{row(template)}{number or ''}")
         for template, texts in sorted(found.items())
-        for number, part in enumerate(_parts(texts.values(), abilities))
+        for number, part in enumerate(_parts(texts.values(), capabilities))
     ]
 
 
-def _parts(texts: Iterable[str], abilities: Abilities) -> Iterator[list[str]]:
+def _parts(texts: Iterable[str], capabilities: Capabilities) -> Iterator[list[str]]:
     part: list[str] = []
     length = 0
     for text in texts:
         size = len(text.encode()) + len(union(["", ""]))
-        if part and not abilities.long_queries and length + size > LONG_BYTES:
+        if part and not capabilities.long_queries and length + size > LONG_BYTES:
             yield part
             part, length = [], 0
         part.append(text)

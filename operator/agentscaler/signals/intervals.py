@@ -200,7 +200,7 @@ class ScrapeIntervals:
         return {key: seconds for key, seconds in found.items() if 0 < seconds < inf}
 
     def _dialect(self) -> Dialect:
-        return Dialect(self._endpoint.server, abilities=self._endpoint.abilities)
+        return Dialect(self._endpoint.server, capabilities=self._endpoint.capabilities)
 
     def _forget(self, now: float) -> None:
         """Drop the measurements of deleted objects, which no pass has requested for a long time."""

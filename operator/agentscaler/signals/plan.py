@@ -12,7 +12,7 @@ from agentscaler.core.observation import SignalName as S
 from agentscaler.frameworks.catalogue import CATALOGUE
 from agentscaler.frameworks.preset import OF_CONTAINERS, OF_GATES, Metrics
 from agentscaler.signals import containers, templates
-from agentscaler.signals.abilities import ALL, Abilities
+from agentscaler.signals.capabilities import ALL, Capabilities
 from agentscaler.signals.errors import InvalidOverride, QueryError, TooManyQueries
 from agentscaler.signals.fair_share import fair_share
 from agentscaler.signals.item import Item, quantile_row
@@ -104,7 +104,7 @@ def plan(
     server: Server,
     metrics: Metrics,
     requests: Sequence[SignalRequest],
-    abilities: Abilities = ALL,
+    capabilities: Capabilities = ALL,
     kubelet_interval_seconds: int = 0,
 ) -> Plan:
     """Group requests into queries. The result does not depend on the order of the requests.
@@ -113,10 +113,10 @@ def plan(
         server: The server of all requests.
         metrics: The metrics of their preset.
         requests: One for each object.
-        abilities: The capabilities of the server.
+        capabilities: The capabilities of the server.
         kubelet_interval_seconds: Scrape interval of the container metrics; 0 if it is that of the agents.
     """
-    dialect = Dialect(server, abilities=abilities, kubelet_interval_seconds=kubelet_interval_seconds)
+    dialect = Dialect(server, capabilities=capabilities, kubelet_interval_seconds=kubelet_interval_seconds)
     if not any(request.gated for request in requests):
         metrics = _along(metrics, dict.fromkeys(OF_GATES))
     by_overrides: dict[Overrides, list[SignalRequest]] = {}

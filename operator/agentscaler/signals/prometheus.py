@@ -79,7 +79,7 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
             timeout=server.timeout_seconds,
             method="POST",
         )
-        self.punctual = True
+        self.exact_time = True
         """Whether the server evaluates at the requested time. If not, `LATE` is sent with each query."""
         self._server = server
         self._tls_version: Version = ()
@@ -107,7 +107,7 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
     def _ask(self, path: str, form: Mapping[str, str], timeout_seconds: float | None, result_type: str) -> Answer:
         limit_seconds = self._server.timeout_seconds if timeout_seconds is None else timeout_seconds
         deadline = time.monotonic() + limit_seconds
-        own = {} if self.punctual else LATE
+        own = {} if self.exact_time else LATE
         self._renew()
         try:
             with self._session.post(

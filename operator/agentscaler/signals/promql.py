@@ -11,7 +11,7 @@ from typing import Final
 
 from agentscaler.api.values import LABEL_NAME, METRIC_NAME
 from agentscaler.frameworks.preset import Metric, MetricKind
-from agentscaler.signals.abilities import ALL, LONG_BYTES, Abilities
+from agentscaler.signals.capabilities import ALL, LONG_BYTES, Capabilities
 from agentscaler.signals.errors import InvalidOverride
 from agentscaler.signals.servers import Server, rate_window
 
@@ -103,7 +103,7 @@ class Dialect:
     server: Server
     namespaces: tuple[str, ...] | None = None
     """The sorted namespaces to which every selector is restricted. None: `narrowed` restricts them later."""
-    abilities: Abilities = ALL
+    capabilities: Capabilities = ALL
     """The capabilities of the server."""
     kubelet_interval_seconds: int = 0
     """Scrape interval of the kubelet's container metrics. It only matters if it is longer than that of the agents."""
@@ -129,7 +129,7 @@ class Dialect:
             )
         name = metric.name
         for each in (name, *(label for label, _ in metric.matchers)):
-            if not self.abilities.quoted_names and not is_classic(each):
+            if not self.capabilities.quoted_names and not is_classic(each):
                 raise InvalidOverride(f"{each!r}: {NEEDS_QUOTES}")
         if metric.kind is MetricKind.HISTOGRAM:
             name = name.removesuffix("_bucket") + suffix
@@ -154,7 +154,7 @@ class Dialect:
             return wide
         only = f"{as_label(self.server.namespace_label)}=~{quote(one_of(tuple(sorted(namespaces))))}"
         narrow = text.replace("{" + _NARROWED, "{" + only).replace(_NARROWED, "," + only)
-        return narrow if self.abilities.long_queries or len(narrow.encode()) <= LONG_BYTES else wide
+        return narrow if self.capabilities.long_queries or len(narrow.encode()) <= LONG_BYTES else wide
 
     def per_pod(self, vector: str, within: str = "sum", across: str = "max", keep: str = "") -> str:
         """Aggregate to one value per pod, labeled with its object.
@@ -211,7 +211,7 @@ class Dialect:
 
     def either(self, classic: str, native: str) -> str:
         """Prefer the classic histogram, and fall back to the native one if the server supports those."""
-        return f"({classic} or {native})" if self.abilities.native_histograms else classic
+        return f"({classic} or {native})" if self.capabilities.native_histograms else classic
 
     def buckets(self, metric: Metric, window: int) -> tuple[str, str]:
         """Return each object's bucket rates as two expressions: classic, by `le`, and native."""

@@ -33,13 +33,13 @@ MAX_LIST_BYTES: Final = 24 * 2**20
 """Size limit of one LIST response. Decoding it takes several times as much memory."""
 
 _THREADS = 12
-_WRITES_AT_ONCE = 8  # leaves threads for reads
-_MAX_WAITING = 4 * _WRITES_AT_ONCE  # above this, writes that can wait are postponed
+_MAX_CONCURRENT_WRITES = 8  # leaves threads for reads
+_MAX_WAITING = 4 * _MAX_CONCURRENT_WRITES  # above this, writes that can wait are postponed
 _WRITE_ATTEMPTS = 3
 _READ_ATTEMPTS = 3
 _TIMED_OUT = frozenset({0, 504})
 """Statuses (0: no response) after which it is unknown whether a write was applied."""
-_LONGEST_PATIENCE_SECONDS = 10.0
+_MAX_RETRY_AFTER_SECONDS = 10.0
 _READ_SECONDS = 15.0
 """Time limit for one read, including retries, outside of a reconcile pass."""
 
@@ -107,7 +107,7 @@ class KubeApi:
         self._connection = Connection(configuration, connections=_THREADS, timeout_seconds=timeout_seconds)
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="kube-api")
         self._bucket = TokenBucket(writes_per_second, write_burst)
-        self._writers = asyncio.Semaphore(_WRITES_AT_ONCE)
+        self._writers = asyncio.Semaphore(_MAX_CONCURRENT_WRITES)
         self._waiting = 0
         self._leadership = leadership
 
@@ -275,7 +275,7 @@ class KubeApi:
                 async with self._writers:
                     return await self._send(request)
             except Throttled as error:
-                if attempt == _WRITE_ATTEMPTS or error.retry_after_seconds > _LONGEST_PATIENCE_SECONDS:
+                if attempt == _WRITE_ATTEMPTS or error.retry_after_seconds > _MAX_RETRY_AFTER_SECONDS:
                     raise
                 self._bucket.pause(error.retry_after_seconds)
             except Unavailable as error:

@@ -27,10 +27,10 @@ from agentscaler.kube.read.pods import Pods
 from agentscaler.kube.read.target_problems import autoscalers_forbidden, problems, unreadable, unreadable_pods
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
-_NAMESPACES_ONE_BY_ONE = 10
-_SPARED_BY_A_LIST = 50
+_MAX_NAMESPACE_LISTS = 10
+_OBJECTS_PER_REQUEST = 50
 """One additional request costs as much as listing this many objects."""
-_ADOPTED_ONE_BY_ONE = 20
+_MAX_ADOPTED_READS = 20
 """Adopted Deployments have no label of ours. Above this number, their whole namespaces are listed instead."""
 READ_SECONDS = 10.0
 """Time limit for all reads of one pass, including retries. After it, the last known state is used."""
@@ -201,10 +201,10 @@ class Targets:
 
     def _adopted_places(self, adopted: Collection[Key]) -> Sequence[Key]:
         """Return the (namespace, name) pairs to list for adopted Deployments. An empty part means all."""
-        if len(adopted) <= _ADOPTED_ONE_BY_ONE:
+        if len(adopted) <= _MAX_ADOPTED_READS:
             return sorted(adopted)
         places = {namespace for namespace, _ in adopted}
-        if not self._namespaces and len(places) > _NAMESPACES_ONE_BY_ONE:
+        if not self._namespaces and len(places) > _MAX_NAMESPACE_LISTS:
             return [("", "")]
         return [(place, "") for place in sorted(places)]
 
@@ -215,7 +215,7 @@ class Targets:
         everywhere = self._namespaces or ("",)
         asked = {record.namespace for record in records}
         spared = sum(record.namespace not in asked for record in everyone)
-        if spared < _SPARED_BY_A_LIST * (len(asked) - len(everywhere)):
+        if spared < _OBJECTS_PER_REQUEST * (len(asked) - len(everywhere)):
             return sorted(everywhere)
         return sorted(asked)
 

@@ -22,7 +22,7 @@ _EVERYTHING: Final = f"{_TIME} or histogram_count({_QUOTED})"
 
 
 @dataclass(frozen=True, slots=True)
-class Abilities:
+class Capabilities:
     """The capabilities of a server."""
 
     native_histograms: bool = True
@@ -31,19 +31,19 @@ class Abilities:
     """Whether names may contain characters other than letters, digits and '_'."""
     long_queries: bool = True
     """Whether a query may be longer than `LONG_BYTES`."""
-    punctual: bool = True
+    exact_time: bool = True
     """Whether it evaluates a query at the requested time. By default, VictoriaMetrics evaluates 30 s earlier."""
 
 
-ALL: Final = Abilities()
+ALL: Final = Capabilities()
 """The capabilities of a current Prometheus. They are assumed for every server until detection succeeds."""
 
 
-def find(client: PrometheusClient, at: float, timeout_seconds: float) -> Abilities:
+def detect(client: PrometheusClient, at: float, timeout_seconds: float) -> Capabilities:
     """Detect the capabilities of a server. This takes one query if it supports everything, and a few more otherwise.
 
     Args:
-        client: The server's client. Its `punctual` attribute is modified.
+        client: The server's client. Its `exact_time` attribute is modified.
         at: The current time, Unix seconds.
         timeout_seconds: Limit for all queries together.
 
@@ -51,12 +51,12 @@ def find(client: PrometheusClient, at: float, timeout_seconds: float) -> Abiliti
         QueryError: The server did not respond.
     """
     deadline = time.monotonic() + timeout_seconds
-    client.punctual = True
+    client.exact_time = True
 
     def ask(promql: str) -> Answer:
         return client.instant(promql, at, max(deadline - time.monotonic(), 0.05))
 
-    def taken(promql: str) -> Answer | None:
+    def accepted(promql: str) -> Answer | None:
         try:
             return ask(promql)
         except Refused as error:
@@ -64,18 +64,18 @@ def find(client: PrometheusClient, at: float, timeout_seconds: float) -> Abiliti
                 raise
             return None
 
-    answer = taken(_EVERYTHING)
-    if answer is not None and _is_punctual(answer, at):
+    answer = accepted(_EVERYTHING)
+    if answer is not None and _has_exact_time(answer, at):
         return ALL
-    punctual = _is_punctual(ask(_TIME), at)  # If even this fails, the cause is not a missing capability.
-    histograms, quoted, long = (taken(promql) is not None for promql in (_HISTOGRAM, _QUOTED, _LONG))
-    if not punctual:
-        client.punctual = False
-        punctual = taken(_TIME) is None  # A server that rejects the extra parameters does not get them.
-    return Abilities(histograms, quoted, long, punctual)
+    exact_time = _has_exact_time(ask(_TIME), at)  # If even this fails, the cause is not a missing capability.
+    histograms, quoted, long = (accepted(promql) is not None for promql in (_HISTOGRAM, _QUOTED, _LONG))
+    if not exact_time:
+        client.exact_time = False
+        exact_time = accepted(_TIME) is None  # A server that rejects the extra parameters does not get them.
+    return Capabilities(histograms, quoted, long, exact_time)
 
 
-def _is_punctual(answer: Answer, at: float) -> bool:
+def _has_exact_time(answer: Answer, at: float) -> bool:
     """Return whether the server evaluated `time()` at the requested time."""
     try:
         return all(abs(float(row["value"][1]) - at) < 1 for row in answer.result if row["metric"] == {})
