@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+import socket
 from collections.abc import AsyncIterator, Callable, Mapping
 from types import MappingProxyType
 from typing import Final
 
 from aiohttp import (
+    AddrInfoType,
     ClientConnectorError,
     ClientResponse,
     ClientSession,
@@ -27,6 +29,7 @@ MOST_HEADERS: Final = 2_000
 PIECE_BYTES: Final = 32_768
 """Read buffer size. It is small because a hundred uploads may be queued, each holding a few buffers."""
 
+_TCP_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPALIVE": 60, "TCP_KEEPINTVL": 60, "TCP_KEEPCNT": 5}
 _OF_ONE_CONNECTION: Final = frozenset(
     {
         "connection",
@@ -42,6 +45,16 @@ _OF_ONE_CONNECTION: Final = frozenset(
 )
 
 
+def _probing_socket(address: AddrInfoType) -> socket.socket:
+    """Create a socket with TCP keep-alive. NAT gateways drop a connection that is silent during a long call."""
+    made = socket.socket(*address[:3])
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in _TCP_KEEP_ALIVE.items():
+        if hasattr(socket, name):  # macOS calls the idle time TCP_KEEPALIVE
+            made.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+    return made
+
+
 def session(*, kept_seconds: float, connect_seconds: float) -> ClientSession:
     """Return a client session that adds nothing to requests and changes nothing in responses.
 
@@ -50,7 +63,7 @@ def session(*, kept_seconds: float, connect_seconds: float) -> ClientSession:
         connect_seconds: Timeout for opening a connection.
     """
     made = ClientSession(
-        connector=TCPConnector(limit=0, keepalive_timeout=kept_seconds),
+        connector=TCPConnector(limit=0, keepalive_timeout=kept_seconds, socket_factory=_probing_socket),
         # A response may take hours and be silent for as long. Only the client knows when to give up.
         timeout=ClientTimeout(total=None, sock_connect=connect_seconds),
         cookie_jar=DummyCookieJar(),
