@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler_runtime import Metrics, RejectedError, RejectReason
-from agentscaler_runtime.limiter import WorkerLimiter
+from agentscaler_runtime.limiter import Admission, HandedOverError, WorkerLimiter
 from clients.python.tests.support import PATIENCE_SECONDS, Clock, sample, settle, unhurried
 
 
@@ -233,3 +233,42 @@ def test_no_run_starts_above_the_limit_and_no_worker_is_lost(
             assert isinstance(result, float | RejectedError | asyncio.CancelledError), result
 
     asyncio.run(scenario())
+
+
+async def test_hand_over_takes_the_oldest_movable_run_and_counts_nothing(metrics: Metrics) -> None:
+    limiter = make(metrics)
+    await limiter.acquire()
+    pinned, older, newer = (asyncio.create_task(limiter.acquire(Admission(movable=each > 0))) for each in range(3))
+    await settle()
+    assert limiter.hand_over("there")
+    with pytest.raises(HandedOverError) as raised:
+        await older
+    assert raised.value.destination == "there"
+    assert (limiter.waiting, sample(metrics, "agent_queue_wait_seconds_count")) == (2, 1)
+    newer.cancel()
+    assert not limiter.has_movable
+    assert not limiter.hand_over("there")
+    limiter.release()
+    await pinned
+
+
+async def test_a_reserved_worker_serves_a_run_that_waited_elsewhere(metrics: Metrics) -> None:
+    limiter = make(metrics)
+    assert limiter.reserve()
+    assert not limiter.reserve()
+    assert await limiter.acquire(Admission(waited_seconds=2.5, reserved=True)) == 2.5
+    assert (limiter.running, sample(metrics, "agent_queue_wait_seconds_sum")) == (1, 2.5)
+
+
+async def test_only_a_returning_run_regains_its_place(metrics: Metrics) -> None:
+    clock = Clock()
+    limiter = WorkerLimiter(1, 2, metrics, clock=clock)
+    await limiter.acquire()
+    runs = []
+    for admission in (Admission(), Admission(waited_seconds=9), Admission(waited_seconds=5, returning=True)):
+        runs.append(asyncio.create_task(limiter.acquire(admission)))
+        await settle()
+    for at, waited in ((2, 5), (0, 0), (1, 9)):
+        limiter.release()
+        await settle()
+        assert runs[at].result() == waited

@@ -7,6 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Final
 
 from agentscaler_runtime.errors import RejectedError, RejectReason
 from agentscaler_runtime.metrics import Metrics
@@ -15,10 +16,43 @@ from agentscaler_runtime.pod import Pod
 _RETRY_QUEUE_FULL_SECONDS = 1.0
 
 
+@dataclass(frozen=True, slots=True)
+class Admission:
+    """How a run enters the queue of a proxy that shares its queue with other pods.
+
+    Attributes:
+        waited_seconds: How long the run has already waited, here or in another pod.
+        movable: Whether `WorkerLimiter.hand_over` may take the run out of the queue.
+        reserved: Whether the run brings a worker from `WorkerLimiter.reserve`.
+        returning: Whether the run comes back from a failed handover. It regains its place, even in a full queue.
+    """
+
+    waited_seconds: float = 0.0
+    movable: bool = False
+    reserved: bool = False
+    returning: bool = False
+
+
+ORDINARY: Final = Admission()
+
+
+class HandedOverError(Exception):
+    """A waiting run was taken out of the queue to be executed elsewhere. No metric has counted it.
+
+    Attributes:
+        destination: The value that was passed to `WorkerLimiter.hand_over`.
+    """
+
+    def __init__(self, destination: object) -> None:
+        super().__init__("The run was handed over to another pod.")
+        self.destination = destination
+
+
 @dataclass(frozen=True, eq=False)
 class _Waiter:
     arrived_at: float
     turn: asyncio.Future[None]
+    movable: bool = False
 
 
 class WorkerLimiter:
@@ -36,6 +70,7 @@ class WorkerLimiter:
 
     Attributes:
         pod: Set if several processes share the workers. The limit then applies to the whole pod.
+        on_movable: Called when a movable run joins the queue.
     """
 
     def __init__(
@@ -52,6 +87,7 @@ class WorkerLimiter:
         self._metrics = metrics
         self._may_start = may_start
         self.pod: Pod | None = None
+        self.on_movable: Callable[[], None] = lambda: None
         self._clock = clock
         self._running = 0
         self._waiters: deque[_Waiter] = deque()
@@ -76,34 +112,65 @@ class WorkerLimiter:
         """The number of runs waiting for a worker."""
         return len(self._waiters)
 
-    async def acquire(self) -> float:
+    @property
+    def has_movable(self) -> bool:
+        """Whether `hand_over` would find a run."""
+        return self._oldest_movable() is not None
+
+    async def acquire(self, admission: Admission = ORDINARY) -> float:
         """Wait for a worker. The caller must `release` it afterwards.
 
         Returns:
-            The wait in seconds. It is exactly 0 if a worker was free.
+            The wait in seconds. It is exactly 0 if a worker was free and the run had not waited before.
 
         Raises:
             RejectedError: The queue is full, or the run was rejected while it waited.
+            HandedOverError: The run is movable and was handed over.
         """
         arrived_at = self._clock()
-        # Queued runs go first. They can be waiting for memory while a worker is free.
-        if not self._waiters and self._takes_worker(arrived_at, waits=False):
-            self._start()
-            self._metrics.queue_wait.observe(0.0)
-            return 0.0
-        if len(self._waiters) >= self._queue_size:
+        if admission.reserved or self.reserve():
+            self._metrics.queue_wait.observe(admission.waited_seconds)
+            return admission.waited_seconds
+        if len(self._waiters) >= self._queue_size and not admission.returning:
             raise RejectedError(RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
-        waiter = _Waiter(arrived_at, asyncio.get_running_loop().create_future())
-        self._waiters.append(waiter)
+        waiting_since = arrived_at - admission.waited_seconds
+        turn = asyncio.get_running_loop().create_future()
+        waiter = _Waiter(waiting_since if admission.returning else arrived_at, turn, admission.movable)
+        if admission.returning:
+            self._waiters.insert(sum(each.arrived_at <= waiting_since for each in self._waiters), waiter)
+        else:
+            self._waiters.append(waiter)
         self._metrics.refresh()
+        if admission.movable:
+            self.on_movable()
         try:
             await waiter.turn
         except asyncio.CancelledError:
             self._give_up(waiter)
+            self._observe(waiting_since)
             raise
-        finally:
-            wait_seconds = self._observe(arrived_at)
-        return wait_seconds
+        except RejectedError:
+            self._observe(waiting_since)
+            raise
+        return self._observe(waiting_since)
+
+    def reserve(self) -> bool:
+        """Take a worker if one is free and no run is waiting. The caller must `release` it or pass it to `acquire`."""
+        # Queued runs go first. They can be waiting for memory while a worker is free.
+        if self._waiters or not self._takes_worker(self._clock(), waits=False):
+            return False
+        self._start()
+        return True
+
+    def hand_over(self, destination: object) -> bool:
+        """Make `acquire` raise `HandedOverError` for the oldest movable run. Return whether there was one."""
+        waiter = self._oldest_movable()
+        if waiter is None:
+            return False
+        self._waiters.remove(waiter)
+        waiter.turn.set_exception(HandedOverError(destination))
+        self._metrics.refresh()
+        return True
 
     def take(self) -> None:
         """Take a worker now, even above the limit, for work that cannot wait. The caller must `release` it."""
@@ -150,6 +217,9 @@ class WorkerLimiter:
         """Wait until no run is in flight."""
         while self._running:  # a waiting run may have started just as the last one ended
             await self._idle.wait()
+
+    def _oldest_movable(self) -> _Waiter | None:
+        return next((each for each in self._waiters if each.movable and not each.turn.done()), None)
 
     def _takes_worker(self, arrived_at: float, *, waits: bool) -> bool:
         if self.pod is not None:

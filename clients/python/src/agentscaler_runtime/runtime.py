@@ -19,7 +19,7 @@ from agentscaler_runtime.cache import Cache
 from agentscaler_runtime.calls import Calls
 from agentscaler_runtime.circuit import WINDOW_CALLS, Circuit
 from agentscaler_runtime.errors import CircuitOpenError, RejectedError, RejectReason
-from agentscaler_runtime.limiter import WorkerLimiter
+from agentscaler_runtime.limiter import ORDINARY, Admission, WorkerLimiter
 from agentscaler_runtime.memory import MemoryBudget, MemoryGate, cgroup_budget, give_back, resident_bytes
 from agentscaler_runtime.metrics import Metrics, shared_directory
 from agentscaler_runtime.pod import Pod, joined
@@ -179,6 +179,11 @@ class Runtime:
         return self._limiter.running
 
     @property
+    def limiter(self) -> WorkerLimiter:
+        """The workers and their queue, for a proxy that shares the queue with other pods."""
+        return self._limiter
+
+    @property
     def serves(self) -> bool:
         """Whether the runtime has been entered and not exited, and its event loop is still running."""
         return self._follower is not None and not self._follower.done()
@@ -228,18 +233,19 @@ class Runtime:
         self.metrics.serve(False)
 
     @asynccontextmanager
-    async def run(self) -> AsyncIterator[Run]:
+    async def run(self, admission: Admission = ORDINARY) -> AsyncIterator[Run]:
         """Wait for a worker and measure one run. If an exception leaves the block, the run counts as an error.
 
         Raises:
             RejectedError: The run was rejected and did not start.
+            HandedOverError: `admission` made the run movable, and it was handed over.
             RuntimeError: The runtime has not been entered.
         """
         if not self._entered:
             raise RuntimeError("The runtime has not been started. Enter it first with `async with runtime:`.")
-        arrived_at = time.monotonic()
+        arrived_at = time.monotonic() - admission.waited_seconds
         try:
-            wait_seconds, reservation = await self._admit()
+            wait_seconds, reservation = await self._admit(admission)
         except RejectedError as refusal:
             self.metrics.rejected.labels(refusal.reason.value).inc()
             raise
@@ -256,6 +262,17 @@ class Runtime:
             self.metrics.requests.labels(status).inc()
             self.metrics.duration.labels(status).observe(time.monotonic() - arrived_at)
             self._limiter.release()
+
+    def reserve_worker(self) -> bool:
+        """Take a worker for a run that another pod will send, if that run could start now.
+
+        The caller must release it through `limiter`, or start a run with `Admission(reserved=True)`.
+        """
+        try:
+            self._check_breakers()
+        except CircuitOpenError:
+            return False
+        return self.ready and self._limiter.reserve()
 
     @contextmanager
     def unqueued_run(self) -> Iterator[None]:
@@ -339,12 +356,13 @@ class Runtime:
         """Return the response body for a scrape. Its content type is `CONTENT_TYPE`."""
         return self.metrics.render()
 
-    async def _admit(self) -> tuple[float, Reservation | None]:
-        self._refuse_if_draining()
+    async def _admit(self, admission: Admission) -> tuple[float, Reservation | None]:
         try:
-            # Check the breakers first, so that a run does not queue only to be rejected.
-            self._check_breakers()
-            wait_seconds = await self._limiter.acquire()
+            if not admission.reserved:  # a rejection here would not release the reserved worker
+                self._refuse_if_draining()
+                # Check the breakers first, so that a run does not queue only to be rejected.
+                self._check_breakers()
+            wait_seconds = await self._limiter.acquire(admission)
             try:
                 self._routes.check()
                 return wait_seconds, self.breaker.reserve()  # the breaker may have opened during the wait
