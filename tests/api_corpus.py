@@ -199,6 +199,9 @@ CASES: tuple[Case, ...] = (
                 "providers": ["openai", "AZURE_OPENAI_ENDPOINT"],
                 "maxConcurrentCalls": 40,
                 "image": "gate:1",
+                "imagePullSecrets": [{"name": "registry"}],
+                "drainSeconds": 40,
+                "securityContext": {"runAsNonRoot": True},
             }
         ),
     ),
@@ -225,6 +228,7 @@ CASES: tuple[Case, ...] = (
         owned(gate={"runs": {"paths": ["v1"]}}),
         "spec.gate.runs.paths: each path must start with '/'",
     ),
+    Case("a negative drain time", owned(gate={"drainSeconds": -1}), "spec.gate.drainSeconds"),
     Case("a gate at no port", owned(gate={"port": 0}), "spec.gate.port"),
     Case("state in memory", owned(statefulness="inMemory", delivery={"mode": "Hot"})),
     Case(

@@ -1,4 +1,4 @@
-"""One container of a pod, managed as the kubelet does: process, probes, memory limit and preStop hook."""
+"""One container of a pod, managed as the kubelet does: process, probes, memory limit and lifecycle hooks."""
 
 import asyncio
 import logging
@@ -13,7 +13,7 @@ from typing import Any
 import aiohttp
 
 from e2e.harness.fleet_api import KubeApi
-from e2e.harness.fleet_pod import Container, Get, Places
+from e2e.harness.fleet_pod import Container, Get, Hook, Places
 from e2e.harness.fleet_status import Exit, timestamp
 from e2e.harness.process import Process
 
@@ -93,8 +93,12 @@ class ContainerRunner:
                 kills = self.oom_kills
                 await asyncio.to_thread(self.process.start)
                 self._host.totals["started"] += 1
+                hook = asyncio.create_task(self._post_start())
                 await first(_SLOWEST_START_SECONDS, self.started.wait(), self.end(), deleted.wait())
-            await first(None, self.end(), deleted.wait())
+            try:
+                await first(None, self.end(), deleted.wait())
+            finally:
+                hook.cancel()
             if deleted.is_set():
                 return
             self.started.clear()
@@ -110,7 +114,7 @@ class ContainerRunner:
         failures = 0
         while True:
             asked = self.container.readiness if self.started.is_set() else self.container.startup
-            status = await self._get_status(asked) if self.pid is not None else 0
+            status = await self._get_status(asked) if asked is not None and self.pid is not None else 0
             failures = 0 if status == 200 else failures + 1
             if status == 200 and self.pid is not None:
                 self.started.set()
@@ -122,7 +126,14 @@ class ContainerRunner:
 
     async def pre_stop(self) -> None:
         """Run the preStop hook. A failed hook counts as finished."""
-        hook = self.container.pre_stop
+        await self._run(self.container.pre_stop)
+
+    async def _post_start(self) -> None:
+        await self._run(self.container.post_start)
+        if self.container.startup is None:
+            self.started.set()
+
+    async def _run(self, hook: Hook) -> None:
         await asyncio.sleep(hook.sleep_seconds)
         if hook.get is not None:
             url, patient = self.places.url(hook.get.port) + hook.get.path, aiohttp.ClientTimeout()
@@ -130,12 +141,15 @@ class ContainerRunner:
                 async with self._host.agents.get(url, timeout=patient) as answer:
                     await answer.read()
             except UNREACHABLE as error:
-                _log.warning("preStop of %s: %s", self.process.log.stem, error)
+                _log.warning("Hook of %s: %s", self.process.log.stem, error)
         if hook.command:
             argv = [self.places.relocate(word) for word in hook.command]
             command = Process(argv, self.process.log, env=self.process.env, cwd=self.process.cwd)
             await asyncio.to_thread(command.start)
-            await _exit(command)
+            try:
+                await _exit(command)
+            finally:
+                command.kill()
 
     async def end(self) -> None:
         """Wait for the process to exit."""

@@ -92,7 +92,7 @@ class Get:
 
 @dataclass(frozen=True)
 class Hook:
-    """A preStop hook."""
+    """A lifecycle hook."""
 
     sleep_seconds: float = 0.0
     get: Get | None = None
@@ -111,8 +111,10 @@ class Container:
     memory_limit_bytes: int | None
     mounts: tuple[tuple[str, str], ...]
     """Pairs of path and volume."""
-    startup: Get
+    startup: Get | None
+    """None if the end of the postStart hook marks the container as started."""
     readiness: Get
+    post_start: Hook
     pre_stop: Hook
 
     def variables(self, given: Mapping[str, str], places: Places) -> dict[str, str]:
@@ -203,7 +205,10 @@ def parse_pod(raw: Mapping[str, Any]) -> Pod:
 def _container(raw: Mapping[str, Any], metadata: Mapping[str, Any]) -> Container:
     limit = raw.get("resources", {}).get("limits", {}).get("memory")
     readiness = _get(raw.get("readinessProbe", {}).get("httpGet", {}))
-    startup = raw.get("startupProbe", {}).get("httpGet")
+    post_start = raw.get("lifecycle", {}).get("postStart") or {}
+    startup = None if post_start else readiness
+    if probe := raw.get("startupProbe", {}).get("httpGet"):
+        startup = _get(probe)
     return Container(
         name=raw["name"],
         image=raw.get("image", ""),
@@ -212,9 +217,10 @@ def _container(raw: Mapping[str, Any], metadata: Mapping[str, Any]) -> Container
         env=tuple((entry["name"], _env_value(entry, metadata)) for entry in raw.get("env") or ()),
         memory_limit_bytes=None if limit is None else bytes_of(str(limit)),
         mounts=tuple((mount["mountPath"], mount["name"]) for mount in raw.get("volumeMounts") or ()),
-        startup=readiness if startup is None else _get(startup),
+        startup=startup,
         readiness=readiness,
-        pre_stop=_hook(raw.get("lifecycle", {}).get("preStop") or {}),
+        post_start=_hook("postStart", post_start),
+        pre_stop=_hook("preStop", raw.get("lifecycle", {}).get("preStop") or {}),
     )
 
 
@@ -222,9 +228,9 @@ def _get(raw: Mapping[str, Any]) -> Get:
     return Get(raw.get("path", "/readyz"), raw.get("port", 0))
 
 
-def _hook(raw: Mapping[str, Any]) -> Hook:
+def _hook(name: str, raw: Mapping[str, Any]) -> Hook:
     if unknown := raw.keys() - {"sleep", "httpGet", "exec"}:
-        raise UnsupportedPodError(f"preStop {', '.join(unknown)} is not supported")
+        raise UnsupportedPodError(f"{name} {', '.join(unknown)} is not supported")
     return Hook(
         sleep_seconds=float(raw.get("sleep", {}).get("seconds", 0)),
         get=_get(raw["httpGet"]) if "httpGet" in raw else None,

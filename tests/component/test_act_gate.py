@@ -166,26 +166,34 @@ async def test_unscraped_gates_are_reported_with_the_remedy(stage: Stage, promet
     await signals.close()
 
 
-async def test_a_gate_that_does_not_start_is_named(stage: Stage) -> None:
+@pytest.mark.parametrize(
+    ("reason", "advice"),
+    [
+        ("CrashLoopBackOff", "CrashLoopBackOff of container agentscaler-gate). The agent starts only after the gate"),
+        ("PostStartHookError", "CrashLoopBackOff of container agentscaler-gate). The agent starts only after the gate"),
+        ("ErrImagePull", "list it in spec.gate.imagePullSecrets"),
+    ],
+)
+async def test_a_gate_that_does_not_start_is_named(stage: Stage, reason: str, advice: str) -> None:
     stage.apply(template=with_a_port(nodeName="nowhere"), gate={})
     (pod,) = await stage.until(stage.pods, "its pod")
     waits = {"name": "agentscaler-gate", "image": "gate:1", "imageID": "", "ready": False, "restartCount": 3}
-    waits["state"] = {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 40s"}}
+    waits["state"] = {"waiting": {"reason": reason, "message": "back-off 40s"}}
     status = {"phase": "Pending", "initContainerStatuses": [waits]}
     stage.merge(PODS.path(stage.namespace, pod["metadata"]["name"], "status"), {"status": status})
     await stage.until(lambda: "agentscaler-gate" in stage.condition("Ready").get("message", ""), "its name")
-    assert (
-        "CrashLoopBackOff of container agentscaler-gate). The agent starts only after the gate"
-        in stage.condition("Ready")["message"]
-    )
+    assert advice in stage.condition("Ready")["message"]
 
 
 async def test_an_adopted_deployment_gets_its_gate_by_the_command_that_its_condition_says(stage: Stage) -> None:
     containers = with_a_port()["spec"]["containers"]
     containers[0]["env"] = [{"name": "OPENAI_API_BASE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]
+    containers[0]["lifecycle"] = {"preStop": {"exec": {"command": ["sh", "-c", "sleep 20"]}}}
+    containers[0]["readinessProbe"] = {"httpGet": {"path": "/health", "port": 8000}}
     stage.foreign_deployment("theirs", containers=containers)
     adopted = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"}
-    stage.apply(scaleTargetRef=adopted, gate={"line": ["openai"]})
+    options = {"securityContext": {"runAsUser": 1000}, "imagePullSecrets": [{"name": "registry"}]}
+    stage.apply(scaleTargetRef=adopted, gate={"line": ["openai"], **options})
     await stage.until(lambda: stage.condition("Delivered").get("reason") == "NoGate", "what to do")
     assert stage.condition("MetricsAvailable")["message"] == stage.condition("Delivered")["message"]
     command = stage.condition("Delivered")["message"].split("`")[1]
@@ -203,6 +211,11 @@ async def test_an_adopted_deployment_gets_its_gate_by_the_command_that_its_condi
     pod = stage.deployment("theirs")["spec"]["template"]["spec"]
     assert [each["image"] for each in pod["initContainers"]] == ["gate:1"]
     assert [each["containerPort"] for each in pod["containers"][0]["ports"]] == [15080, 15091]
+    assert pod["containers"][0]["readinessProbe"]["httpGet"]["port"] == 15080
+    assert pod["containers"][0]["lifecycle"]["preStop"].keys() == {"httpGet"}
+    assert "--drain-seconds=20" in pod["initContainers"][0]["args"]
+    assert pod["initContainers"][0]["securityContext"] == options["securityContext"]
+    assert pod["imagePullSecrets"] == options["imagePullSecrets"]
     here = "http://127.0.0.1:15081/openai"
     assert {each["name"]: each.get("value") for each in pod["containers"][0]["env"]} == {
         "OPENAI_API_BASE": here,

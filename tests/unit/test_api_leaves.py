@@ -177,6 +177,11 @@ LEAVES |= {
     "spec.gate.line[]": Builds("openai", "google", owned(gate={"port": 8000, "line": ["anthropic"]})),
     "spec.gate.maxConcurrentCalls": Divides(40, 80, owned(gate={"port": 8000, "line": ["openai"]})),
     "spec.gate.image": Builds("one", "two", GATED),
+    "spec.gate.imagePullSecrets[].name": Builds(
+        "one", "two", owned(gate={"port": 8000, "imagePullSecrets": [{"name": "three"}]})
+    ),
+    "spec.gate.drainSeconds": Builds(10, 20, GATED),
+    "spec.gate.securityContext": Builds({"runAsUser": 1}, {"runAsUser": 2}, GATED),
 }
 
 

@@ -19,6 +19,7 @@ AGENT = {
     "image": "a:1",
     "ports": [{"name": "http", "containerPort": 8000, "protocol": "TCP"}],
     "readinessProbe": {"httpGet": {"path": "/health", "port": "http"}, "periodSeconds": 5},
+    "livenessProbe": {"httpGet": {"path": "/health", "port": "http"}, "periodSeconds": 5},
 }
 
 
@@ -36,8 +37,8 @@ def test_only_what_changes_is_in_it() -> None:
     pod = gate_patch(adopting(), deployment(), "gate:1")["spec"]["template"]["spec"]
     assert set(pod) == {"containers", "initContainers", "volumes"}
     (agent,), (gate,) = pod["containers"], pod["initContainers"]
-    assert set(agent) == {"name", "ports", "readinessProbe", "lifecycle", "volumeMounts"}
-    assert agent["readinessProbe"] == {"httpGet": {"port": 8000}}
+    assert set(agent) == {"name", "ports", "livenessProbe", "lifecycle", "volumeMounts"}
+    assert agent["livenessProbe"] == {"httpGet": {"port": 8000}}
     assert agent["ports"][:2] == [{"$patch": "replace"}, {"name": "http", "containerPort": 15080, "protocol": "TCP"}]
     assert (gate["name"], gate["image"], gate["restartPolicy"]) == ("agentscaler-gate", "gate:1", "Always")
 

@@ -40,18 +40,18 @@ def test_port_name_points_to_the_gate() -> None:
     assert image_of(made) == "gate:1"
 
 
-def test_probes_bypass_the_gate() -> None:
+def test_only_the_http_readiness_probe_passes_through_the_gate() -> None:
     probes = {
         "readinessProbe": {"httpGet": {"path": "/health", "port": "http"}, "periodSeconds": 1},
         "livenessProbe": {"tcpSocket": {"port": 8000}},
         "startupProbe": {"httpGet": {"path": "/", "port": "debug"}},
     }
     agent = gated(pod(**probes))["containers"][0]
-    assert agent["readinessProbe"] == {"httpGet": {"path": "/health", "port": 8000}, "periodSeconds": 1}
+    assert agent["readinessProbe"] == probes["readinessProbe"]
     assert agent["livenessProbe"] == {"tcpSocket": {"port": 8000}}
     assert agent["startupProbe"] == probes["startupProbe"]
     agent = gated(pod(**probes), portVariable="PORT")["containers"][0]
-    assert (agent["readinessProbe"]["httpGet"]["port"], agent["livenessProbe"]["tcpSocket"]["port"]) == (18080, 18080)
+    assert (agent["readinessProbe"]["httpGet"]["port"], agent["livenessProbe"]["tcpSocket"]["port"]) == ("http", 18080)
 
 
 def test_port_variable_moves_the_agent_to_another_port() -> None:
@@ -78,7 +78,8 @@ def test_gate_options_reach_the_sidecar() -> None:
         (pod(ports=[]), {}, "spec.gate.port"),
         (pod(ports=[{"containerPort": 53, "protocol": "UDP"}]), {}, "spec.gate.port"),
         (pod() | {"hostNetwork": True}, {}, "hostNetwork"),
-        (pod(lifecycle={"preStop": {"sleep": {"seconds": 5}}}), {}, "preStop"),
+        (pod(lifecycle={"preStop": {"httpGet": {"port": 8000}}}), {}, "preStop hook that does more than sleep"),
+        (pod() | {"terminationGracePeriodSeconds": 40}, {"drainSeconds": 40}, "Set terminationGracePeriodSeconds"),
         (pod(ports=[{"containerPort": 8000}, {"name": "x", "containerPort": 15091}]), {}, "15091"),
         (pod(ports=[{"containerPort": 80}]), {"portVariable": "PORT"}, "portVariable"),
         (pod() | {"initContainers": [{"name": "agentscaler-gate"}]}, {}, "agentscaler-gate"),

@@ -307,17 +307,50 @@ spec:
                     description: 'Maximum concurrent calls to the model providers, across all pods. Set it to this service''s
                       share of the account''s limit. Further calls wait. Requires providers and delivery mode Hot. Effective
                       default: no limit.'
+                  drainSeconds:
+                    maximum: 3600
+                    minimum: 0
+                    type: integer
+                    description: 'Minimum time for which a terminating pod still accepts new requests. Raise it if a cloud
+                      load balancer sends traffic directly to pods. It must be less than the pod''s terminationGracePeriodSeconds,
+                      which defaults to this value plus 30. If the agent container has a preStop hook that sleeps longer,
+                      that time applies. Effective default: 3.'
                   resources:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     description: 'Resource requests and limits of the gate container. Effective default: requests of 50m CPU
-                      and 64Mi memory, and a memory limit of 128Mi.'
+                      and 64Mi memory, and a memory limit of 128Mi. If all other containers have a CPU limit, the gate has
+                      one of 500m. In a pod of the Guaranteed QoS class, its requests and limits are 250m and 128Mi.'
+                  securityContext:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    description: 'Security context of the gate container. It replaces the default as a whole, so that fields
+                      can be left out, such as the seccomp profile that OpenShift''s anyuid SCC rejects. Effective default:
+                      non-root, no capabilities, no privilege escalation, a read-only root file system and the RuntimeDefault
+                      seccomp profile.'
                   image:
                     maxLength: 512
                     minLength: 1
                     type: string
                     description: 'Image of the gate container. Upgrading the operator does not by itself update the gate or
                       restart pods. Effective default: the operator''s image at the time of the last change of the pod template.'
+                  imagePullSecrets:
+                    maxItems: 16
+                    type: array
+                    description: 'Secrets for pulling the gate''s image, which are added to the pod''s imagePullSecrets. A
+                      pod that lists any no longer inherits those of its ServiceAccount, so list those too. Effective default:
+                      none.'
+                    items:
+                      description: A reference to a Secret with registry credentials.
+                      required:
+                      - name
+                      type: object
+                      properties:
+                        name:
+                          description: Name of a Secret in the namespace of the AgentDeployment.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
               replicas:
                 default: 1
                 description: 'Number of pods. If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues

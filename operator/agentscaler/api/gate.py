@@ -10,6 +10,7 @@ from pydantic import Field
 from agentscaler.api.rules import Checked, Model, Rule
 
 _Port = Annotated[int, Field(ge=1, le=65_535)]
+_KubernetesObject = Annotated[dict[str, Any], Checked(schema=(("x-kubernetes-preserve-unknown-fields", True),))]
 _Providers = Annotated[
     tuple[Annotated[str, Field(pattern=r"^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$")], ...],
     Field(strict=False, min_length=1, max_length=8),
@@ -48,6 +49,13 @@ class GateRuns(Model):
         | None
     ) = None
     """URL paths of a run, without the query string. `*` matches any characters. Effective default: all paths."""
+
+
+class PullSecret(Model):
+    """A reference to a Secret with registry credentials."""
+
+    name: Annotated[str, Field(min_length=1, max_length=253)]
+    """Name of a Secret in the namespace of the AgentDeployment."""
 
 
 def _call_limit_has_providers(gate: Gate) -> bool:
@@ -97,14 +105,24 @@ class Gate(Model):
     max_concurrent_calls: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Maximum concurrent calls to the model providers, across all pods. Set it to this service's share of the account's
     limit. Further calls wait. Requires providers and delivery mode Hot. Effective default: no limit."""
-    resources: Annotated[dict[str, Any], Checked(schema=(("x-kubernetes-preserve-unknown-fields", True),))] | None = (
-        None
-    )
+    drain_seconds: Annotated[int, Field(ge=0, le=3600)] | None = None
+    """Minimum time for which a terminating pod still accepts new requests. Raise it if a cloud load balancer sends
+    traffic directly to pods. It must be less than the pod's terminationGracePeriodSeconds, which defaults to this value
+    plus 30. If the agent container has a preStop hook that sleeps longer, that time applies. Effective default: 3."""
+    resources: _KubernetesObject | None = None
     """Resource requests and limits of the gate container. Effective default: requests of 50m CPU and 64Mi memory, and a
-    memory limit of 128Mi."""
+    memory limit of 128Mi. If all other containers have a CPU limit, the gate has one of 500m. In a pod of the
+    Guaranteed QoS class, its requests and limits are 250m and 128Mi."""
+    security_context: _KubernetesObject | None = None
+    """Security context of the gate container. It replaces the default as a whole, so that fields can be left out, such
+    as the seccomp profile that OpenShift's anyuid SCC rejects. Effective default: non-root, no capabilities, no
+    privilege escalation, a read-only root file system and the RuntimeDefault seccomp profile."""
     image: Annotated[str, Field(min_length=1, max_length=512)] | None = None
     """Image of the gate container. Upgrading the operator does not by itself update the gate or restart pods.
     Effective default: the operator's image at the time of the last change of the pod template."""
+    image_pull_secrets: Annotated[tuple[PullSecret, ...], Field(strict=False, max_length=16)] | None = None
+    """Secrets for pulling the gate's image, which are added to the pod's imagePullSecrets. A pod that lists any no
+    longer inherits those of its ServiceAccount, so list those too. Effective default: none."""
 
     @property
     def providers(self) -> tuple[str, ...] | None:

@@ -6,6 +6,9 @@ gate takes over the port number and the agent is given another port.
 
 When a pod terminates, both `preStop` hooks start together. The gate's hook starts the drain. The agent's hook delays
 its SIGTERM until the last run has finished. As a native sidecar, the gate stops after the agent.
+
+The operator keeps a pod's gate image across its own upgrades, and users can pin one. Every argument and hook that is
+added without a new field in `spec.gate` must therefore work with older gate images.
 """
 
 from __future__ import annotations
@@ -16,6 +19,8 @@ from typing import Any, Final
 
 from agentscaler.api.gate import Gate
 from agentscaler.kube.manifests.gate_egress import EGRESS_PORT, Egress, EgressError, route_through_gate
+from agentscaler.kube.manifests.gate_resources import default_resources
+from agentscaler.kube.manifests.sleep_hook import sleep_seconds
 
 CONTAINER: Final = "agentscaler-gate"
 LISTEN_PORT: Final = 15_080
@@ -29,8 +34,23 @@ _PROBES: Final = ("startupProbe", "livenessProbe", "readinessProbe")
 _HTTP2: Final = re.compile(r"(grpc|h2c|http2)(-(?!web$).*)?")
 """Port names that service meshes and Ingresses treat as HTTP/2. gRPC-Web works over HTTP/1.1."""
 _TLS: Final = re.compile(r"https(-.*)?")
-_RESOURCES: Final = {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}
-"""There is no CPU limit, because a throttled proxy delays every client."""
+_DEFAULT_DRAIN_SECONDS: Final = 3
+"""The default of `agentscaler gate --drain-seconds`."""
+_DEFAULT_GRACE_SECONDS: Final = 30
+_WAIT_FOR_GATE: Final = """\
+import socket, sys, time
+host, port = sys.argv[1].split(":")
+for _ in range(600):
+    if socket.socket().connect_ex((host, int(port))) == 0:
+        sys.exit()
+    time.sleep(0.1)
+sys.exit("The gate did not start listening within 60 seconds.")
+"""
+"""The `postStart` hook that delays the agent until the gate listens. It is inline so that older images can run it.
+
+An HTTP startup probe would deadlock: Istio routes it through a proxy that may start only after the gate. With any
+startup probe on a sidecar, some kubelets of version 1.35 stop restarting the agent after their own restart.
+"""
 _WITHOUT_GATE: Final = "remove spec.gate and have the agent limit its runs and export the metrics itself"
 
 Body = dict[str, Any]
@@ -63,14 +83,18 @@ def add_gate(pod: Body, agent: Body, gate: Gate, image: str, settings: Body) -> 
         agent["env"] = [{"name": gate.port_variable, "value": str(AGENT_PORT)}, *others]
     else:
         listen_port, agent_port = LISTEN_PORT, port
-    _keep_probes(agent, port, agent_port)
+    drain_seconds = _drain_seconds(agent, gate)
+    _fit_grace_period(pod, gate)
+    _add_pull_secrets(pod, gate)
+    _route_probes(agent, gate, port, listen_port=listen_port, agent_port=agent_port)
     agent["ports"] = _ports(agent, port, listen_port)
     hook = {"httpGet": {"path": "/drained", "port": ADMIN_PORT}}
     agent["lifecycle"] = {**(agent.get("lifecycle") or {}), "preStop": hook}
-    pod["initContainers"] = [
-        *(pod.get("initContainers") or ()),
-        _sidecar(pod, gate, image, [settings, *egress.mounts], egress, listen_port=listen_port, agent_port=agent_port),
-    ]
+    mounts = [settings, *egress.mounts]
+    sidecar = _sidecar(pod, gate, image, mounts, egress, listen_port=listen_port, agent_port=agent_port)
+    if drain_seconds is not None:
+        sidecar["args"].append(f"--drain-seconds={drain_seconds:g}")
+    pod["initContainers"] = [*(pod.get("initContainers") or ()), sidecar]
 
 
 def check_version(version: Mapping[str, Any]) -> None:
@@ -123,11 +147,6 @@ def _check(pod: Body, agent: Body, port: int, gate: Gate) -> None:
             "spec.template.spec.hostNetwork: gates on the same node would compete for the same ports. "
             f"Remove hostNetwork, or {_WITHOUT_GATE}."
         )
-    if (agent.get("lifecycle") or {}).get("preStop"):
-        raise GateError(
-            f"spec.template: container {agent['name']} has a preStop hook, but the gate must set its own. Remove the "
-            "hook. The gate keeps the agent running until its last run has finished."
-        )
     _check_protocol(agent, port)
     taken = {ADMIN_PORT, LISTEN_PORT if gate.port_variable is None else AGENT_PORT}
     taken |= {EGRESS_PORT} if gate.providers is not None else set()
@@ -147,6 +166,44 @@ def _check(pod: Body, agent: Body, port: int, gate: Gate) -> None:
             f"spec.gate.portVariable: the gate does not run as root and cannot listen on port {port}. Remove "
             "portVariable, and use the port's name as targetPort in your Service."
         )
+
+
+def _drain_seconds(agent: Body, gate: Gate) -> float | None:
+    """Return the minimum duration of a drain, or None for the default. It replaces a `preStop` hook that sleeps."""
+    hook = (agent.get("lifecycle") or {}).get("preStop")
+    if not hook:
+        return gate.drain_seconds
+    slept = sleep_seconds(hook)
+    if slept is None:
+        raise GateError(
+            f"spec.template: container {agent['name']} has a preStop hook that does more than sleep, but the gate must "
+            "set its own. Remove the hook, and do its work when the agent receives SIGTERM. The gate delays that "
+            "signal until the last run has finished, and for at least spec.gate.drainSeconds."
+        )
+    return max(slept, _DEFAULT_DRAIN_SECONDS if gate.drain_seconds is None else gate.drain_seconds)
+
+
+def _fit_grace_period(pod: Body, gate: Gate) -> None:
+    """Leave time for the runs that arrive at the end of `drainSeconds`."""
+    if not gate.drain_seconds:
+        return
+    grace = pod.get("terminationGracePeriodSeconds")
+    if grace is None:
+        pod["terminationGracePeriodSeconds"] = gate.drain_seconds + _DEFAULT_GRACE_SECONDS
+    elif isinstance(grace, int) and grace <= gate.drain_seconds:
+        raise GateError(
+            f"spec.gate.drainSeconds: the gate would accept runs for {gate.drain_seconds} seconds, but the pod is "
+            f"killed after {grace}. Set terminationGracePeriodSeconds to drainSeconds plus your longest run."
+        )
+
+
+def _add_pull_secrets(pod: Body, gate: Gate) -> None:
+    secrets = list(pod.get("imagePullSecrets") or ())
+    for each in gate.image_pull_secrets or ():
+        if {"name": each.name} not in secrets:
+            secrets.append({"name": each.name})
+    if secrets:
+        pod["imagePullSecrets"] = secrets
 
 
 def _check_protocol(agent: Body, port: int) -> None:
@@ -197,18 +254,35 @@ def _ports(agent: Body, port: int, listen_port: int) -> Sequence[Body]:
     return [*ports, {"name": ADMIN_PORT_NAME, "containerPort": ADMIN_PORT}]
 
 
-def _keep_probes(agent: Body, port: int, agent_port: int) -> None:
-    """Point probes and lifecycle hooks at the agent's own port number, so that they bypass the gate."""
+def _route_probes(agent: Body, gate: Gate, port: int, *, listen_port: int, agent_port: int) -> None:
+    """Send an HTTP readiness probe through the gate, and all other probes and hooks directly to the agent.
+
+    GKE derives its load balancer's health check from the readiness probe only if that uses the Service's target port.
+    Liveness and startup probes bypass the gate, so that a problem of the gate never restarts the agent.
+    """
+    names = _names(agent, port)
     hooks = dict(agent.get("lifecycle") or {})
     for owner, keys in ((agent, _PROBES), (hooks, tuple(hooks))):
         for key in keys:
             probe = dict(owner.get(key) or {})
             for kind in ("httpGet", "tcpSocket"):
-                if kind in probe and probe[kind].get("port") in {port, str(port), *_names(agent, port)}:
-                    probe[kind] = {**probe[kind], "port": agent_port}
-                    owner[key] = probe
+                action = probe.get(kind) or {}
+                if action.get("port") not in {port, str(port), *names}:
+                    continue
+                if (key, kind) != ("readinessProbe", "httpGet") or _is_run(action, gate):
+                    owner[key] = {**probe, kind: {**action, "port": agent_port}}
+                elif action["port"] not in names:
+                    owner[key] = {**probe, kind: {**action, "port": listen_port}}
     if hooks:
         agent["lifecycle"] = hooks
+
+
+def _is_run(get: Body, gate: Gate) -> bool:
+    """Return whether the gate would queue a probe's request, which would make every busy pod unready."""
+    if gate.runs is None or "GET" not in (gate.runs.methods or ()):
+        return False
+    path = "/" + str(get.get("path") or "").partition("?")[0].removeprefix("/")
+    return any(re.fullmatch(re.escape(each).replace(r"\*", ".*"), path) for each in gate.runs.paths or ("*",))
 
 
 def _sidecar(
@@ -220,6 +294,25 @@ def _sidecar(
     args += [f"--run-method={method}" for method in (runs.methods if runs else None) or ()]
     args += [f"--run-path={path}" for path in (runs.paths if runs else None) or ()]
     args += egress.args
+    return {
+        "name": CONTAINER,
+        "image": image,
+        "restartPolicy": "Always",
+        "args": args,
+        **({"env": list(egress.env)} if egress.env else {}),
+        "readinessProbe": {"httpGet": {"path": "/readyz", "port": ADMIN_PORT}, "timeoutSeconds": 5, "periodSeconds": 2},
+        "lifecycle": {
+            "postStart": {"exec": {"command": ["python3", "-ISc", _WAIT_FOR_GATE, f"127.0.0.1:{ADMIN_PORT}"]}},
+            "preStop": {"exec": {"command": ["agentscaler", "gate", "--drain", f"--admin=:{ADMIN_PORT}"]}},
+        },
+        "resources": gate.resources if gate.resources is not None else default_resources(tuple(_containers(pod))),
+        "securityContext": gate.security_context if gate.security_context is not None else _restricted(pod),
+        "volumeMounts": list(mounts),
+    }
+
+
+def _restricted(pod: Body) -> Body:
+    """Return a security context that meets the `restricted` Pod Security Standard."""
     security: Body = {
         "allowPrivilegeEscalation": False,
         "capabilities": {"drop": ["ALL"]},
@@ -229,20 +322,4 @@ def _sidecar(
     }
     if (pod.get("securityContext") or {}).get("runAsUser") == 0:
         security["runAsUser"] = 65_532  # otherwise the image or the cluster chooses the user
-    return {
-        "name": CONTAINER,
-        "image": image,
-        "restartPolicy": "Always",
-        "args": args,
-        **({"env": list(egress.env)} if egress.env else {}),
-        "startupProbe": _http_probe("/livez", periodSeconds=1, failureThreshold=60),
-        "readinessProbe": _http_probe("/readyz", periodSeconds=2),
-        "lifecycle": {"preStop": {"exec": {"command": ["agentscaler", "gate", "--drain", f"--admin=:{ADMIN_PORT}"]}}},
-        "resources": gate.resources if gate.resources is not None else _RESOURCES,
-        "securityContext": security,
-        "volumeMounts": list(mounts),
-    }
-
-
-def _http_probe(path: str, **timing: int) -> Body:
-    return {"httpGet": {"path": path, "port": ADMIN_PORT}, "timeoutSeconds": 5, **timing}
+    return security

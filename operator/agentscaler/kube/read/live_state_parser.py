@@ -44,8 +44,11 @@ _STUCK = {
     "ImageInspectError",
     "ImagePullBackOff",
     "InvalidImageName",
+    "PostStartHookError",
     "RunContainerError",
 }
+_SAME_PROBLEM = {"ErrImagePull": "ImagePullBackOff", "PostStartHookError": "CrashLoopBackOff"}
+"""The kubelet alternates between the reasons of each pair, which would make a condition flap."""
 _MAX_PROBLEM_LENGTH = 200
 
 
@@ -274,8 +277,7 @@ def _stuck(conditions: Mapping[str, Body], status: Body) -> Stuck | None:
         for container in status.get(key) or ():
             waiting = (container.get("state") or {}).get("waiting") or {}
             if waiting.get("reason") in _STUCK:
-                # The kubelet alternates between the two reasons, which would make a condition flap.
-                reason = waiting["reason"].replace("ErrImagePull", "ImagePullBackOff")
+                reason = _SAME_PROBLEM.get(waiting["reason"], waiting["reason"])
                 return Stuck(reason, (waiting.get("message") or "")[:_MAX_PROBLEM_LENGTH], container["name"])
     return None
 

@@ -266,6 +266,12 @@ def _no_pod_ready(inputs: Inputs, deployment: DeploymentFacts) -> str:
     stuck = next((pod.stuck for pod in inputs.live.pods if pod.stuck and pod.current), None)
     if stuck is None:
         return "No pod is ready."
+    if stuck.container == CONTAINER and stuck.reason == "ImagePullBackOff":
+        return (
+            f"No pod is ready ({stuck.kind}). The image {deployment.gate_image} cannot be pulled. If its registry is "
+            f"private, create a pull secret in namespace {deployment.namespace} and list it in "
+            "spec.gate.imagePullSecrets. To use another registry, set spec.gate.image."
+        )
     if stuck.container == CONTAINER:
         logs = f"kubectl logs --namespace {deployment.namespace} deployment/{deployment.name} --container {CONTAINER}"
         return f"No pod is ready ({stuck.kind}). The agent starts only after the gate. Run `{logs}` for details."

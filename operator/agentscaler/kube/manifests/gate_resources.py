@@ -1,0 +1,33 @@
+"""Chooses the gate's default resources so that the pod keeps its QoS class and still fits a ResourceQuota. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from kubernetes.utils.quantity import parse_quantity
+
+
+def default_resources(containers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """Return the resources of a gate that joins these containers and init containers.
+
+    A throttled proxy delays every client, so the gate gets a CPU limit only if the pod depends on having one. A quota
+    on `limits.cpu` and the Guaranteed class both require it of every container.
+    """
+    resources = [each.get("resources") or {} for each in containers]
+    if all(_is_guaranteed(each, "cpu") and _is_guaranteed(each, "memory") for each in resources):
+        return {"requests": {"cpu": "250m", "memory": "128Mi"}, "limits": {"cpu": "250m", "memory": "128Mi"}}
+    limited = all("cpu" in (each.get("limits") or {}) for each in resources)
+    return {
+        "requests": {"cpu": "50m", "memory": "64Mi"},
+        "limits": {**({"cpu": "500m"} if limited else {}), "memory": "128Mi"},
+    }
+
+
+def _is_guaranteed(resources: Mapping[str, Any], name: str) -> bool:
+    limit = (resources.get("limits") or {}).get(name)
+    request = (resources.get("requests") or {}).get(name, limit)  # Kubernetes defaults a request to the limit
+    try:
+        return bool(parse_quantity(str(request)) == parse_quantity(str(limit)))  # type: ignore[no-untyped-call]
+    except ValueError:  # no limit, or a quantity that the API server will reject with a better message
+        return False
