@@ -136,7 +136,7 @@ async def test_work_is_repeated_at_most_once_in_an_outage_and_a_batch_never(stag
     )
     await metric(stage.session, stage.gate, "agent_tuning_applied_generation", 2)
     stage.respond(chat=status(504), batch=status(504))
-    assert await asyncio.gather(stage.call("chat"), stage.call("batch", path="batches")) == [504, 504]
+    assert list(await asyncio.gather(stage.call("chat"), stage.call("batch", path="batches"))) == [504, 504]
     assert stage.sent() == {"chat": 2, "batch": 1}
 
 

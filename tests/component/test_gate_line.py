@@ -414,8 +414,11 @@ def certificate(directory: Path) -> tuple[Path, Path]:
     return cert, key
 
 
-async def test_the_way_out_is_by_the_proxy_and_the_authorities_of_the_environment(tmp_path: Path) -> None:
-    """Only the forward proxy can resolve the provider's name."""
+@pytest.mark.parametrize(
+    ("proxy_variable", "ca_variable"), [("HTTPS_PROXY", "SSL_CERT_FILE"), ("ALL_PROXY", "NODE_EXTRA_CA_CERTS")]
+)
+async def test_forward_proxy_and_ca_certificates(tmp_path: Path, proxy_variable: str, ca_variable: str) -> None:
+    """Only the forward proxy can resolve the provider's name. It refuses the first tunnel, which is safe to retry."""
     cert, key = certificate(tmp_path)
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(cert, key)
@@ -423,6 +426,10 @@ async def test_the_way_out_is_by_the_proxy_and_the_authorities_of_the_environmen
 
     async def proxy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         asked.append(await reader.readuntil(b"\r\n\r\n"))
+        if len(asked) == 1:
+            writer.write(b"HTTP/1.1 502 Bad Gateway\r\n\r\n")
+            writer.close()
+            return
         writer.write(b"HTTP/1.1 200 Connected\r\n\r\n")
         await writer.start_tls(tls)
         await reader.readuntil(b"\r\n\r\n")
@@ -433,8 +440,8 @@ async def test_the_way_out_is_by_the_proxy_and_the_authorities_of_the_environmen
     server = await asyncio.start_server(proxy, "127.0.0.1", 0)
     address = f"user:secret@127.0.0.1:{server.sockets[0].getsockname()[1]}"
     gate = Line(tmp_path, 1, "--provider=far=https://provider.example")
-    gate.process.env = {"HTTPS_PROXY": f"http://{address}", "SSL_CERT_FILE": str(cert), "NO_PROXY": "127.0.0.1"}
-    gate.process.env |= {name.lower(): value for name, value in gate.process.env.items() if name != "SSL_CERT_FILE"}
+    proxies = {"HTTPS_PROXY": "", proxy_variable: f"http://{address}", "NO_PROXY": "127.0.0.1"}
+    gate.process.env = {**proxies, **{name.lower(): value for name, value in proxies.items()}, ca_variable: str(cert)}
     gate.process.start()
     try:
         async with ClientSession() as caller:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.kube.manifests.gate_egress import Egress, EgressError, route_through_gate
+from agentscaler.kube.manifests.gate_egress import Egress, EgressError, assumed_variables, route_through_gate
 
 HERE = "http://127.0.0.1:15081"
 SECRET = {"valueFrom": {"secretKeyRef": {"name": "litellm", "key": "url"}}}
@@ -102,8 +102,23 @@ def test_http_proxy_is_used_by_the_gate_and_bypassed_for_localhost() -> None:
     assert env["NO_PROXY"] == ".svc"
 
 
-def test_ca_certificates_are_copied_to_the_gate() -> None:
-    authority = {"name": "SSL_CERT_FILE", "value": "/etc/company/ca.pem"}
+def test_second_variable_with_another_url_is_not_redirected() -> None:
+    public = {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}
+    env, _ = led(["openai"], public, {"name": "OPENAI_API_BASE", "value": "http://private/v1"})
+    assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": "http://private/v1"}
+    for same in ("https://api.openai.com/v1/", "$(OPENAI_BASE_URL)"):
+        env, _ = led(["openai"], public, {"name": "OPENAI_API_BASE", "value": same})
+        assert set(env.values()) == {f"{HERE}/openai"}
+
+
+def test_only_unset_urls_are_assumed() -> None:
+    _, line = led(["openai", "anthropic"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com"})
+    assert assumed_variables(line.args) == ("ANTHROPIC_BASE_URL",)
+
+
+@pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"])
+def test_ca_certificates_are_copied_to_the_gate(variable: str) -> None:
+    authority = {"name": variable, "value": "/etc/company/ca.pem"}
     mounts = [{"name": "company", "mountPath": "/etc/company/"}, {"name": "data", "mountPath": "/data"}]
     _, line = led(["openai"], authority, volumeMounts=mounts)
     assert (line.env, line.mounts) == ([authority], mounts[:1])

@@ -24,6 +24,7 @@ class ModelProvider:
     def __init__(self) -> None:
         self.status = 200
         self.calls = 0
+        self.ending = b"two"
         self.go = asyncio.Event()
         self.go.set()
 
@@ -33,7 +34,7 @@ class ModelProvider:
         await send({"type": "http.response.start", "status": self.status, "headers": []})
         await send({"type": "http.response.body", "body": b"one ", "more_body": True})
         await self.go.wait()
-        await send({"type": "http.response.body", "body": b"two"})
+        await send({"type": "http.response.body", "body": self.ending})
 
 
 @asynccontextmanager
@@ -71,6 +72,20 @@ async def test_a_call_lasts_as_long_as_its_stream(library: ModuleType) -> None:
             provider.go.set()
             assert [piece async for piece in pieces] == ["two"]
         assert sample(runtime.metrics, "agent_upstream_calls_total", outcome="success") == 1
+
+
+async def test_aiohttp_tells_an_exhausted_quota_from_a_rate_limit() -> None:
+    async with (
+        ready() as (provider, url, runtime),
+        aiohttp.ClientSession(middlewares=[aiohttp_middleware(runtime)]) as client,
+    ):
+        provider.status = 429
+        for ending, state in (("insufficient_quota", BreakerState.CLOSED), ("rate_limit", BreakerState.OPEN)):
+            provider.ending = ending.encode()
+            for _ in range(2):
+                async with client.post(url) as answer:
+                    assert await answer.text() == f"one {ending}"
+            assert runtime.provider("127.0.0.1").state is state
 
 
 async def test_aiohttp_and_a_provider_that_cannot_be_reached() -> None:

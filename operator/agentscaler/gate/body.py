@@ -3,56 +3,97 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Final, Self
+from typing import Final
 
 from aiohttp import web
 
-from agentscaler.gate.http import body_of
+from agentscaler.gate.http import PIECE_BYTES, body_of
 
-KEPT_BYTES: Final = 8 * 2**20
+MAX_BODY_BYTES: Final = 8 * 2**20
 """Maximum buffered size of one body."""
-_ALL_KEPT_BYTES: Final = 32 * 2**20
+ALL_BODIES_BYTES: Final = 24 * 2**20
+"""Maximum buffered size of all bodies together. It is a part of the sidecar's memory limit."""
 
 
-class Room:
-    """The buffer space that all request bodies share."""
+class BufferPool:
+    """A number of bytes that several buffers share."""
 
-    def __init__(self) -> None:
-        self.free_bytes = _ALL_KEPT_BYTES
+    def __init__(self, total_bytes: int) -> None:
+        self._total_bytes = total_bytes
+        self.used_bytes = 0
+
+    @property
+    def free_bytes(self) -> int:
+        """The number of bytes that no buffer uses."""
+        return max(0, self._total_bytes - self.used_bytes)
 
 
 class Body:
-    """A request body that uses buffer space for the duration of the context.
+    """A request body. Its owner must call `release`.
 
-    If the body is too large, only its beginning is buffered. The rest stays with the sender and can be forwarded once.
+    A body that does not fit into the pool stays with its sender, and can be forwarded once.
+
+    Attributes:
+        content: The part that has been buffered.
+        whole: Whether `content` is the entire body.
     """
 
-    def __init__(self, request: web.BaseRequest, room: Room) -> None:
-        self._coming = body_of(request)
-        self._room = room
-        self._pieces: list[bytes] = []
-        self._bytes = 0
+    def __init__(self, request: web.BaseRequest, pool: BufferPool) -> None:
+        self._unread = body_of(request)
+        self._length = request.content_length if request.body_exists else 0
+        self._pool = pool
+        self._charged_bytes = 0
+        self._consumed = False
+        self.content = bytearray()
         self.whole = False
 
-    def __enter__(self) -> Self:
-        return self
+    @property
+    def lacks_space(self) -> bool:
+        """Whether the body could be buffered if other bodies were released."""
+        return self._pool.free_bytes < (self._length or 0) <= MAX_BODY_BYTES
 
-    def __exit__(self, *_: object) -> None:
-        self._room.free_bytes += self._bytes
+    @property
+    def can_be_sent(self) -> bool:
+        """Whether no part of the body has been lost to an earlier attempt."""
+        return not self._consumed
 
-    async def keep(self) -> None:
-        """Read the body into the buffer until it ends or the space runs out."""
-        async for piece in self._coming:
-            self._pieces.append(piece)
-            self._bytes += len(piece)
-            self._room.free_bytes -= len(piece)
-            if self._bytes > KEPT_BYTES or self._room.free_bytes < 0:
-                return
-        self.whole = True
+    async def buffer(self) -> None:
+        """Read the body into memory if it fits."""
+        if self._length is None:
+            await self._buffer_unknown_length()
+        elif self._length <= MAX_BODY_BYTES and not self.lacks_space:
+            # Reserving all of it first keeps concurrent uploads from using up the pool with useless beginnings.
+            self._charge(self._length)
+            self.content, filled = bytearray(self._length), 0
+            async for piece in self._unread:
+                self.content[filled : filled + len(piece)] = piece
+                filled += len(piece)
+            self.whole = True
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """Yield the body from its beginning."""
-        for piece in self._pieces:
-            yield piece
-        async for piece in self._coming:
-            yield piece
+        content = self.content
+        for start in range(0, len(content), PIECE_BYTES):
+            yield bytes(content[start : start + PIECE_BYTES])
+        if not self.whole:
+            self._consumed = True
+            async for piece in self._unread:
+                yield piece
+
+    def release(self) -> None:
+        """Free the buffer, because the call will not be sent again. Calling this twice is harmless."""
+        self._charge(-self._charged_bytes)
+        self.content, self._consumed = bytearray(), True
+
+    async def _buffer_unknown_length(self) -> None:
+        while self._pool.free_bytes > 0 and len(self.content) <= MAX_BODY_BYTES:
+            piece = await anext(self._unread, None)
+            if piece is None:
+                self.whole = True
+                return
+            self._charge(len(piece))
+            self.content += piece
+
+    def _charge(self, size_bytes: int) -> None:
+        self._charged_bytes += size_bytes
+        self._pool.used_bytes += size_bytes

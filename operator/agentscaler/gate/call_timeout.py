@@ -3,25 +3,45 @@
 from __future__ import annotations
 
 import math
+import re
 import time
 from collections.abc import Mapping
 from typing import Final
 
 HOLD_SECONDS: Final = 60.0
 """Maximum hold time for calls that do not state their timeout."""
-_TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout")
-"""Headers in which the OpenAI and Anthropic SDKs state their timeout: the first for Python, the second for the rest."""
+FIRST_ATTEMPT_SECONDS: Final = 30.0
+"""Maximum hold time of an SDK's first attempt. SDKs do not state their retry limit. A client with retries left sends
+the call again and is then held in full. A client with none gets the error, and can fall back to another model."""
+MAX_HOLD_HEADER: Final = "X-Agentscaler-Max-Hold"
+"""The request header with which a client limits the hold time, in seconds."""
+_TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout", "x-server-timeout")
+"""Headers in which SDKs state their timeout: OpenAI's and Anthropic's for Python, their other SDKs, and Google's."""
 _NEARLY: Final = 0.95
 
 
 class CallTimeout:
-    """The SDK's timeout for one call, measured from the call's arrival."""
+    """The SDK's timeout for one call, measured from the call's arrival.
+
+    Attributes:
+        release_at: When the client gets the provider's own response, even if the breaker is open. It is on the
+            monotonic clock, and may be infinite.
+
+    Raises:
+        ValueError: The client's limit on the hold time is invalid.
+    """
 
     def __init__(self, headers: Mapping[str, str]) -> None:
         self._heard_at = time.monotonic()
         self._timeout = next((seconds for name in _TIMEOUT_HEADERS if (seconds := _seconds(headers.get(name)))), None)
         # Leave the other half of the timeout for the provider's response.
         self._held_until = self._heard_at + (self._timeout / 2 if self._timeout else HOLD_SECONDS)
+        self.release_at = self._heard_at + _max_hold_seconds(headers)
+
+    @property
+    def may_be_held(self) -> bool:
+        """Whether the call has any hold time left."""
+        return time.monotonic() < min(self._held_until, self.release_at)
 
     @property
     def left_seconds(self) -> float:
@@ -36,6 +56,15 @@ class CallTimeout:
     def restart(self) -> None:
         """Restart the timeout because a part of the response has arrived."""
         self._heard_at = time.monotonic()
+
+
+def _max_hold_seconds(headers: Mapping[str, str]) -> float:
+    text = headers.get(MAX_HOLD_HEADER)
+    if text is None:
+        return FIRST_ATTEMPT_SECONDS if headers.get("x-stainless-retry-count") == "0" else math.inf
+    if not re.fullmatch(r"[0-9]{1,6}(\.[0-9]{1,6})?", text):
+        raise ValueError(f"The header {MAX_HOLD_HEADER} must be a number of seconds, such as 0 or 2.5.")
+    return float(text)
 
 
 def _seconds(text: str | None) -> float | None:

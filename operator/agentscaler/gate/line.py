@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final, Self
-from urllib.request import getproxies, proxy_bypass
 
 from aiohttp import web
 from yarl import URL
 
-from agentscaler.gate.body import Body, Room
+from agentscaler.gate.body import ALL_BODIES_BYTES, Body, BufferPool
+from agentscaler.gate.call_timeout import CallTimeout
+from agentscaler.gate.follow_up import FollowUps
 from agentscaler.gate.http import refusal, session
 from agentscaler.gate.line_metrics import LineMetrics
-from agentscaler.gate.provider_call import ProviderCall
+from agentscaler.gate.provider_call import Destination, ProviderCall, Recipient
+from agentscaler.gate.upstream import Upstream, forward_proxy, trusted_certificates
 from agentscaler_runtime import Provider, Runtime
 from agentscaler_runtime.target import Target
 
@@ -26,6 +28,7 @@ PROVIDERS: Final = {
 _KEPT_SECONDS: Final = 4.0
 """Maximum idle time of a reused connection. uvicorn, which often serves self-hosted models, closes it after 5 s."""
 _CONNECT_SECONDS: Final = 10.0
+_SPACE_POLL_SECONDS: Final = 0.25
 
 
 def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
@@ -59,38 +62,6 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
     return providers
 
 
-@dataclass(frozen=True, slots=True)
-class _Way:
-    """The route to one provider."""
-
-    provider: Provider
-    url: URL
-    proxy: str | None
-
-    def to(self, path: str) -> URL:
-        """Return the provider's URL for a path under the provider's name.
-
-        Anthropic's SDKs append `/v1` to ANTHROPIC_BASE_URL, while other clients expect the variable to include it. The
-        prefix can therefore arrive once, twice or not at all.
-        """
-        path = re.sub(r"^(v1/)+", "v1/", path)
-        if self.provider.name == "anthropic" and not path.startswith("v1/"):
-            path = f"v1/{path}"
-        base = str(self.url).rstrip("/")
-        return URL(f"{base}/{path.removeprefix('v1/') if base.endswith('/v1') else path}", encoded=True)
-
-
-def _proxy(url: URL) -> str | None:
-    """Return the proxy that HTTPS_PROXY, HTTP_PROXY and NO_PROXY select for a URL."""
-    proxy = None if proxy_bypass(url.host or "") else getproxies().get(url.scheme)
-    return proxy if proxy is None or "://" in proxy else f"http://{proxy}"
-
-
-async def _target(request: web.BaseRequest, url: URL, body: Body) -> Target:
-    content = b"".join([piece async for piece in body.pieces()]) if body.whole else b""
-    return Target.of(request.method, url.raw_path_qs, request.headers, content)
-
-
 class Line:
     """Handles the agent's provider calls. Use it as an async context manager."""
 
@@ -102,9 +73,11 @@ class Line:
             providers: URLs by provider name. Each provider is served under `/NAME`.
         """
         self._runtime = runtime
-        self._ways = {name: _Way(runtime.provider(name), url, _proxy(url)) for name, url in providers.items()}
-        self._metrics = LineMetrics(runtime.metrics.registry, [each.provider for each in self._ways.values()])
-        self._room = Room()
+        tls = trusted_certificates()
+        self._upstreams = {name: Upstream(name, url, forward_proxy(name, url), tls) for name, url in providers.items()}
+        self._metrics = LineMetrics(runtime.metrics.registry, [runtime.provider(name) for name in providers])
+        self._pool = BufferPool(ALL_BODIES_BYTES)
+        self._follow_ups = FollowUps()
 
     async def __aenter__(self) -> Self:
         self._session = session(kept_seconds=_KEPT_SECONDS, connect_seconds=_CONNECT_SECONDS)
@@ -115,14 +88,38 @@ class Line:
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Forward a call to its provider, or reject it after the hold time."""
-        name, _, path = request.raw_path.removeprefix("/").partition("/")
-        way = self._ways.get(name)
-        if way is None:
-            return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._ways)}.", 1)
+        found = self._destination(request.raw_path)
+        if found is None:
+            return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._upstreams)}.", 1)
+        try:
+            timeout = CallTimeout(request.headers)
+        except ValueError as error:
+            return refusal(400, str(error), 1)
+        upstream, url = found
+        provider, body = self._runtime.provider(upstream.name), Body(request, self._pool)
+        destination = Destination(self._session, upstream, url, self._follow_ups)
         if self._runtime.running == 0:
             self._metrics.outside_runs.inc()
-        with Body(request, self._room) as body:
-            await body.keep()
-            url = way.to(path)
-            call = ProviderCall(request, body, way.provider, await _target(request, url, body), self._metrics)
-            return await call.answer(self._session, url, way.proxy)
+        try:
+            await self._wait_for_space(body, provider, timeout)
+            await body.buffer()
+            target = Target.of(request.method, url.raw_path_qs, request.headers, body.content if body.whole else b"")
+            call = ProviderCall(request, body, provider, target, timeout=timeout, metrics=self._metrics)
+            return await call.answer(destination, Recipient(request))
+        finally:
+            body.release()
+
+    def _destination(self, path_and_query: str) -> tuple[Upstream, URL] | None:
+        name, _, path = path_and_query.removeprefix("/").partition("/")
+        if upstream := self._upstreams.get(name):
+            return upstream, upstream.url(path)
+        return self._follow_ups.upload(path_and_query)
+
+    async def _wait_for_space(self, body: Body, provider: Provider, call_timeout: CallTimeout) -> None:
+        """Wait for buffer space while the provider fails, because a body that is not buffered cannot be retried.
+
+        While the provider is healthy, nothing waits, because the buffer must not limit the concurrency.
+        """
+        while body.lacks_space and provider.is_failing and call_timeout.may_be_held:
+            with self._metrics.pausing(provider.name):
+                await asyncio.sleep(_SPACE_POLL_SECONDS)

@@ -6,11 +6,13 @@ import asyncio
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from aiohttp import (
     ClientConnectorError,
     ClientError,
+    ClientHttpProxyError,
     ClientResponse,
     ClientSession,
     ClientSSLError,
@@ -20,12 +22,14 @@ from aiohttp import (
 from yarl import URL
 
 from agentscaler.gate.body import Body
-from agentscaler.gate.call_timeout import CallTimeout
+from agentscaler.gate.call_timeout import MAX_HOLD_HEADER, CallTimeout
+from agentscaler.gate.follow_up import FollowUps
 from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.line_metrics import LineMetrics
 from agentscaler.gate.provider_error import ResponseStart
 from agentscaler.gate.token_usage import TokenUsage
 from agentscaler.gate.tunnel import tunnel
+from agentscaler.gate.upstream import Upstream
 from agentscaler_runtime import Call, CircuitOpenError, Provider
 from agentscaler_runtime.routes import CallHistory
 from agentscaler_runtime.target import Operation, Target
@@ -49,28 +53,66 @@ class _TimedOutError(_HungUpError, TimeoutError):
     """The agent disconnected because its timeout expired."""
 
 
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """Where a call is sent."""
+
+    session: ClientSession
+    upstream: Upstream
+    url: URL
+    follow_ups: FollowUps
+
+
+class Recipient:
+    """Receives the provider's response. This class streams it to the client that sent the call."""
+
+    def __init__(self, request: web.BaseRequest) -> None:
+        self._request = request
+
+    @property
+    def gone(self) -> bool:
+        """Whether no client waits for the response any longer."""
+        return self._request.transport is None or self._request.transport.is_closing()
+
+    def new_answer(self) -> Answer:
+        """Return the object to which an attempt writes the response."""
+        return Answer()
+
+    def abort(self) -> None:
+        """Break off a response that has begun. Otherwise the agent would take it for complete."""
+        if self._request.transport is not None:
+            self._request.transport.abort()
+
+
 class ProviderCall:
     """One proxied call. Headers and bodies are never logged, because they contain API keys and user content."""
 
     def __init__(
-        self, request: web.BaseRequest, body: Body, provider: Provider, target: Target, metrics: LineMetrics
+        self,
+        request: web.BaseRequest,
+        body: Body,
+        provider: Provider,
+        target: Target,
+        *,
+        timeout: CallTimeout,
+        metrics: LineMetrics,
     ) -> None:
         self._request = request
         self._body = body
         self._provider = provider
         self._target = target
         self._metrics = metrics
-        self._caller_timeout = CallTimeout(request.headers)
-        self._history = CallHistory(counted=client_retries(request.headers) > 0)
+        self._caller_timeout = timeout
+        self._history = CallHistory(counted=client_retries(request.headers) > 0, release_at=timeout.release_at)
         self._failed = 0
         self._may_repeat_work = request.method in ("GET", "HEAD") or target.operation is not Operation.OTHER
         self._held_in_full = False
 
-    async def answer(self, session: ClientSession, url: URL, proxy: str | None) -> web.StreamResponse:
+    async def answer(self, destination: Destination, recipient: Recipient) -> web.StreamResponse:
         """Retry the call until the provider responds or the hold time is over."""
         await self._space_client_retry()
         while True:
-            given = await self._attempt(session, url, proxy)
+            given = await self._attempt(destination, recipient)
             if isinstance(given, web.StreamResponse):
                 return given
             self._failed += 1
@@ -87,22 +129,22 @@ class ProviderCall:
             with self._metrics.pausing(self._provider.name):
                 await asyncio.sleep(min(seconds, self._caller_timeout.left_seconds, self._hold_limit_seconds()))
 
-    async def _attempt(self, session: ClientSession, url: URL, proxy: str | None) -> web.StreamResponse | float:
+    async def _attempt(self, destination: Destination, recipient: Recipient) -> web.StreamResponse | float:
         """Send the call once.
 
         Returns:
             The response for the agent, or the delay in seconds before the next attempt.
         """
         call: Call | None = None
-        answer = Answer()
+        answer = recipient.new_answer()
         try:
             async with self._provider.call(
                 hold_seconds=self._caller_timeout.left_seconds, target=self._target, history=self._history
             ) as call:
                 try:
-                    return await self._send(call, session, url, proxy, answer)
+                    return await self._send(call, destination, answer)
                 except (asyncio.CancelledError, ConnectionError) as error:
-                    if self._request.transport is not None and not self._request.transport.is_closing():
+                    if not recipient.gone:
                         raise
                     raise (_TimedOutError if self._caller_timeout.exhausted else _HungUpError) from error
                 except ClientError as error:
@@ -118,26 +160,30 @@ class ProviderCall:
                 _NOT_AGAIN,
             )
         except ClientError as error:
-            return self._unanswered(error, begun=answer.prepared)
+            return self._cut_off(error, recipient) if answer.prepared else self._unanswered(error)
         finally:
             # An exhausted quota has no outcome for the breaker, but users should see it here.
             if call is not None and (outcome := call.outcome or ("429" if call.status == 429 else None)):
                 self._metrics.calls.labels(self._provider.name, outcome).inc()
 
-    async def _send(
-        self, call: Call, session: ClientSession, url: URL, proxy: str | None, answer: Answer
-    ) -> web.StreamResponse | float:
-        request = self._request
+    async def _send(self, call: Call, destination: Destination, answer: Answer) -> web.StreamResponse | float:
+        request, upstream, url = self._request, destination.upstream, destination.url
         headers = end_to_end(request.headers)
-        for name in ("Host", "Expect"):
+        for name in ("Host", "Expect", MAX_HOLD_HEADER):
             headers.popall(name, None)
         headers["Accept-Encoding"] = "identity"  # tokens cannot be counted in a compressed response
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         if socket:
             headers["Connection"], headers["Upgrade"] = "Upgrade", "websocket"
         body = self._body.pieces() if request.body_exists else None
-        async with session.request(
-            request.method, url, headers=headers, data=body, allow_redirects=False, proxy=proxy
+        async with destination.session.request(
+            request.method,
+            url,
+            headers=headers,
+            data=body,
+            allow_redirects=False,
+            proxy=upstream.proxy,
+            ssl=upstream.tls,
         ) as theirs:
             start = ResponseStart(theirs.status, theirs.headers)
             await self._read_start(theirs, start)
@@ -148,8 +194,10 @@ class ProviderCall:
             pause_seconds = self._pause_seconds(start.status, theirs.headers)
             if pause_seconds is not None:
                 return pause_seconds
+            self._body.release()  # a stream can last minutes, and other calls need the space
             answer.set_status(theirs.status, theirs.reason)
             answer.headers.extend(end_to_end(theirs.headers))
+            destination.follow_ups.rewrite(answer.headers, upstream, url, request.host)
             if self._held_in_full and "Retry-After" not in theirs.headers:
                 answer.headers.update(_NOT_AGAIN)
             await self._forward(call, theirs, start, answer)
@@ -181,13 +229,14 @@ class ProviderCall:
         finally:
             self._metrics.count_tokens(self._provider.name, self._request.method, self._request.path, tokens)
 
-    def _unanswered(self, error: ClientError, *, begun: bool) -> web.StreamResponse | float:
+    def _cut_off(self, error: ClientError, recipient: Recipient) -> web.StreamResponse:
         name = self._provider.name
-        if begun:
-            log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
-            if self._request.transport is not None:
-                self._request.transport.abort()  # otherwise the agent would take the response for complete
-            return Written(status=502)
+        log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
+        recipient.abort()
+        return Written(status=502)
+
+    def _unanswered(self, error: ClientError) -> web.StreamResponse | float:
+        name = self._provider.name
         if not self._failed:
             log.warning("Provider %s did not respond: %s", name, reason(error))
         pause_seconds = self._pause_seconds(None if _never_connected(error) else 500, {})
@@ -198,7 +247,8 @@ class ProviderCall:
     def _pause_seconds(self, status: int | None, headers: Mapping[str, str]) -> float | None:
         """Return the delay before the next attempt, or None if the agent should get this failure."""
         seconds = self._provider.pause_seconds(self._failed, status, headers, target=self._target)
-        if seconds is None or not self._body.whole or seconds > self._hold_limit_seconds():
+        can_resend = self._body.whole or (status is None and self._body.can_be_sent)
+        if seconds is None or not can_resend or seconds > self._hold_limit_seconds():
             return None
         if seconds > self._caller_timeout.left_seconds:
             self._held_in_full = self._failed > 0
@@ -216,4 +266,6 @@ class ProviderCall:
 
 def _never_connected(error: ClientError) -> bool:
     """Return whether a connection could not be opened. TLS errors are excluded, because waiting does not fix them."""
+    if isinstance(error, ClientHttpProxyError):
+        return error.status >= 500  # the forward proxy could not open the tunnel
     return isinstance(error, ClientConnectorError | ConnectionTimeoutError) and not isinstance(error, ClientSSLError)

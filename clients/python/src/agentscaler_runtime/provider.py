@@ -112,6 +112,13 @@ class Provider:
         return self._routes.worst_state(self.name)
 
     @property
+    def is_failing(self) -> bool:
+        """Whether calls are in progress for a target whose latest attempts have failed."""
+        return any(
+            each.provider == self.name and each.calls and each.failing_since is not None for each in self._routes
+        )
+
+    @property
     def held(self) -> int:
         """The number of calls that are waiting for a breaker or for the concurrency limit."""
         return self._held

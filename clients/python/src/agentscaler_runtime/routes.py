@@ -34,12 +34,14 @@ class CallHistory:
         failed_trial: Whether the call has failed as a trial call.
         arrived_at: Time of the call's arrival on the monotonic clock.
         failed_at: Time of the call's first failure.
+        release_at: The latest time at which the client gets the provider's own response, even from an open breaker.
     """
 
     counted: bool = False
     failed_trial: bool = False
     arrived_at: float = field(default_factory=time.monotonic)
     failed_at: float = math.inf
+    release_at: float = math.inf
 
 
 @dataclass(eq=False, slots=True)
@@ -181,11 +183,11 @@ class Routes:
     def hold_limit_seconds(self, route: Route, history: CallHistory) -> float:
         """Return how much longer a call may be held before its client gets the chance to fall back.
 
-        The result is infinite if the whole provider seems to be down and nothing else is known to work.
+        The result can be infinite if the whole provider seems to be down and nothing else is known to work.
         """
-        until = math.inf
+        until = history.release_at
         if route.worked_at > history.failed_at and route.circuit.state is BreakerState.CLOSED:
-            until = history.failed_at + SHORT_HOLD_SECONDS  # other calls to the same target succeed
+            until = min(until, history.failed_at + SHORT_HOLD_SECONDS)  # other calls to the same target succeed
         since, target = route.failing_since, route.target
         if since is None or target.operation is Operation.OTHER:
             return until - time.monotonic()

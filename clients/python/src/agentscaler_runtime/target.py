@@ -52,7 +52,7 @@ class Target:
     operation: Operation = Operation.OTHER
 
     @classmethod
-    def of(cls, method: str, path_and_query: str, headers: Mapping[str, str], body: bytes = b"") -> Self:
+    def of(cls, method: str, path_and_query: str, headers: Mapping[str, str], body: bytes | bytearray = b"") -> Self:
         """Identify the target of an HTTP request. The lookup in `headers` must ignore case."""
         path, _, query = path_and_query.partition("?")
         parameters = parse_qs(query)
@@ -71,7 +71,7 @@ def _operation(method: str, path: str) -> Operation:
     return Operation.EMBEDDING if _EMBEDDING.search(path) else Operation.OTHER
 
 
-def _model_in(body: bytes) -> str:
+def _model_in(body: bytes | bytearray) -> str:
     """Return the top-level `model` field of a JSON body. Parsing a large body would take several times its size."""
     first = _MODEL_FIELD.search(body) if body[:64].lstrip().startswith(b"{") else None
     if first is None:

@@ -125,6 +125,8 @@ def aiohttp_middleware(
 ) -> Callable[[Any, Callable[[Any], Awaitable[Any]]], Awaitable[Any]]:
     """Return a middleware for `aiohttp.ClientSession(middlewares=...)`. A call lasts until its headers arrive.
 
+    The middleware reads the body of a 429 response. Get it with `read`, `text` or `json`, not from `content`.
+
     Args:
         runtime: The runtime, which must be entered while calls are made.
         hold_seconds: Maximum hold time during a provider outage. After it, the call raises `CircuitOpenError`.
@@ -140,7 +142,8 @@ def aiohttp_middleware(
             history=CallHistory(counted=client_retries(request.headers) > 0),
         ) as call:
             answer = await send(request)
-            call.answered(answer.status)
+            # Only the body distinguishes a rate limit from an exhausted quota.
+            call.answered(answer.status, await answer.read() if answer.status == 429 else b"")
             return answer
 
     return handle

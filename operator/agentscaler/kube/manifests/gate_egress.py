@@ -38,7 +38,7 @@ PROVIDERS: Final[Mapping[str, Provider]] = {
 _PROXIES: Final = frozenset({"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"})
 _NO_PROXY: Final = ("NO_PROXY", "no_proxy")
 _LOCALHOST: Final = "127.0.0.1,localhost"
-_AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+_AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 """CA certificate settings, which the gate needs behind a TLS-inspecting proxy."""
 _REFERENCE: Final = re.compile(r"\$\(([^)]+)\)")
 
@@ -83,7 +83,9 @@ def route_through_gate(agent: Body, providers: Sequence[str]) -> Egress:
         needed |= {theirs} if theirs else set()
         args.append(f"--provider={name}={f'$({theirs})' if theirs else known.public}")
         path = "" if theirs else known.version
-        addresses |= dict.fromkeys(known.variables, f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}")
+        # A second variable with another URL serves another client. Redirecting it would change where its prompts go.
+        same = [variable for variable in known.variables if not env.has(variable) or env.same(variable, theirs or "")]
+        addresses |= dict.fromkeys(same, f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}")
     proxies = {name for name in env.names if name.upper() in _PROXIES}
     authorities = {name for name in _AUTHORITIES if env.has(name)}
     if proxies:
@@ -92,6 +94,26 @@ def route_through_gate(agent: Body, providers: Sequence[str]) -> Egress:
     mounts = [each for each in agent.get("volumeMounts") or () if any(env.is_below(a, each) for a in authorities)]
     agent["env"] = env.changed(addresses, bypass_proxy=bool(proxies))
     return Egress(args, kept, mounts)
+
+
+def assumed_variables(gate_args: Sequence[str]) -> tuple[str, ...]:
+    """Return the base URL variables that were unset in `env`, so that a gate forwards to the provider's public URL.
+
+    The image or a `.env` file may set them to another URL, which the operator cannot see and the pod's `env` overrides.
+    """
+    return tuple(
+        each.variables[0] for name, each in PROVIDERS.items() if f"--provider={name}={each.public}" in gate_args
+    )
+
+
+def assumed_url_warning(variables: Sequence[str]) -> str:
+    """Return the warning for the result of `assumed_variables`."""
+    urls = {each.variables[0]: each.public + each.version for each in PROVIDERS.values()}
+    return (
+        f"The agent container does not set {' or '.join(variables)} in env, so the gate sends its prompts and API key "
+        f"to {' and '.join(urls[each] for each in variables)}. This overrides any URL in the image or in a .env file. "
+        "Set the URL that the agent should call in env, even if it is the public one."
+    )
 
 
 def _unknown(agent: Body, provider: Provider) -> str:
@@ -119,6 +141,13 @@ class _Environment:
         """Return whether a variable is set and not empty. Clients treat an empty URL as unset."""
         entry = self._by_name.get(name, {})
         return bool(entry.get("value") or entry.get("valueFrom"))
+
+    def same(self, name: str, other: str) -> bool:
+        """Return whether two variables are sure to hold the same URL."""
+        first, second = self._by_name[name], self._by_name[other]
+        values = [str(each.get("value", "")).rstrip("/") for each in (first, second)]
+        refers = values[0] == f"$({other})" or values[1] == f"$({name})"
+        return refers or (values[0] == values[1] and first.get("valueFrom") == second.get("valueFrom"))
 
     def is_certain(self, name: str, *, has_env_from: bool) -> bool:
         """Return whether a variable is sure to resolve fully, and to the same value in another container.
