@@ -193,7 +193,7 @@ def test_when_nothing_may_be_read_or_said_any_more_readiness_says_it(
 @pytest.mark.parametrize(
     ("text", "reason", "mend"),
     [
-        ("prometheus: {}", "UnknownPrometheus", "Set prometheus.default.url"),
+        ("prometheus: {}", "UnknownPrometheus", "Set prometheus.main.url"),
         ("prometheus: {default: {}}", "ServerNotConfigured", "prometheus.default.url is not set"),
     ],
 )

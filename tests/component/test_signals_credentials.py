@@ -196,7 +196,7 @@ async def test_a_server_without_an_address_and_no_server_at_all_say_what_to_set(
     reason, message = problem(await seen_by(none))
     assert reason == Reason.UNKNOWN_PROMETHEUS
     assert message == none.lacking()
-    assert "Set prometheus.default.url" in message
+    assert "Set prometheus.main.url" in message
     await none.close()
 
 

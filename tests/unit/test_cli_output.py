@@ -19,6 +19,7 @@ from agentscaler.cli.explain import explained, from_record, from_status
 from agentscaler.cli.status import row, signal_table, table
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
+from agentscaler.core.footprint import MIN_RUN_BYTES
 from agentscaler.core.memory import ControllerState, Learned, PodLimit
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Policy
@@ -184,6 +185,23 @@ def test_explain_does_not_present_defaults_as_learned() -> None:
     text = " ".join(printed(explained(from_record(dict(BODY), a_record(a_decision())), full=False, now=NOW)).split())
     assert "Memory per run: not known yet Pod startup: 30 s (assumed;" in text
     assert "Learned" not in printed(explained(from_status(dict(EMPTY), missing=""), full=False, now=NOW))
+
+
+def test_explain_does_not_present_the_noise_floor_as_memory_per_run() -> None:
+    state = ControllerState(learned=Learned(run_bytes=MIN_RUN_BYTES, memory_excess_bytes=4096.0))
+    record = a_record(replace(a_decision(), memory=state))
+    text = " ".join(printed(explained(from_record(dict(BODY), record), full=False, now=NOW)).split())
+    assert "Memory per run: too small to measure Pod startup" in text
+
+
+def test_explain_hides_optional_signals_that_the_service_does_not_export() -> None:
+    record = a_record(a_decision())
+    record["observation"]["signals"] |= {name: {"health": "Empty"} for name in ("cacheHitRatio", "queueDepth")}
+    short, full = (printed(explained(from_record(dict(BODY), record), full=full, now=NOW)) for full in (False, True))
+    assert "cacheHitRatio" not in short
+    assert "cacheHitRatio" in full
+    assert "queueDepth" in short
+    assert "latency" in short  # Stale
 
 
 def test_explain_reads_a_record_of_the_first_version() -> None:

@@ -198,6 +198,18 @@ def test_user_request_is_written_once_and_urgently(order: dict[str, Any]) -> Non
     assert not status_document.needs_write(shown, status_document.whole(shown, later, done))
 
 
+def test_idle_diagnosis_is_replaced_when_traffic_starts() -> None:
+    def status(old: Mapping[str, Any] | None, rate: float) -> dict[str, Any]:
+        return build(inputs(old, observe(START, in_flight=0.0, in_flight_max=0.0, request_rate_60=rate)))
+
+    idle = status(None, 0.0)
+    used = status(idle, 0.1)
+    assert (idle["diagnosis"], used["diagnosis"]) == ("Idle", "Oversized")
+    assert not status_document.needs_write(status(idle, 0.0), idle)
+    assert status_document.needs_write(used, idle)
+    assert not status_document.needs_write(status(used, 0.0), used), "sparse traffic must not cause a write per request"
+
+
 def test_idle_and_fresh_are_both_known() -> None:
     old = build(inputs())
     idle = observe(START + 15, service_time=Health.IDLE, error_ratio=Health.IDLE)

@@ -16,6 +16,7 @@ from agentscaler.cli.formatting import clock
 from agentscaler.cli.manifest import policy_of, read_manifest
 from agentscaler.cli.simulate_variant import routing_note
 from agentscaler.core.policy import Mode, Policy
+from agentscaler.core.wording import counted
 from agentscaler.frameworks import choices
 from agentscaler.signals.request import SignalRequest, overrides_of
 from agentscaler.signals.servers import Server
@@ -228,11 +229,12 @@ def _notes(history: History, spans: Sequence[Span], when: Period, seeds: int) ->
     for first, last in holes[:10]:
         notes.append(f"Not simulated: {clock(when.start + first)} to {clock(when.start + last)}.")
     if len(holes) > 10:
-        notes.append(f"Not simulated: {len(holes) - 10} more periods.")
+        notes.append(f"Not simulated: {counted(len(holes) - 10, 'more period')}.")
     refusing = float((history.refused_by_breaker > 0).sum()) * step / 60.0
     if refusing:
         notes.append(
-            f"Open circuit breakers rejected runs for {refusing:.0f} minutes. The true demand in that time is unknown, "
+            f"Open circuit breakers rejected runs for {counted(refusing, 'minute')}. "
+            "The true demand in that time is unknown, "
             "so only the admitted runs are simulated."
         )
     if not history.durations:

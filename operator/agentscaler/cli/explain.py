@@ -13,12 +13,16 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
+from agentscaler.core.footprint import MIN_RUN_BYTES
 from agentscaler.core.memory import Capacity, ControllerState, PodLimit
 from agentscaler.core.routing import SEPARATE_QUEUES
+from agentscaler.core.wording import counted
+from agentscaler.frameworks.catalogue import ESSENTIAL
 from agentscaler.kube.stored import stored_memory
 
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
 _RECENT_CHANGES = 5
+_MIN_SPIKE_BYTES = 2**20
 _NORMAL_IS_FALSE = {
     "Stalled",
     "Reconciling",
@@ -208,9 +212,9 @@ def _decision(e: Explanation, now: float) -> list[RenderableType]:
         lines.append(Text(sentence(f"Not applied: {e.held}"), style="yellow"))
     lines += _constraints(e.limits or ())
     if e.needed is not None and e.needed != e.replicas:
-        lines.append(Text(f"The load alone needs {_replicas(e.needed)}; the desired count is {e.replicas}."))
+        lines.append(Text(f"The load alone needs {counted(e.needed, 'replica')}; the desired count is {e.replicas}."))
     if e.hpa_replicas is not None:
-        hpa = _replicas(e.hpa_replicas)
+        hpa = counted(e.hpa_replicas, "replica")
         lines.append(Text(f"For comparison, an HPA that targets 70% busy workers would request {hpa}."))
     last = e.last_move
     # The operator can be ahead of the status, from which the table of recent changes is read.
@@ -257,8 +261,8 @@ def _learned(state: ControllerState) -> list[tuple[str, str]]:
     """Describe what the operator has measured about the service."""
     learned = state.learned
     default = "" if learned.start_up_seen_at else " (assumed; no pod start has been measured yet)"
-    rows = [("Memory per run", _bytes(learned.run_bytes) if learned.run_bytes else "not known yet")]
-    if learned.run_bytes and learned.memory_excess_bytes >= learned.run_bytes:
+    rows = [("Memory per run", _run_memory(learned.run_bytes))]
+    if learned.run_bytes and learned.memory_excess_bytes >= max(learned.run_bytes, _MIN_SPIKE_BYTES):
         rows.append(("Memory spike", f"up to {_bytes(learned.memory_excess_bytes)} more than expected in one pod"))
     if state.pod_limit.most_workers < PodLimit.most_workers:
         rows.append(("Worker cap", f"{int(state.pod_limit.most_workers)} per pod, because pods were OOMKilled"))
@@ -271,7 +275,8 @@ def _capacity(capacity: Capacity) -> Iterator[tuple[str, str]]:
     """Describe what the pods have been seen to deliver."""
     retest = " (being retested)" if capacity.retesting else ""
     if capacity.ceiling is not None:
-        yield "Concurrency ceiling", f"{capacity.ceiling} runs per pod; more add latency but no throughput{retest}"
+        ceiling = counted(capacity.ceiling, "run")
+        yield "Concurrency ceiling", f"{ceiling} per pod; more add latency but no throughput{retest}"
     elif capacity.baseline_seconds:
         proven = capacity.proven_concurrency
         yield "Concurrency ceiling", f"none found up to {proven:.1f} runs per pod" if proven else "not known yet"
@@ -280,14 +285,13 @@ def _capacity(capacity: Capacity) -> Iterator[tuple[str, str]]:
     if capacity.latency_concurrency is not None:
         yield "Latency objective", f"needs at most {capacity.latency_concurrency:.1f} runs per pod on average{retest}"
     if capacity.trial is not None:
-        yield "Trial in progress", f"testing whether {capacity.trial.replicas} replicas make runs faster"
+        yield "Trial in progress", f"testing whether runs are faster with {counted(capacity.trial.replicas, 'replica')}"
 
 
 def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:
     shown = plain_table("SIGNAL", "VALUE", "HEALTH", "AGE")
     for signal in e.signals:
-        zero = signal.health == "Idle" or not float(signal.value or 0)
-        if zero and signal.health in {"Fresh", "Idle"} and not full:
+        if not full and not _is_informative(signal):
             continue
         seen = signal.observed_at
         shown.add_row(
@@ -298,7 +302,14 @@ def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:
         )
     if not e.signals:
         return Text("None yet.")
-    return shown if shown.row_count else Text("All signals are zero. Use --full to show them.")
+    return shown if shown.row_count else Text("All signals are zero or do not apply. Use --full to show them.")
+
+
+def _is_informative(signal: SignalRow) -> bool:
+    """Return False for a signal that is zero, and for an optional one that the service does not export."""
+    if signal.health == "Empty":
+        return signal.name in ESSENTIAL
+    return signal.health != "Idle" and (signal.health != "Fresh" or bool(float(signal.value or 0)))
 
 
 def _steps(e: Explanation) -> RenderableType:
@@ -384,8 +395,10 @@ def _indented(content: RenderableType) -> Padding:
     return Padding(content, (0, 0, 0, 2), expand=False)
 
 
-def _replicas(count: int) -> str:
-    return "1 replica" if count == 1 else f"{count} replicas"
+def _run_memory(run_bytes: float) -> str:
+    if not run_bytes:
+        return "not known yet"
+    return _bytes(run_bytes) if run_bytes > MIN_RUN_BYTES else "too small to measure"
 
 
 def _bytes(size: float) -> str:

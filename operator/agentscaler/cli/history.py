@@ -39,6 +39,7 @@ from agentscaler.cli.formatting import (
 )
 from agentscaler.cli.operator_records import records
 from agentscaler.core.settings import Settings
+from agentscaler.core.wording import counted
 from agentscaler.kube.stored.settings_file import to_status
 
 _SETTINGS = TypeAdapter(Settings)
@@ -111,7 +112,7 @@ def _show(body: dict[str, Any], kept: tuple[dict[str, Any], ...], problem: str, 
     if shown:
         console().print(wide_table(shown) if wide else table(shown))
     if hidden := len(entries) - len(shown):
-        decisions = "1 decision" if hidden == 1 else f"{hidden} decisions"
+        decisions = counted(hidden, "decision")
         console().print(f"Not shown: {decisions} without a change. Use --all to show everything.", style="dim")
 
 

@@ -11,6 +11,7 @@ from agentscaler.cli.cluster import CliError
 from agentscaler.cli.comparison_output import Bar, bar, contestants, screen, table, writable, write_report, write_rows
 from agentscaler.cli.simulate_options import DecimalMark, ServiceOptions, TraceOptions
 from agentscaler.cli.simulate_variant import agent_notes, for_trace, routing_note, variant_of
+from agentscaler.core.wording import counted
 from agentscaler.simulate.compare import Contestant, compare, hindsight, recording, traces
 from agentscaler.simulate.hindsight import LIMITS, SLO_PERCENT, Pair
 from agentscaler.simulate.model import Variant
@@ -84,7 +85,7 @@ def run(
     if report is not None:
         names = list(dict.fromkeys(str(row["trace"]) for row in rows))
         title = f"Simulated: {', '.join(names[:MAX_NAMED])}" + (", ..." if len(names) > MAX_NAMED else "")
-        note = f"{seeds} seed{'s' if seeds > 1 else ''}, scale {files.scale:g}. The plots show seed 0."
+        note = f"{counted(seeds, 'seed')}, scale {files.scale:g}. The plots show seed 0."
         write_report(report, Report(title, rows, courses, [note, *notes]))
 
 
@@ -92,7 +93,8 @@ def _pair_note(trace: str, pair: Pair | None) -> str:
     if pair is None:
         return f"Best fixed pair on {trace}: none keeps violations within {SLO_PERCENT:g} %."
     return (
-        f"Best fixed pair on {trace}: {pair.limit} workers, and an HPA target of {pair.level} in-flight runs per pod."
+        f"Best fixed pair on {trace}: {counted(pair.limit, 'worker')}, "
+        f"and an HPA target of {counted(pair.level, 'in-flight run')} per pod."
     )
 
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.simulate_options import RoutingChoice, ServiceOptions
+from agentscaler.core.wording import pluralized
 from agentscaler.simulate.model import (
     MEGABYTE,
     Dependency,
@@ -103,7 +104,7 @@ def routing_note(variant: Variant) -> str:
 def agent_notes(options: ServiceOptions) -> list[str]:
     """Say how the simulated agent differs from the default one."""
     traits = (
-        (options.pool_size, "a pool of {:g} runs per pod"),
+        (options.pool_size, "a pool of {:g} run(s) per pod"),
         (options.usable_cores, "usable cores: {:g}"),
         (options.timeout_seconds, "clients time out after {:g} s"),
         (options.heap_percent, "a fixed heap at {:g} % of the memory limit"),
@@ -111,7 +112,7 @@ def agent_notes(options: ServiceOptions) -> list[str]:
         (options.retain_memory, "freed memory is not returned"),
         (options.memory_sample_seconds, "memory is sampled about every {:g} s"),
         (options.slow_provider, "runs take {:g} times as long in the middle third of the trace"),
-        (options.dependency_limit, "a shared dependency serves {:g} runs at a time"),
+        (options.dependency_limit, "a shared dependency serves {:g} run(s) at a time"),
     )
-    given = [text.format(value) for value, text in traits if value]
+    given = [pluralized(text.format(value)) for value, text in traits if value]
     return [f"Agent: {'; '.join(given)}."] if given else []

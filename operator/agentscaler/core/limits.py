@@ -25,6 +25,7 @@ from agentscaler.core.policy import Mode
 from agentscaler.core.routing import reached_replicas
 from agentscaler.core.schedules import window
 from agentscaler.core.settings import SettingName, in_mebibytes, size_of
+from agentscaler.core.wording import pluralized, rounded
 
 DEGRADED_GROWTH = 4
 """Factor by which replicas may grow during a partial provider outage, in which hanging calls occupy workers."""
@@ -35,19 +36,20 @@ class Cause(Enum):
 
     Each member has a condition reason and a clause, which is joined into decision summaries and `explain`. A cause that
     can appear in the ScalingLimited condition also has a full message, free of numbers that change on every pass.
+    A noun that ends in `(s)` agrees with the number before it.
     Member names become the labels that `explain` prints and decision records store: do not rename them.
     """
 
     RARE_RUN = (
         Reason.MEMORY_LIMITED,
-        "pods are sized for {runs} concurrent runs to leave memory for an occasional large run",
+        "pods are sized for {runs} concurrent run(s) to leave memory for an occasional large run",
     )
     RECENT_WORK = (
         Reason.STABILIZED,
         "stabilization keeps the count at {min}, which was needed or already running in the last {seconds:.0f} s",
     )
     WAITING_RUNS = Reason.STABILIZED, "runs are still queued, so the replicas requested for them are kept"
-    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {min} replicas would leave no headroom for recent peak load"
+    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {min} replica(s) would leave no headroom for recent peak load"
     SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "the change is within the scaling tolerance"
     STILL_FITS = Reason.WITHIN_TOLERANCE, "scale-out waits until almost all workers are busy"
     CONSOLIDATION = (
@@ -79,11 +81,14 @@ class Cause(Enum):
         ),
     )
     TRIAL = Reason.CAPACITY_TRIAL, "runs are slow, so the operator is testing whether more pods make them faster"
-    CEILING = Reason.CONCURRENCY_CEILING, "above {ceiling} concurrent runs, a pod adds latency but no throughput"
-    RETEST = Reason.CAPACITY_TRIAL, "the operator is retesting the concurrency ceiling of {ceiling} with {max} workers"
+    CEILING = Reason.CONCURRENCY_CEILING, "above {ceiling} concurrent run(s), a pod adds latency but no throughput"
+    RETEST = (
+        Reason.CAPACITY_TRIAL,
+        "the operator is retesting the concurrency ceiling of {ceiling} with {max} worker(s)",
+    )
     RUNNING_RUNS = (
         Reason.DRAINING,
-        "removing a busy pod would interrupt about {runs:.3g} runs (terminationGracePeriodSeconds is {grace:.0f})",
+        "removing a busy pod would interrupt {runs} run(s) on average (terminationGracePeriodSeconds is {grace:.0f})",
     )
     UNKNOWN_DEMAND = Reason.HOLDING_UNKNOWN, "load metrics are missing or incomplete, so capacity is not reduced"
     UNKNOWN_BACKLOG = Reason.HOLDING_UNKNOWN, "the external demand metric is unavailable, so scale-in is blocked"
@@ -95,7 +100,7 @@ class Cause(Enum):
     ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout is in progress, so capacity is not reduced"
     FALLBACK = (
         Reason.FALLBACK,
-        "load metrics were missing in {times} consecutive observations, so the fallback of {min} replicas applies",
+        "load metrics were missing in {times} consecutive observation(s), so the fallback of {min} replica(s) applies",
     )
     MISSING_PODS = (
         Reason.PODS_NOT_COMING,
@@ -104,7 +109,7 @@ class Cause(Enum):
     )
     BEHAVIOR = (
         Reason.POLICY_LIMITED,
-        "the scaling policies currently allow {replicas} replicas",
+        "the scaling policies currently allow {replicas} replica(s)",
         "The scaling policies in spec.tuning.replicas.behavior limit how fast the replica count changes.",
     )
     STATE = Reason.HOLDING_STATE, "pods keep state in memory, so automatic scale-in is disabled"
@@ -125,7 +130,7 @@ class Cause(Enum):
     )
     PAUSED_SCALE_IN = Reason.PAUSED, "scale-in is paused"
     PAUSED_SCALE_OUT = Reason.PAUSED, "scale-out is paused", "Scale-out is paused."
-    MEMORY = Reason.MEMORY_LIMITED, "a pod has enough memory for {runs} concurrent runs"
+    MEMORY = Reason.MEMORY_LIMITED, "a pod has enough memory for {runs} concurrent run(s)"
     KILLS = Reason.MEMORY_PRESSURE, "pods were OOMKilled or low on memory, so workers are capped at {runs} for now"
     LEAST_WORKERS = (
         Reason.MEMORY_PRESSURE,
@@ -148,14 +153,14 @@ class Cause(Enum):
     PAUSED = Reason.PAUSED, "tuning is paused"
     SCHEDULE = (
         Reason.SCHEDULED,
-        "schedule {names} allows {low} to {high} replicas",
-        "The load needs more than the {high} replicas that schedule {names} allows.",
+        "schedule {names} allows {low} to {high} replica(s)",
+        "The load needs more than the {high} replica(s) that schedule {names} allows.",
     )
     MINIMUM = Reason.BOUNDED_MIN, "the minimum is {min}"
     MAXIMUM = (
         Reason.BOUNDED_MAX,
         "the maximum is {max}",
-        "The load needs more than the maximum of {max} replicas. Raise spec.tuning.replicas.max to allow more.",
+        "The load needs more than the maximum of {max} replica(s). Raise spec.tuning.replicas.max to allow more.",
     )
     OTHER_WRITER = Reason.HOLDING_CONFLICT, "another controller or user is setting the replica count"
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"
@@ -191,7 +196,7 @@ class Limit(NamedTuple):
 
     def _format(self, template: str) -> str:
         shown = in_mebibytes if self.knob is SettingName.CACHE else str
-        return template.format(min=shown(self.min), max=shown(self.max), **self.numbers)
+        return pluralized(template.format(min=shown(self.min), max=shown(self.max), **self.numbers))
 
 
 def limits(ctx: DecisionContext) -> tuple[Limit, ...]:
@@ -223,7 +228,7 @@ def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
     """Limit scale-in to the budget of interrupted runs. Removing a pod without runs costs nothing."""
     if each := cut_runs(ctx):
         minimum = ctx.current.replicas - idle_pods(ctx) - int(min(ctx.memory.cut_tokens / each, ctx.current.replicas))
-        yield Limit(Cause.RUNNING_RUNS, min=minimum, numbers={"runs": each, "grace": ctx.target.grace_seconds})
+        yield Limit(Cause.RUNNING_RUNS, min=minimum, numbers={"runs": rounded(each), "grace": ctx.target.grace_seconds})
 
 
 def failures(ctx: DecisionContext) -> Iterator[Limit]:

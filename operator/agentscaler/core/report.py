@@ -12,7 +12,7 @@ from agentscaler.core.decision import Diagnosis, Step
 from agentscaler.core.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.limits import Cause
 from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.observation import SignalName
 from agentscaler.core.pods import late_pod
 from agentscaler.core.policy import Mode
 from agentscaler.core.proposal import Proposal
@@ -57,7 +57,7 @@ def diagnose(ctx: DecisionContext) -> Diagnosis:
         allowed = min(ctx.policy.workers.max, worker_cap(ctx) or ctx.policy.workers.max)
         more = min(fit(ctx, conservative=True) or 0, allowed) > workers
         return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
-    if work.running == 0 and ctx.observation.signal(SignalName.REQUEST_RATE_60).health is Health.IDLE:
+    if work.running + work.queued == 0 and ctx.value(SignalName.REQUEST_RATE_60) == 0:
         return Diagnosis.IDLE
     return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * ctx.serving_pods else Diagnosis.STEADY
 

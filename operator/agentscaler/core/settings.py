@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Any
 
 from agentscaler.core.values import replace
+from agentscaler.core.wording import pluralized
 
 
 class SettingName(StrEnum):
@@ -26,8 +27,8 @@ class Cache:
     ttl_seconds: int | None = None
 
     def __str__(self) -> str:
-        """Format the size and TTL, such as `256Mi, 900s`."""
-        return f"{in_mebibytes(self.max_bytes)}, {_shown(self.ttl_seconds, 's')}"
+        """Format the size and TTL, such as `256Mi, 900s`. Values that are not set are left out."""
+        return _listed((self.max_bytes and self.max_bytes / 2**20, "Mi"), (self.ttl_seconds, "s"))
 
 
 @dataclass(frozen=True)
@@ -43,8 +44,8 @@ class Breaker:
     def __str__(self) -> str:
         """Format the threshold, the wait while open and the calls while half-open, such as `50%, 30s, 3 trials`."""
         threshold, wait = self.failure_rate_threshold_percent, self.wait_duration_in_open_state_seconds
-        shown, trials = f"{_shown(threshold, '%')}, {_shown(wait, 's')}", self.permitted_calls_in_half_open_state
-        return shown if trials is None else f"{shown}, {trials} {'trial' if trials == 1 else 'trials'}"
+        trials = self.permitted_calls_in_half_open_state
+        return pluralized(_listed((threshold, "%"), (wait, "s"), (trials, " trial(s)")))
 
 
 @dataclass(frozen=True)
@@ -83,9 +84,8 @@ def without(settings: Settings, setting: SettingName) -> Settings:
 
 def size_of(settings: Settings, setting: SettingName) -> int | None:
     """Return the number that limits apply to: replicas, workers, or the cache size in bytes."""
-    return {SettingName.REPLICAS: settings.replicas, SettingName.WORKERS: settings.workers}.get(
-        setting, settings.cache.max_bytes
-    )
+    counts = {SettingName.REPLICAS: settings.replicas, SettingName.WORKERS: settings.workers}
+    return counts.get(setting, settings.cache.max_bytes)
 
 
 def changed_settings(before: Settings, after: Settings) -> list[SettingName]:
@@ -94,15 +94,15 @@ def changed_settings(before: Settings, after: Settings) -> list[SettingName]:
 
 
 def describe(settings: Settings, setting: SettingName) -> int | str | None:
-    """Return the value of one setting for messages and decision records."""
+    """Return the value of one setting for messages and decision records, or None if it is not set."""
     value = getattr(settings, _FIELDS[setting])
-    return value if value is None or isinstance(value, int) else str(value)
+    return value if value is None or isinstance(value, int) else str(value) or None
 
 
 def in_mebibytes(size: int | None) -> str:
     """Format a number of bytes, such as `256Mi`."""
-    return _shown(size and size / 2**20, "Mi")
+    return "-" if size is None else f"{size / 2**20:.0f}Mi"
 
 
-def _shown(value: float | None, unit: str) -> str:
-    return "-" if value is None else f"{value:.0f}{unit}"
+def _listed(*values: tuple[float | None, str]) -> str:
+    return ", ".join(f"{value:.0f}{unit}" for value, unit in values if value is not None)

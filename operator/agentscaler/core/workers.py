@@ -7,9 +7,10 @@ from agentscaler.core.capacity import worker_cap
 from agentscaler.core.context import DecisionContext
 from agentscaler.core.fit import fit, fit_with_outlier
 from agentscaler.core.observation import RATE_SECONDS, SignalName
-from agentscaler.core.policy import Mode
+from agentscaler.core.policy import Mode, WorkerPolicy
 from agentscaler.core.proposal import Proposal
 from agentscaler.core.settings import SettingName
+from agentscaler.core.wording import counted
 
 MIN_GAIN, MIN_GAIN_WITH_RESTART = 1.08, 1.25
 """Workers are only raised if this multiple of the current workers fits, so that the setting settles. The second factor
@@ -29,12 +30,13 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         return proposal
     if proposal.settings.workers is None and not ctx.is_paused and (start := policy.initial or ctx.applied_workers):
         proposal = proposal.set(
-            "first", SettingName.WORKERS, min(max(start, policy.min), policy.max), Reason.INITIAL, "initial value"
+            "first", SettingName.WORKERS, min(max(start, policy.min), policy.max), Reason.INITIAL, "initial values"
         )
     current, fits = proposal.settings.workers, fit(ctx, conservative=True)
     if work is None or fits is None or current is None:
         return proposal
     fits = min(fits, worker_cap(ctx) or fits)
+    why = _explain_growth(fits, policy)
     fits = min(max(fits, policy.min), policy.max)
     min_gain = MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN
     # One run time is enough to see the effect of a step, but only once the pods have applied it.
@@ -46,12 +48,20 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     step = max(int((SURGE_STEP if work.surge else STEP) * current), current + 1) if may_grow else current
     # A recommendation is not applied, so it does not grow in steps.
     wanted = min(fits, step) if policy.mode is Mode.AUTO else fits
-    why = f"a pod has room for {fits} concurrent runs"
     return (
         proposal.set("plan", SettingName.WORKERS, wanted, Reason.ECONOMY, why)
         if fits >= min_gain * current
         else proposal
     )
+
+
+def _explain_growth(fits: int, policy: WorkerPolicy) -> str:
+    """Name the value that workers grow toward. A bound from the spec is not presented as a measurement."""
+    if fits >= policy.max:
+        return f"nothing was found that limits a pod below the maximum of {counted(policy.max, 'worker')}"
+    if fits < policy.min:
+        return f"the minimum is {counted(policy.min, 'worker')}"
+    return f"a pod has room for {counted(fits, 'concurrent run')}"
 
 
 def effective_workers(ctx: DecisionContext, workers: int | None) -> int:

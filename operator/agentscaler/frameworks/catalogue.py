@@ -131,6 +131,9 @@ def carried_by(metric: str) -> tuple[S, ...]:
 
 QUEUE_SIGNALS: Final = carried_by("queue_depth")
 
+ESSENTIAL: Final = (S.IN_FLIGHT, S.QUEUE_DEPTH, S.REQUEST_RATE_60, S.MEMORY_MAX_BYTES, S.EXTERNAL_DEMAND)
+"""The signals whose health restricts scaling. Any other is Empty if it does not apply, as without a cache."""
+
 IN_STATUS: Final = (
     S.QUEUE_WAIT,
     S.LATENCY,

@@ -31,7 +31,7 @@ HISTORY_TIMEOUT_FACTOR: Final = 4.0
 DETECTION_SHARE: Final = 0.4
 """Share of a pass's timeout that interval detection may use. The rest is reserved for the signals."""
 NO_SERVER: Final = (
-    "No Prometheus server is configured. Set prometheus.default.url in the Helm values or the operator's settings."
+    "No Prometheus server is configured. Set prometheus.main.url in the Helm values or the operator's settings."
 )
 
 PendingDepartures = asyncio.Future[Mapping[str, Departures]]

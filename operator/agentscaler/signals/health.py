@@ -44,6 +44,11 @@ _REASONS: Final[Mapping[Health, tuple[Reason, str]]] = {
     Health.PARTIAL: (Reason.SIGNALS_PARTIAL, "The data for {} is incomplete. Check for pods whose scrapes fail."),
 }
 _TOO_SPARSE: Final = "Prometheus has samples of the pods, but returns no value for {}. Check the metric names."
+_QUEUE_WORKERS: Final = (
+    "Prometheus has no series for {}. With externalDemand alone, the operator can scale out but not in, because it "
+    "cannot see which pods are busy. Export a gauge of running tasks and a histogram of task durations from each pod, "
+    "check that Prometheus scrapes them, and name them in spec.signals.overrides (inFlight, requests and duration)."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,8 +190,8 @@ def observe(
         reason, template = _REASONS[health]
         # A scrape interval that is too long makes samples look old and leaves rates without a value.
         sampled = any(signals[name].observed_at is not None for name in names if name in signals)
-        if sampled and health is Health.EMPTY:
-            template = _TOO_SPARSE
+        if health is Health.EMPTY:
+            template = _TOO_SPARSE if sampled else _QUEUE_WORKERS if demand is not None else template
         message = template.format(", ".join(sorted(names)))
         hint = sampled and health in {Health.EMPTY, Health.STALE}
         problems.append((reason, f"{message} {interval_advice}" if hint else message))

@@ -10,6 +10,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from agentscaler.core.wording import counted
 from agentscaler.simulate import arrivals, synthetic
 from agentscaler.simulate.model import MEGABYTE, ServiceModel
 from agentscaler.simulate.recording import Trace
@@ -189,7 +190,7 @@ def laws(history: History, base: ServiceModel) -> Laws:
     if len(workers):
         base = replace(base, workers=int(np.median(workers)))
     else:
-        notes.append(f"The pods report no worker limit, so the simulation assumes {base.workers} workers.")
+        notes.append(f"The pods report no worker limit, so the simulation assumes {counted(base.workers, 'worker')}.")
     line = _memory_line(history)
     if line is None:
         notes.append("The history does not show the memory use per run, so workers stay fixed and no pod is OOMKilled.")

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from agentscaler.core.wording import counted
 from agentscaler.simulate.figures import SLO_PERCENT, Row, Span, colours, course, pareto
 from agentscaler.simulate.page import Cell, figure, heading, note, page, table
 from agentscaler.simulate.steps import Steps, losses
@@ -136,7 +137,7 @@ def _worst_minutes(each: Course) -> str:
             ]
             for loss in found
         ]
-        parts.append(heading(f"Worst minutes of {policy} ({total} violations in total)", 3))
+        parts.append(heading(f"Worst minutes of {policy} ({counted(total, 'violation')} in total)", 3))
         parts.append(table(["minute", "violations", "% of all", "reason"], lines, text=(3,)))
     return "\n".join(parts)
 

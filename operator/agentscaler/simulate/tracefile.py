@@ -15,6 +15,8 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from agentscaler.core.wording import counted
+
 Floats = NDArray[np.float64]
 
 TIME = "t_seconds"
@@ -138,7 +140,7 @@ def parse_table(file: str, text: str) -> Table:
     (header_line, header), body = rows[0], rows[1:]
     for line, row in body:
         if len(row) != len(header):
-            problem = f"the header has {len(header)} columns, but this row has {len(row)}"
+            problem = f"the header has {counted(len(header), 'column')}, but this row has {len(row)}"
             raise TraceError(file, line, problem, "complete the row or remove it, and quote cells that contain commas")
     if not body:
         raise TraceError(file, None, "the file has no rows, so zero requests", "add at least one row below the header")

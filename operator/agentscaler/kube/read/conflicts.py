@@ -161,9 +161,10 @@ class ForeignWriters:
         if len(known.writers) < 2 or not facts.replicas:
             return None
         backoff = BACKOFF_SECONDS * 2 ** (len(known.writers) - 2)
+        names = sorted(set(known.writers))
         return ConflictFacts(
             Reason.FOREIGN_WRITER,
-            f"{' and '.join(sorted(set(known.writers)))} keeps writing spec.replicas of Deployment "
+            f"{' and '.join(names)} {'keeps' if len(names) == 1 else 'keep'} writing spec.replicas of Deployment "
             f"{facts.namespace}/{facts.name}. Until it has stopped for 10 minutes, the operator does not scale in, and "
             "scales out only after a backoff. Remove replicas from the manifest that it applies, or set "
             "tuning.replicas.mode to Off.",

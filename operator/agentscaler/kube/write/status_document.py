@@ -14,9 +14,9 @@ from functools import lru_cache
 from typing import Any, Final
 
 from agentscaler.core.decision import Decision, Diagnosis
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.observation import Health, Observation
 from agentscaler.core.settings import SettingName, Settings
-from agentscaler.frameworks.catalogue import IN_STATUS
+from agentscaler.frameworks.catalogue import ESSENTIAL, IN_STATUS
 from agentscaler.kube.stored import settings_file, stored_memory
 from agentscaler.kube.write import status_conditions
 from agentscaler.kube.write.gate_conditions import without_obsolete
@@ -29,14 +29,6 @@ _SENTENCE: Final = 300
 # These diagnoses change with the load on every pass, so a change among them is not worth a write.
 _NORMAL_DIAGNOSES: Final = frozenset(
     {Diagnosis.STEADY, Diagnosis.IDLE, Diagnosis.OVERSIZED, Diagnosis.WORKER_BOUND, Diagnosis.REPLICA_BOUND}
-)
-# The health of these signals restricts scaling. That of the others only follows the traffic.
-_WATCHED: Final = (
-    SignalName.IN_FLIGHT,
-    SignalName.QUEUE_DEPTH,
-    SignalName.REQUEST_RATE_60,
-    SignalName.MEMORY_MAX_BYTES,
-    SignalName.EXTERNAL_DEMAND,
 )
 _LASTING: Final = {str(Health.EMPTY), str(Health.INVALID)}
 """Signal problems that last until the user fixes them. Others may be gone at the next observation."""
@@ -89,7 +81,9 @@ def whole(shown: dict[str, Any], inputs: Inputs, outcome: Outcome) -> dict[str, 
 
 def needs_write(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     """Return whether the statuses differ in more than drifting numbers."""
-    return _signature(new) != _signature(old)
+    # Oversized stays true when the traffic ends, so it can wait for the next write. Idle is wrong once traffic starts.
+    was_idle = old.get("diagnosis") == Diagnosis.IDLE
+    return (was_idle and new.get("diagnosis") != Diagnosis.IDLE) or _signature(new) != _signature(old)
 
 
 def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
@@ -128,7 +122,7 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
     diagnosis = status.get("diagnosis")
     return [
         conditions,
-        {name: health.get(name) in _LASTING for name in map(str, _WATCHED)},
+        {name: health.get(name) in _LASTING for name in map(str, ESSENTIAL)},
         "" if diagnosis in _NORMAL_DIAGNOSES else diagnosis,
         (status.get("memory") or {}).get("template"),
         stored_memory.stored_replica_requests(status),
@@ -217,7 +211,7 @@ def _signals(observation: Observation) -> list[dict[str, Any]]:
     shown = []
     for name in IN_STATUS:
         signal = observation.signals.get(name)
-        if signal is None or (signal.health is Health.EMPTY and name not in _WATCHED):
+        if signal is None or (signal.health is Health.EMPTY and name not in ESSENTIAL):
             continue
         entry: dict[str, Any] = {"name": str(name), "health": str(signal.health)}
         if signal.value is not None:
