@@ -1,4 +1,4 @@
-"""A stage for the act side: the real API server and the real loop; what agents report is set by the test."""
+"""Test setup with the real API server and the real reconcile loop. The test supplies the agents' metrics."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ TEMPLATE: dict[str, Any] = {
 
 
 class Agents:
-    """What a collector would answer of agents that the test plays."""
+    """A fake collector that returns the values that the test sets."""
 
     def __init__(self) -> None:
         self.values: dict[SignalName, float | Health] = {
@@ -68,7 +68,7 @@ class Agents:
         self.names: frozenset[str] = frozenset()
         self.names_asked = 0
         self.containers: list[str] = []
-        """Whose memory the loop has asked for, tick by tick."""
+        """The container whose memory the loop requested, for each pass."""
         self.queries = 0
         self.failures = 0
 
@@ -92,7 +92,7 @@ class Agents:
 
 
 class Stage:
-    """One namespace under the operator, tick by tick; time runs 5 s a tick, whatever the clock says."""
+    """One namespace under the operator. Each pass advances its clock by 5 s, regardless of real time."""
 
     def __init__(self, cluster: ControlPlane, namespace: str) -> None:
         self.cluster = cluster
@@ -103,7 +103,7 @@ class Stage:
         self.start()
 
     def start(self, kubeconfig: Path | None = None, gate_image: str = "gate:1") -> None:
-        """An operator that has just been started; as administrator, if nobody else is named."""
+        """Start a new operator. It uses the administrator's kubeconfig by default."""
         self.api = KubeApi(load_configuration(str(kubeconfig or self.cluster.kubeconfig)))
         self.apis.append(self.api)
         self.store = Store()
@@ -126,29 +126,29 @@ class Stage:
     async def tick(self, times: int = 1) -> None:
         for _ in range(times):
             self._refresh_cache()
-            # What the watch would bring, and caught up with what has been written.
+            # Replaces the watch. The list is consistent, so it includes all earlier writes.
             self.store.resync(await self.api.list(AGENT_DEPLOYMENTS.path(self.namespace), resource_version=""))
             await self.loop.tick(self.now)
             await self.loop.finish()
             self.now += 5
 
     def _refresh_cache(self) -> None:
-        """Let the cache, from which the operator lists, catch up with what is stored: a lag would cost it a tick.
+        """Wait for the API server's cache to catch up, because a stale list would cost the operator a pass.
 
-        The API server answers a list that names no version from that cache as well, once it is as new as the store.
+        The API server serves a list without a resource version from that cache, once the cache is up to date.
         """
         for resource in (DEPLOYMENTS, CONFIG_MAPS):
             self.get(f"{resource.path(self.namespace)}?labelSelector=none")
 
     async def until(self, condition: Callable[[], Any], what: str) -> Any:
-        """Tick until the condition holds."""
+        """Run passes until the condition holds."""
         deadline = time.monotonic() + PATIENCE_SECONDS
         while True:
             if found := condition():
                 return found
             assert time.monotonic() < deadline, f"never saw {what}; status is {json.dumps(self.status(), indent=1)}"
             await self.tick()
-            # Kubernetes' own controllers live by the clock: not too many ticks for each second.
+            # Kubernetes controllers run in real time, so limit the passes per second.
             await asyncio.sleep(0.15)
 
     def apply(self, name: str = "one", **spec: Any) -> None:
@@ -176,15 +176,15 @@ class Stage:
         )
 
     async def settle(self, name: str = "one") -> None:
-        """Tick until the object is Ready, nothing is under way, and a tick has written nothing."""
+        """Run passes until the object is Ready, is not Reconciling, and a pass has written nothing."""
         written: Counter[tuple[str, str]] | None = None
 
-        def rests() -> bool:
+        def is_quiet() -> bool:
             nonlocal written
             before, written = written, self.writes()
             return self.is_settled(name) and written == before
 
-        await self.until(rests, f"{name} Ready and not Reconciling")
+        await self.until(is_quiet, f"{name} Ready and not Reconciling")
 
     def is_settled(self, name: str = "one") -> bool:
         self.report(name)
@@ -196,7 +196,7 @@ class Stage:
         return is_seen and wanted.items() <= held.items()
 
     async def until_rolled_out(self, name: str = "one") -> None:
-        """Tick until the Deployment's controller has done all that the template and the size ask for."""
+        """Run passes until the Deployment has the desired number of updated, ready pods."""
 
         def is_done() -> bool:
             made = self.deployment(name)
@@ -207,18 +207,18 @@ class Stage:
         await self.until(is_done, f"the end of the rollout of {name}")
 
     def report(self, name: str = "one") -> None:
-        """Pods apply what their ConfigMap says, and say so."""
+        """Make the pods report the generation in their ConfigMap as applied."""
         found = self.find(CONFIG_MAPS.path(self.namespace, f"{name}-settings"))
         if found is not None:
             generation = json.loads(found["data"]["tuning.json"])["generation"]
             self.agents.values[SignalName.APPLIED_GENERATION] = float(generation)
 
     def find(self, path: str) -> dict[str, Any] | None:
-        answer = self.cluster.request("GET", path)
-        if answer.status_code == 404:
+        response = self.cluster.request("GET", path)
+        if response.status_code == 404:
             return None
-        answer.raise_for_status()
-        return cast("dict[str, Any]", answer.json())
+        response.raise_for_status()
+        return cast("dict[str, Any]", response.json())
 
     def get(self, path: str) -> dict[str, Any]:
         found = self.find(path)
@@ -247,9 +247,9 @@ class Stage:
         return cast("dict[str, Any]", json.loads(self.config_map(name)["data"]["tuning.json"]))
 
     def pods(self, selector: str = "agentscaler.dev/name=one") -> list[dict[str, Any]]:
-        answer = self.cluster.request("GET", PODS.path(self.namespace), params={"labelSelector": selector})
-        answer.raise_for_status()
-        return [pod for pod in answer.json()["items"] if "deletionTimestamp" not in pod["metadata"]]
+        response = self.cluster.request("GET", PODS.path(self.namespace), params={"labelSelector": selector})
+        response.raise_for_status()
+        return [pod for pod in response.json()["items"] if "deletionTimestamp" not in pod["metadata"]]
 
     def events(self) -> list[tuple[str, str]]:
         items = self.get(EVENTS.path(self.namespace))["items"]
@@ -257,8 +257,8 @@ class Stage:
         return [(each["reason"], each["message"]) for each in ours]
 
     def writes(self) -> Counter[tuple[str, str]]:
-        """How many of each kind have gone out."""
-        return Counter({asked: count for asked, count in self.api.requests.items() if asked[0] not in READS})
+        """Count the operator's write requests by verb and resource."""
+        return Counter({key: count for key, count in self.api.requests.items() if key[0] not in READS})
 
     def merge(self, path: str, body: dict[str, Any], manager: str = "someone") -> None:
         self.cluster.request(

@@ -1,4 +1,4 @@
-"""What every agent does, in whatever language it is written."""
+"""Checks that apply to the test agents of every language."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ import requests
 from e2e.harness.process import REQUEST_SECONDS, serves
 from tests.component.agent_stage import Agent, Caller, until
 
-NONSENSE = ("[]", '{"colour": 1}', '{"key": 7}', '{"memory_factor": "3"}', '{"memory_factor": 1e9}', "{")
+INVALID_BODIES = ("[]", '{"colour": 1}', '{"key": 7}', '{"memory_factor": "3"}', '{"memory_factor": 1e9}', "{")
 
 
 async def drains(agent: Agent, caller: Caller, *, busy: int, waiting: int) -> None:
-    """SIGTERM refuses what waits and what comes, and finishes what runs.
+    """Check that SIGTERM rejects queued and new runs, and lets in-flight runs finish.
 
     Args:
-        agent: With `LONG_RUNS`.
-        caller: Calls it.
-        busy: So many runs keep every worker busy.
-        waiting: And so many come on top.
+        agent: An agent started with `LONG_RUNS`.
+        caller: A client of the agent.
+        busy: The number of runs that occupies every worker.
+        waiting: The number of additional runs, which are queued.
     """
     runs = caller.start(busy)
     await until(lambda: agent.metric("agent_inflight_requests") == busy, "all workers are busy")
@@ -38,7 +38,7 @@ async def drains(agent: Agent, caller: Caller, *, busy: int, waiting: int) -> No
 
 
 async def frees_workers_of_callers_who_hang_up(agent: Agent, caller: Caller) -> None:
-    """It has eight workers, and `LONG_RUNS`."""
+    """Check that a disconnect frees the worker. The agent must have eight workers and `LONG_RUNS`."""
     runs = caller.start(8)
     await until(lambda: agent.metric("agent_inflight_requests") == 8, "all workers are busy")
     for run in runs:
@@ -47,5 +47,5 @@ async def frees_workers_of_callers_who_hang_up(agent: Agent, caller: Caller) -> 
 
 
 def refuses_nonsense(agent: Agent) -> None:
-    for body in NONSENSE:
+    for body in INVALID_BODIES:
         assert requests.post(f"{agent.url}/run", data=body, timeout=REQUEST_SECONDS).status_code == 400, body

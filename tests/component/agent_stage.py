@@ -1,4 +1,4 @@
-"""An agent as a real process with its settings volume, and who calls it."""
+"""A test agent as a real process with its settings volume, and a client for it."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ if TYPE_CHECKING:
 
 TIME_SCALE = 0.02
 PATIENT = ("--call-timeout-seconds", "30")
-"""For an agent whose calls must all succeed: a machine with much to do can stand still for seconds."""
+"""Flags for an agent whose provider calls must all succeed. A busy machine can stall for seconds."""
 HASTY = ("--call-timeout-seconds", "2.4")
-"""For an agent whose calls shall end by their time-out."""
+"""Flags for an agent whose provider calls should time out."""
 LONG_RUNS = ("--run-seconds", "200")
-"""For an agent each of whose runs shall take some 4 s."""
+"""Flags for an agent whose runs take about 4 s."""
 
 Answer = tuple[int, dict[str, str], Any]
 """Status, headers and body."""
 
 
 class Agent:
-    """Not started yet.
+    """An agent process. Call `start` to start it.
 
     Args:
-        directory: For its log and its settings.
-        argv: The program; its port and settings directory are added.
-        env: Beside the environment of the tests.
-        cwd: Where it runs.
+        directory: Holds its log and its settings.
+        argv: The command. The port and the settings directory are appended.
+        env: Variables in addition to the environment of the tests.
+        cwd: The working directory.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class Agent:
         self.process.start_serving(f"{self.url}/readyz", "the agent")
 
     def tune(self, generation: int, *, beside: Mapping[str, str] | None = None, **sections: Any) -> None:
-        """Shows a `tuning.json`, and other files beside it, as the kubelet does."""
+        """Publish `tuning.json` and any other files in the settings volume, as the kubelet does."""
         files = {"tuning.json": json.dumps({"generation": generation, **sections}), **(beside or {})}
         self.volume.show({name: content.encode() for name, content in files.items()})
 
@@ -75,7 +75,7 @@ class Agent:
 
 
 class Caller:
-    """Sends runs to an agent and keeps the status, headers and body of each answer."""
+    """Sends runs to an agent and returns the status, headers and body of each response."""
 
     def __init__(self, session: ClientSession, agent: Agent) -> None:
         self._session = session

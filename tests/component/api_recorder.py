@@ -1,4 +1,4 @@
-"""A way to the API server that notes every request, so that a test sees who wrote what and when."""
+"""A proxy for the API server that records every request and can inject faults."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from aiohttp import web
 from e2e.harness.cluster import ControlPlane
 
 LATE_SECONDS = 3.0
-STORES_NOTHING = ("selfsubjectaccessreviews", "selfsubjectreviews")
+REVIEWS = ("selfsubjectaccessreviews", "selfsubjectreviews")
 
 
 @dataclass(frozen=True)
 class Asked:
-    """One request that came in."""
+    """A recorded request."""
 
     at: float
     """Monotonic seconds."""
@@ -33,11 +33,11 @@ class Asked:
     @property
     def is_write(self) -> bool:
         """Whether it changes an object other than a Lease."""
-        return self.method != "GET" and "/leases" not in self.path and not self.path.endswith(STORES_NOTHING)
+        return self.method != "GET" and "/leases" not in self.path and not self.path.endswith(REVIEWS)
 
 
 class Kind(StrEnum):
-    """How an answer fails."""
+    """The ways in which a response can fail."""
 
     THROTTLED = "throttled"
     FAILING = "failing"
@@ -47,11 +47,11 @@ class Kind(StrEnum):
 
 @dataclass
 class Fault:
-    """Some requests are not answered as they should be."""
+    """A fault that is injected into matching requests."""
 
     kind: Kind
     part: str
-    """Of the path and query of GET requests that fail."""
+    """GET requests fail if their path and query contain this text."""
     played: int = 0
 
     def concerns(self, request: web.Request) -> bool:
@@ -72,13 +72,13 @@ class Fault:
 
 
 class Recorder:
-    """Passes requests on to a control plane; a context manager.
+    """A context manager that forwards requests to a control plane.
 
     Attributes:
         asked: All requests so far.
-        delay_seconds: For so long the answer to a write is held back.
-        fault: What is wrong with the answers to some requests; None: nothing.
-        kubeconfig: Leads here.
+        delay_seconds: The delay before the response to a write.
+        fault: The fault to inject, if any.
+        kubeconfig: A kubeconfig that points to this proxy.
     """
 
     def __init__(self, cluster: ControlPlane, directory: Path) -> None:
@@ -114,7 +114,7 @@ class Recorder:
         connector = aiohttp.TCPConnector(ssl=trust, limit=0)
         self._http = aiohttp.ClientSession(connector=connector, auto_decompress=False)
         app = web.Application(client_max_size=16 * 1024 * 1024)
-        app.router.add_route("*", "/{tail:.*}", self._pass_on)
+        app.router.add_route("*", "/{tail:.*}", self._forward)
         self._runner = web.AppRunner(app, shutdown_timeout=0.1)
         await self._runner.setup()
         await web.TCPSite(self._runner, "127.0.0.1", 0).start()
@@ -127,9 +127,10 @@ class Recorder:
         for task in rest:
             task.cancel()
         await asyncio.gather(*rest, return_exceptions=True)
-        await asyncio.sleep(0.1)  # transports close in later turns of the loop, and nothing tells when
+        # Transports close in later iterations of the event loop, and there is nothing to await.
+        await asyncio.sleep(0.1)
 
-    async def _pass_on(self, request: web.Request) -> web.StreamResponse:
+    async def _forward(self, request: web.Request) -> web.StreamResponse:
         body = await request.read()
         asked = Asked(time.monotonic(), request.method, request.path)
         self.asked.append(asked)

@@ -1,4 +1,4 @@
-"""What a chart leaves in a cluster, and a CRD that is older than the chart's."""
+"""Helpers that inspect what the chart installs, and an older version of its CRD."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MADE = "serviceaccounts,configmaps,roles,rolebindings,services,deployments,secre
 
 
 def made_in(cluster: ControlPlane, namespace: str) -> list[str]:
-    """All that a release could have left in a namespace."""
+    """List the objects that a release could have left in a namespace."""
     names = cluster.kubectl("get", MADE, "--namespace", namespace, "--output=name").stdout.split()
     return [name for name in names if name not in {"serviceaccount/default", "configmap/kube-root-ca.crt"}]
 
@@ -28,7 +28,7 @@ def agent(namespace: str) -> Json:
 
 
 def older() -> Json:
-    """The CRD of a version that did not know `spec.paused`, and a cache without a TTL."""
+    """Return the CRD of a version without `spec.paused` and without the cache TTL in the status."""
     manifest = crd.render()
     parts = manifest["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     del parts["spec"]["properties"]["paused"]
@@ -47,6 +47,6 @@ def config(cluster: ControlPlane, namespace: str) -> str:
 
 
 def restarts(cluster: ControlPlane, namespace: str) -> int:
-    """How often the pods of the operator were replaced."""
+    """Count the rollouts of the operator after its installation."""
     annotations = cluster.get(DEPLOYMENTS.path(namespace, RELEASE))["metadata"]["annotations"]
     return int(annotations["deployment.kubernetes.io/revision"]) - 1

@@ -1,4 +1,4 @@
-"""Tests that need a compiler which not every machine has."""
+"""Skips tests whose compiler is not installed."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ if TYPE_CHECKING:
 
 
 def need_mono() -> None:
-    """Leave out the test that asks, where C# cannot be compiled and run."""
+    """Skip the calling test if C# cannot be compiled and run."""
     _need(dotnet.lacking())
 
 
 def need_rust() -> None:
-    """Leave out the test that asks, where Rust cannot be compiled."""
+    """Skip the calling test if Rust cannot be compiled."""
     _need(rust.lacking())
 
 
 def left_out(reasons: Sequence[str]) -> Iterator[str]:
-    """How to have the tests that were left out for these reasons, a line for each compiler."""
+    """Yield, for each missing compiler, the number of skipped tests and how to install it."""
     for lacks in (dotnet.lacking(), rust.lacking()) if reasons else ():
         if lacks and (count := sum(_reason(lacks) in reason for reason in reasons)):
-            yield f"{count} tests were left out; {lacks}"
+            yield f"{count} tests were skipped; {lacks}"
 
 
 def _need(lacks: str) -> None:
     if lacks and os.environ.get("FULL"):
-        pytest.fail(f"{lacks}\nFULL=1 leaves out no test.", pytrace=False)
+        pytest.fail(f"{lacks}\nFULL=1 skips no test.", pytrace=False)
     if lacks:
         pytest.skip(_reason(lacks))
 

@@ -26,17 +26,17 @@ from tests.component.targets_stage import World
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-pytest.register_assert_rewrite("tests.component.agent_checks")  # or its asserts tell no values
+pytest.register_assert_rewrite("tests.component.agent_checks")  # for detailed assertion failures
 HERE = Path(__file__).parent
 _numbers = count(1)
 TOGETHER = {
     "test_operator_": re.compile(r"test_operator_(?!patience)"),  # they share a stage
     "bare": re.compile("test_chart_install|test_without_crd"),  # they share a control plane without the CRDs
-    # No test of these needs a control plane: the workers that run them start none.
+    # These tests need no control plane, so the workers that run them do not start one.
     "agents": re.compile("test_.*_agents?.py|test_dotnet_client"),
     "servers": re.compile("test_signals_|test_harness_pro|test_chart_render|test_chart_values"),
 }
-"""Groups of files by their name; any other file is a group of its own."""
+"""Test groups by file name pattern. Every other file is its own group."""
 LONGEST_FIRST = (
     "test_operator_",
     "agents",
@@ -50,21 +50,21 @@ LONGEST_FIRST = (
     "test_app.py",
     "simulate",
 )
-"""Groups that take about a minute or more: one of them at the end would leave the other workers without work."""
+"""Groups that take a minute or more. Started last, they would leave the other workers idle."""
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    # As early as this: xdist has looked for groups by the time that the list of all tests is given to us.
+    # xdist reads the groups before `pytest_collection_modifyitems` is called here, so they are set earlier.
     if HERE in item.path.parents:
         item.add_marker(pytest.mark.component)
         item.add_marker(pytest.mark.xdist_group(_group(item)))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The longest groups first, then each other group with some of the tests that are in none, then the rest of these.
+    """Order the tests: the longest groups, then the other groups interleaved with ungrouped tests, then the rest.
 
-    Groups wait for processes most of their time, the others compute: side by side they leave no processor without work.
-    `make test` tells xdist to keep this order; by itself it begins with the groups that have most tests.
+    Groups mostly wait for processes and ungrouped tests mostly compute, so interleaving them keeps all CPUs busy. `make
+    test` makes xdist keep this order. By default, xdist starts with the groups that have the most tests.
     """
     groups: dict[str, list[pytest.Item]] = {name: [] for name in LONGEST_FIRST}
     free: list[pytest.Item] = []
@@ -78,14 +78,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _group(item: pytest.Item) -> str:
-    """Tests of one file share fixtures."""
+    """Return the group of a test. The tests of a file stay together because they share fixtures."""
     name = item.path.name
     return next((group for group, pattern in TOGETHER.items() if pattern.match(name)), name)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> Iterator[None]:
-    """The last word says how to have the tests that were left out."""
+    """End the report with instructions for running the skipped tests."""
     yield
     for line in compilers.left_out([str(report.longrepr) for report in terminalreporter.stats.get("skipped", ())]):
         terminalreporter.write_line(line, yellow=True)
@@ -93,28 +93,28 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> Iterat
 
 @pytest.fixture(scope="module")
 def provider() -> Iterator[Upstream]:
-    """One process for all agents of a module."""
+    """A fake model provider that all agents of a module share."""
     with Upstream(time_scale=TIME_SCALE) as started:
         yield started
 
 
 @pytest.fixture
 def upstream(provider: Upstream) -> Upstream:
-    """The model provider of an agent, which nobody has called yet."""
+    """The fake model provider, reset to its initial state."""
     provider.reset()
     return provider
 
 
 @pytest.fixture
 async def session() -> AsyncIterator[ClientSession]:
-    """For callers, as many at a time as a test wants."""
+    """An HTTP session without a connection limit."""
     async with ClientSession(connector=TCPConnector(limit=0)) as started:
         yield started
 
 
 @pytest.fixture(scope="session")
 def cluster() -> Iterator[ControlPlane]:
-    """One control plane with the CRDs for the whole session; take a ``namespace`` of your own."""
+    """A control plane with the CRDs, shared by the whole session. Isolate each test with ``namespace``."""
     with ControlPlane() as control_plane:
         control_plane.install_crds()
         yield control_plane
@@ -128,7 +128,7 @@ def _bare() -> Iterator[ControlPlane]:
 
 @pytest.fixture
 def bare(_bare: ControlPlane) -> Iterator[ControlPlane]:
-    """A control plane without the CRDs, whose pods have ServiceAccounts and tokens as anywhere else."""
+    """A control plane without the CRDs, whose pods get ServiceAccounts and tokens as in a real cluster."""
     yield _bare
     kinds = "clusterroles,clusterrolebindings,crds"
     _bare.kubectl("delete", kinds, "--selector=app.kubernetes.io/part-of=agentscaler", "--ignore-not-found")
@@ -137,8 +137,10 @@ def bare(_bare: ControlPlane) -> Iterator[ControlPlane]:
 
 @pytest.fixture
 def namespace(cluster: ControlPlane) -> Iterator[str]:
-    """A namespace of the test's own. What works on in it is deleted, and nobody waits for that; the namespace itself
-    stays, for its end takes Kubernetes' controllers sixty requests."""
+    """A new namespace. Afterwards, its workloads are deleted without waiting.
+
+    The namespace itself is kept, because deleting one costs the controllers about sixty requests.
+    """
     name = f"test-{next(_numbers)}"
     created = cluster.request(
         "POST", "/api/v1/namespaces", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
@@ -151,14 +153,14 @@ def namespace(cluster: ControlPlane) -> Iterator[str]:
 
 @pytest.fixture
 def prometheus() -> Iterator[Prometheus]:
-    """A Prometheus without targets; ``backfill()`` gives it series."""
+    """A Prometheus without targets. Add series with ``backfill()``."""
     with Prometheus(scrape_interval_seconds=1) as server:
         yield server
 
 
 @pytest.fixture
 async def stage(cluster: ControlPlane, namespace: str) -> AsyncIterator[Stage]:
-    """A namespace under the act side, tick by tick; modules of test_operator_* have a stage of their own."""
+    """A namespace whose reconcile passes the test runs. The test_operator_* modules override this fixture."""
     stage = Stage(cluster, namespace)
     yield stage
     stage.close()
@@ -166,7 +168,7 @@ async def stage(cluster: ControlPlane, namespace: str) -> AsyncIterator[Stage]:
 
 @pytest.fixture
 async def api(cluster: ControlPlane) -> AsyncIterator[KubeApi]:
-    """The operator's own client, as administrator."""
+    """The operator's API client, with administrator permissions."""
     api = KubeApi(load_configuration(str(cluster.kubeconfig)))
     yield api
     api.close()
@@ -174,13 +176,13 @@ async def api(cluster: ControlPlane) -> AsyncIterator[KubeApi]:
 
 @pytest.fixture
 def world(cluster: ControlPlane, api: KubeApi, namespace: str) -> World:
-    """A namespace whose objects are made by the test and read by `Targets`."""
+    """A namespace whose objects the test creates and `Targets` reads."""
     return World(cluster, api, namespace)
 
 
 @pytest.fixture
 async def fake() -> AsyncIterator[Fake]:
-    """A server of queries that fails as it is told to."""
+    """A fake Prometheus whose responses the test controls."""
     server_ = Fake()
     application = web.Application()
     application.router.add_route("*", "/{path:.*}", server_.handle)

@@ -1,4 +1,4 @@
-"""Servers that demand credentials, and who issues them."""
+"""Servers that require credentials, and a certificate authority for them."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ HASHES = {
     PASSWORD: "$2b$05$abcdefghijklmnopqrstuuXitf3f3nu4ymbAHXILlKpjxD4kZIIAu",
     OTHER_PASSWORD: "$2b$05$abcdefghijklmnopqrstuuPU2O1xdClF7fXnvrU/VcXyo7VgdtJIG",
 }
-"""bcrypt, as Prometheus keeps passwords."""
+"""bcrypt hashes, in the form that Prometheus expects."""
 
 
 class Clock:
-    """Monotonic seconds; each reading is behind every pause of the back-off."""
+    """A fake monotonic clock. `later` advances it past the longest backoff."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
@@ -46,7 +46,7 @@ class Authority:
         self.certificate, self._key = self._make("ca")
 
     def issue(self, name: str) -> tuple[Path, Path]:
-        """Certificate and key."""
+        """Return the paths of a new certificate and its key."""
         return self._make(name, "-CA", str(self.certificate), "-CAkey", str(self._key))
 
     def _make(self, name: str, *signed: str) -> tuple[Path, Path]:
@@ -61,7 +61,7 @@ class Authority:
 
 
 class Guarded:
-    """A Prometheus that demands TLS both ways and a password."""
+    """A Prometheus that requires mutual TLS and a password."""
 
     def __init__(self, directory: Path) -> None:
         self.authority = Authority(directory / "authority")
@@ -77,7 +77,7 @@ class Guarded:
         self.prometheus.url = self.prometheus.url.replace("http:", "https:")
 
     def mount(self, authority: Authority, name: str) -> None:
-        """Put the client's certificate where the operator reads it, as the kubelet would."""
+        """Write a client certificate to the files that the operator reads, as the kubelet would."""
         certificate, key = authority.issue(name)
         for file, content in (("ca.pem", authority.certificate), ("tls.crt", certificate), ("tls.key", key)):
             self.files[file].write_bytes(content.read_bytes())
@@ -94,7 +94,7 @@ class Guarded:
         self._web.write_text(yaml.safe_dump({"tls_server_config": tls, "basic_auth_users": users}))
 
     def start(self, authority: Authority, password: str) -> None:
-        def answers() -> bool:
+        def is_ready() -> bool:
             self.prometheus.process.check()
             try:
                 return requests.get(
@@ -109,7 +109,7 @@ class Guarded:
 
         certificate, key = authority.issue("administrator")
         self.prometheus.process.start()
-        wait_until(answers, PATIENCE_SECONDS, "Prometheus")
+        wait_until(is_ready, PATIENCE_SECONDS, "Prometheus")
 
     @property
     def fields(self) -> dict[str, Any]:
@@ -124,16 +124,16 @@ class Guarded:
 
 @dataclass
 class Demanding:
-    """Answers as a Prometheus does, and keeps the headers and the client's name of each request."""
+    """A fake Prometheus that records the headers and the client certificate's name of each request."""
 
     url: str = ""
     headers: list[dict[str, str]] = field(default_factory=list)
     clients: list[str] = field(default_factory=list)
 
-    async def handle(self, asked: web.Request) -> web.Response:
-        await asked.read()
-        self.headers.append(dict(asked.headers))
-        certificate = asked.get_extra_info("peercert") or {}
+    async def handle(self, request: web.Request) -> web.Response:
+        await request.read()
+        self.headers.append(dict(request.headers))
+        certificate = request.get_extra_info("peercert") or {}
         self.clients += [pair[1] for part in certificate.get("subject", ()) for pair in part]
         return web.json_response({"status": "success", "data": {"resultType": "vector", "result": []}})
 

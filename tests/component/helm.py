@@ -1,4 +1,4 @@
-"""Helm, as a person runs it; both versions."""
+"""Runs the Helm 3 and Helm 4 binaries."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ Json = dict[str, Any]
 
 
 class HelmError(Exception):
-    """Helm refused; the text is what it said."""
+    """Helm failed. The message is its stderr."""
 
 
 class Helm:
     """One Helm binary.
 
     Args:
-        version: Of ``VERSIONS``.
-        directory: For its caches and for values.
-        kubeconfig: Of the cluster; None where none is needed.
+        version: One of ``VERSIONS``.
+        directory: Holds its caches and the values file.
+        kubeconfig: The cluster's kubeconfig, or None if no cluster is needed.
     """
 
     def __init__(self, version: str, directory: Path, kubeconfig: Path | None = None) -> None:
@@ -41,10 +41,10 @@ class Helm:
         self.kubeconfig = kubeconfig or directory / "none"
 
     def __call__(self, *args: str, values: Json | None = None) -> str:
-        """Run it; the result is what it printed.
+        """Run Helm and return its stdout.
 
         Raises:
-            HelmError: It failed.
+            HelmError: Helm failed.
         """
         given: tuple[str, ...] = ()
         if values is not None:
@@ -64,7 +64,7 @@ class Helm:
         return finished.stdout
 
     def template(self, values: Json | None = None, *, namespace: str = NAMESPACE, chart: Path = CHART) -> list[Json]:
-        """All objects of the chart."""
+        """Render the chart and return its objects."""
         text = self.manifests(values, namespace=namespace, chart=chart)
         return [document for document in yaml.load_all(text, Loader=yaml.CSafeLoader) if document]
 
@@ -76,8 +76,8 @@ class Helm:
         namespace: str = NAMESPACE,
         chart: Path = CHART,
     ) -> str:
-        """The text of all objects of the chart."""
-        # A Helm 3 that is not an official build takes a cluster of 2020 for granted.
+        """Render the chart as text."""
+        # An unofficial build of Helm 3 assumes a Kubernetes version from 2020.
         fixed = ("--namespace", namespace, "--kube-version", "v1.36.0")
         return self("template", release, str(chart), *fixed, *args, values=values or {})
 
@@ -88,7 +88,7 @@ class Helm:
 
 
 def of(objects: list[Json], kind: str, name: str = RELEASE) -> Json:
-    """The one object of that kind and name."""
+    """Return the only object of this kind and name."""
     (found,) = [each for each in objects if (each["kind"], each["metadata"]["name"]) == (kind, name)]
     return found
 

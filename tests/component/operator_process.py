@@ -1,4 +1,4 @@
-"""`agentscaler run` as a process, and the rights that it is given."""
+"""Runs `agentscaler run` as a process, and grants it RBAC permissions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ TEMPLATE = {"spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
 
 
 class Running:
-    """One `agentscaler run`."""
+    """A process of `agentscaler run`."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class Running:
 
     @property
     def lines(self) -> list[dict[str, Any]]:
-        """What it has logged; half a line is not read yet."""
+        """The complete JSON lines that it has logged so far."""
         text = self.log.read_text().rpartition("\n")[0]
         return [json.loads(line) for line in text.splitlines() if line.startswith("{")]
 
@@ -94,7 +94,7 @@ def agent(namespace: str, name: str) -> dict[str, Any]:
 
 
 def allow(cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]]) -> Path:
-    """A kubeconfig of a ServiceAccount that may do just this in the namespace."""
+    """Return the kubeconfig of a ServiceAccount that has exactly these rules in the namespace."""
     api = "rbac.authorization.k8s.io"
     subject = {"kind": "ServiceAccount", "name": "operator", "namespace": namespace}
     metadata = {"name": "operator", "namespace": namespace}
@@ -118,7 +118,7 @@ def allow(cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]]) ->
 def until_in_force(
     cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]], account: str = "operator"
 ) -> None:
-    """Wait until the authorizer, which learns of roles late, allows these of the operator's rights and no others."""
+    """Wait until the authorizer, which sees roles with a delay, allows exactly these of the operator's permissions."""
     given = {(rule["apiGroups"][0], rule["resources"][0], verb) for rule in rules for verb in rule["verbs"]}
 
     def is_allowed(group: str, resource: str, verb: str) -> bool:
@@ -132,14 +132,18 @@ def until_in_force(
         }
         spec = {"user": f"system:serviceaccount:{namespace}:{account}", "resourceAttributes": attributes}
         body = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec}
-        answer = cluster.request("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
-        answer.raise_for_status()
-        return bool(answer.json()["status"]["allowed"])
+        response = cluster.request("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
+        response.raise_for_status()
+        return bool(response.json()["status"]["allowed"])
 
     for rule in RULES:
         for verb in rule.verbs:
-            right = (rule.group, rule.resource, verb)
-            wait_until(lambda right=right: is_allowed(*right) is (right in given), SLOW_SECONDS, f"the rule on {right}")  # type: ignore[misc]  # a loop's own value
+            permission = (rule.group, rule.resource, verb)
+            wait_until(
+                lambda permission=permission: is_allowed(*permission) is (permission in given),
+                SLOW_SECONDS,
+                f"the rule on {permission}",
+            )  # type: ignore[misc]  # a loop's own value
 
 
 def as_rbac(without: str = "") -> list[dict[str, Any]]:

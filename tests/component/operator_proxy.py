@@ -1,4 +1,4 @@
-"""A Prometheus that can be made slow, refusing, failing or senseless: a proxy in front of a real one."""
+"""A proxy for a real Prometheus that can delay, reject, fail or corrupt responses."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import ClassVar, Self
 
 import requests
 
-LONGEST_SECONDS = 10.0
+MAX_DELAY_SECONDS = 10.0
 
 
 class Fault(StrEnum):
-    """What is wrong with answers; each is also the first part of the path under which the server is reached."""
+    """The faults. Each value is also the first path segment of the URL that has that fault."""
 
     SLOW = "slow"
     REFUSING = "refusing"
@@ -22,18 +22,18 @@ class Fault(StrEnum):
 
 
 class Proxy:
-    """Passes queries on; `break_all()` breaks every path in its own way, `mend()` ends that; a context manager.
+    """A context manager that forwards queries. `break_all()` turns on the fault of every path until `mend()`.
 
     Args:
-        url: Of the real server.
+        url: The URL of the real server.
     """
 
     def __init__(self, url: str) -> None:
-        self.well = threading.Event()
-        self.well.set()
+        self.healthy = threading.Event()
+        self.healthy.set()
 
         class Handler(_Handler):
-            well = self.well
+            healthy = self.healthy
             target = url
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
@@ -41,55 +41,55 @@ class Proxy:
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.05,), daemon=True)
 
     def url(self, fault: Fault) -> str:
-        """The server that shows this fault while all is broken."""
+        """Return the URL that has this fault after `break_all()`."""
         return f"http://127.0.0.1:{self._server.server_port}/{fault}"
 
     def break_all(self) -> None:
-        self.well.clear()
+        self.healthy.clear()
 
     def mend(self) -> None:
-        self.well.set()
+        self.healthy.set()
 
     def __enter__(self) -> Self:
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.well.set()
+        self.healthy.set()
         self._server.shutdown()
         self._server.server_close()
 
 
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    well: ClassVar[threading.Event]
+    healthy: ClassVar[threading.Event]
     target: ClassVar[str]
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         _, fault, path = self.path.split("/", 2)
-        if not self.well.is_set():
+        if not self.healthy.is_set():
             match Fault(fault):
                 case Fault.SLOW:
-                    self.well.wait(LONGEST_SECONDS)
+                    self.healthy.wait(MAX_DELAY_SECONDS)
                 case Fault.REFUSING:
-                    return self._answer(403, b"no")
+                    return self._respond(403, b"no")
                 case Fault.FAILING:
-                    return self._answer(503, b"not now")
+                    return self._respond(503, b"not now")
                 case Fault.GARBAGE:
-                    return self._answer(200, b'{"status":"success","data":{"resultType":"vector","result":[{"a')
+                    return self._respond(200, b'{"status":"success","data":{"resultType":"vector","result":[{"a')
         try:
-            answer = requests.post(
+            response = requests.post(
                 f"{self.target}/{path}",
                 data=body,
                 headers={"Content-Type": self.headers["Content-Type"]},
-                timeout=LONGEST_SECONDS,
+                timeout=MAX_DELAY_SECONDS,
             )
         except requests.ConnectionError:
-            return self._answer(502, b"Prometheus is away")
-        return self._answer(answer.status_code, answer.content)
+            return self._respond(502, b"Prometheus is unreachable")
+        return self._respond(response.status_code, response.content)
 
-    def _answer(self, status: int, body: bytes) -> None:
+    def _respond(self, status: int, body: bytes) -> None:
         try:
             self.send_response(status)
             self.send_header("Content-Type", "application/json")
@@ -97,7 +97,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.end_headers()
             self.wfile.write(body)
         except OSError:
-            self.close_connection = True  # whoever asked has given up
+            self.close_connection = True  # the client has disconnected
 
     def log_message(self, *_: object) -> None:
-        """Tests tell what went wrong themselves."""
+        """Suppress the access log."""

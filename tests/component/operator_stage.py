@@ -1,6 +1,6 @@
-"""The whole operator as a process, on the real API server, a real Prometheus and real agents, for test_operator_*.
+"""The operator as a process, with a real API server, Prometheus and agents, for the test_operator_* modules.
 
-One stage serves all of these modules: what needs a window of a minute to pass is begun in one and seen in another.
+The modules share one stage, so that one can start a scenario that needs a minute and another can check its result.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from tests.component.operator_service import (
 ROOT = Path(__file__).parents[2]
 TICK_SECONDS = 1
 BUSY = 12.0
-"""Runs a second for which a `growing` service needs all three pods, also when its first queue has gone."""
+"""Runs per second at which a `growing` service needs all three pods, even after its first queue has drained."""
 RIVAL: Json = {
     "apiVersion": "autoscaling/v2",
     "kind": "HorizontalPodAutoscaler",
@@ -54,11 +54,11 @@ RIVAL: Json = {
         ],
     },
 }
-"""An HPA that is there before the operator: autoscalers are looked for at the start and every 30 s."""
+"""An HPA that is created before the operator starts, because autoscalers are read only at startup and every 30 s."""
 
 
 class Stage:
-    """All parts; a context manager."""
+    """A context manager that starts and stops all components."""
 
     def __init__(self, cluster: ControlPlane) -> None:
         self.cluster = cluster
@@ -113,7 +113,7 @@ class Stage:
         )
 
     def operator_metric(self, name: str) -> float:
-        """A metric of the operator, summed over its labels; 0 while it does not answer."""
+        """Return a metric of the operator, summed over its labels, or 0 if the operator does not respond."""
         try:
             lines = requests.get(f"http://127.0.0.1:{self.port}/metrics", timeout=REQUEST_SECONDS).text.splitlines()
         except requests.RequestException:
@@ -121,38 +121,38 @@ class Stage:
         return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith(name))
 
     def records(self, name: str) -> list[Json]:
-        """The full records that the operator has of one object, oldest first."""
+        """Return the operator's decision records of one object, oldest first."""
         where = {"namespace": NAMESPACE, "name": name}
-        answer = requests.get(f"http://127.0.0.1:{self.port}/records", params=where, timeout=REQUEST_SECONDS)
-        answer.raise_for_status()
-        return cast("list[Json]", answer.json()["records"])
+        response = requests.get(f"http://127.0.0.1:{self.port}/records", params=where, timeout=REQUEST_SECONDS)
+        response.raise_for_status()
+        return cast("list[Json]", response.json()["records"])
 
     def until_ticks(self, more: int = 3) -> None:
-        """Wait until the operator has looked at everything so many times again."""
+        """Wait for this many more reconcile passes."""
         name = "agentscaler_tick_duration_seconds_count"
         before = self.operator_metric(name)
         wait_until(lambda: self.operator_metric(name) >= before + more, PATIENCE_SECONDS, f"{more} ticks")
 
     def close(self) -> None:
-        """End everything; nothing of it stays in the cluster."""
+        """Stop all components and delete their objects from the cluster."""
         for service in self.services.values():
             self.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(NAMESPACE, service.name))
         namespace = f"/api/v1/namespaces/{NAMESPACE}"
         self.cluster.request("DELETE", namespace)
-        # Its pods need the fleet for their end, and the next stage of this worker needs the name.
+        # The pods need the fleet to terminate, and the next stage of this worker reuses the namespace.
         gone = f"the end of namespace {NAMESPACE}"
         wait_until(lambda: self.cluster.request("GET", namespace).status_code == 404, PATIENCE_SECONDS, gone)
         self.stack.close()
 
     def service(self, name: str, *, target: str | None = None, **spec: Any) -> Service:
-        """The AgentDeployment of that name; made where it is not there yet."""
+        """Return the AgentDeployment of this name, and create it on first use."""
         if name not in self.services:
             self.cluster.apply(self.manifest(name, **spec))
             self.services[name] = Service(self, name, target or name)
         return self.services[name]
 
     def remove_rival(self) -> None:
-        """Take the HPA away; it may have gone already."""
+        """Delete the HPA if it still exists."""
         self.cluster.request("DELETE", HORIZONTAL_POD_AUTOSCALERS.path(NAMESPACE, "rival"))
 
     @staticmethod
@@ -163,16 +163,18 @@ class Stage:
         return {"apiVersion": "agentscaler.dev/v1alpha1", "kind": "AgentDeployment", "metadata": metadata, "spec": spec}
 
     def merge(self, path: str, body: Json) -> None:
-        """A merge patch as somebody."""
-        answer = self.cluster.request("PATCH", path, body, "application/merge-patch+json", {"fieldManager": "someone"})
-        answer.raise_for_status()
+        """Apply a merge patch as another field manager."""
+        response = self.cluster.request(
+            "PATCH", path, body, "application/merge-patch+json", {"fieldManager": "someone"}
+        )
+        response.raise_for_status()
 
 
 _running: list[Stage] = []
 
 
 def shared_stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    """The body of each module's fixture: the one stage of a group, ended with the last module that uses it."""
+    """Yield the stage that a group of modules shares, and close it after the group's last module."""
     if not _running:
         _running.append(Stage(cluster))
     yield _running[0]
@@ -183,7 +185,7 @@ def shared_stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Itera
 
 
 def growing(stage: Stage, name: str, **spec: Any) -> Service:
-    """A service with one agent of two workers that may grow to three of eight; only care keeps it from shrinking."""
+    """Return a service that can grow from one pod of two workers to three of eight, without scale-in stabilization."""
     return stage.service(
         name,
         **spec,
@@ -197,6 +199,6 @@ def growing(stage: Stage, name: str, **spec: Any) -> Service:
 
 
 def contested(stage: Stage) -> Service:
-    """A service whose Deployment an HPA scales as well; nothing else is known of it."""
+    """Return a service without metrics whose Deployment is also the target of an HPA."""
     tuning = {"intervalSeconds": 5, "replicas": {"min": 1, "max": 9}}
     return stage.service("contested", template=template(real=False), tuning=tuning)

@@ -1,4 +1,4 @@
-"""A server that answers queries as a test says."""
+"""A fake Prometheus whose responses the test controls."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ UID = "agents/researcher"
 
 
 class Clock:
-    """Monotonic seconds that a test moves."""
+    """A fake monotonic clock."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
@@ -28,17 +28,17 @@ class Clock:
 
 
 class Fake:
-    """Answers queries as a test says, and keeps what it was asked."""
+    """Responds with the test's handler, and records each request."""
 
     def __init__(self) -> None:
         self.handler: Handler = answering()
         self.seen: list[tuple[web.Request, dict[str, str]]] = []
         self.url = ""
 
-    async def handle(self, asked: web.Request) -> web.StreamResponse:
-        form = {key: str(value) for key, value in (await asked.post()).items()}
-        self.seen.append((asked, form))
-        return await self.handler(asked)
+    async def handle(self, received: web.Request) -> web.StreamResponse:
+        form = {key: str(value) for key, value in (await received.post()).items()}
+        self.seen.append((received, form))
+        return await self.handler(received)
 
 
 def envelope(**fields: Any) -> dict[str, Any]:

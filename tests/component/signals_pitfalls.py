@@ -1,4 +1,4 @@
-"""Every pitfall of metrics, as series of one Prometheus."""
+"""Series for one Prometheus that cover the known pitfalls of metrics."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.component.signals_stage import PAST_SECONDS, Stage, pod_name
 
 NEVER_BACK: Final = PAST_SECONDS
 ROLLED_SECONDS_AGO: Final = 360.0
-"""Prometheus answers for five minutes with the last value of a series that ended without a mark."""
+"""Prometheus returns the last value of a series for five minutes if the series has no staleness marker."""
 
 
 def pod(workload: str, number: int = 0) -> str:
@@ -20,31 +20,31 @@ def at(name: str, job: str = "agents") -> dict[str, str]:
 
 
 def stage_silent_pod(stage: Stage, name: str, up_until: float | None) -> None:
-    """A pod that does not answer its scrape; it did until `up_until` seconds before now, or never."""
+    """Add a pod whose scrapes fail. They succeeded until `up_until` seconds ago, or never if that is None."""
     gone = NEVER_BACK if up_until is None else NEVER_BACK - up_until
     stage.series("up", at(name), lambda offset: 1.0 if up_until is not None and offset < gone else 0.0)
 
 
 def stage_restarted(stage: Stage, name: str) -> None:
-    """A process that was killed a minute ago and counts from 0 again."""
+    """Add a process that was killed a minute ago, so that its counter was reset."""
     stage.gauge("agent_inflight_requests", 1, at(name))
-    reborn = PAST_SECONDS - 60
+    restarted = PAST_SECONDS - 60
     stage.series(
         "agent_requests_total",
         {**at(name), "status": "success"},
-        lambda offset: 2.0 * offset if offset < reborn else 2.0 * (offset - reborn),
+        lambda offset: 2.0 * offset if offset < restarted else 2.0 * (offset - restarted),
     )
 
 
 def stage_containers(stage: Stage) -> None:
-    """cAdvisor's series carry no staleness marks: those of a dead pod are seen for five minutes more."""
+    """Add cAdvisor series. They have no staleness markers, so those of a dead pod last five more minutes."""
     for number, size, last in ((0, 3e8, 20.0), (1, 9e8, 120.0)):
         labels = {"namespace": "agents", "pod": pod("longgone", number), "job": "kubelet", "container": "agent"}
         stage.gauge("container_memory_working_set_bytes", size, labels, last)
 
 
 def pitfalls() -> Stage:
-    """All workloads, each with what is wrong with it."""
+    """Return a stage with one workload for each pitfall."""
     stage = Stage()
     stage.agent(pod("healthy"))
     stage.agent(pod("idle"), rate=0.0, in_flight=0)

@@ -1,4 +1,4 @@
-"""What stands in front of a real Prometheus, or is taken for one: it answers as some servers and proxies do."""
+"""Proxies for a real Prometheus that imitate the restrictions of other servers and proxies."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from aiohttp import ClientSession, web
 
 Form = dict[str, str]
 Refusal = Callable[[Mapping[str, str], Form], web.Response | None]
-"""Looks at the URL's parameters and the body; it may change the body."""
+"""Given the URL's parameters and the form, return a rejection or None. It may modify the form."""
 
 
 @dataclass
 class Proxy:
-    """Hands queries to a Prometheus unless its rule refuses them."""
+    """Forwards queries to a Prometheus unless its rule rejects them."""
 
     upstream: str
     rule: Refusal
@@ -25,25 +25,30 @@ class Proxy:
     seen: list[tuple[dict[str, str], Form, int]] = field(default_factory=list)
     """(parameters in the URL, form, status) of each request."""
 
-    async def handle(self, asked: web.Request) -> web.Response:
-        form = {key: str(value) for key, value in (await asked.post()).items()}
+    async def handle(self, request: web.Request) -> web.Response:
+        form = {key: str(value) for key, value in (await request.post()).items()}
         sent = dict(form)
-        answer = self.rule(asked.query, form)
-        if answer is None:
+        response = self.rule(request.query, form)
+        if response is None:
             async with (
                 ClientSession() as session,
-                session.post(f"{self.upstream}{asked.path}", params=dict(asked.query), data=form) as given,
+                session.post(
+                    f"{self.upstream}{request.path}", params=dict(request.query), data=form
+                ) as upstream_response,
             ):
-                answer = web.Response(
-                    status=given.status, body=await given.read(), content_type="application/json", charset="utf-8"
+                response = web.Response(
+                    status=upstream_response.status,
+                    body=await upstream_response.read(),
+                    content_type="application/json",
+                    charset="utf-8",
                 )
-        self.seen.append((dict(asked.query), sent, answer.status))
-        return answer
+        self.seen.append((dict(request.query), sent, response.status))
+        return response
 
 
 @asynccontextmanager
 async def in_front_of(upstream: str, rule: Refusal) -> AsyncIterator[Proxy]:
-    """A proxy on loopback."""
+    """Run a proxy on the loopback interface."""
     proxy = Proxy(upstream, rule)
     application = web.Application(client_max_size=2**24)
     application.router.add_post("/{path:.*}", proxy.handle)
@@ -56,14 +61,14 @@ async def in_front_of(upstream: str, rule: Refusal) -> AsyncIterator[Proxy]:
 
 
 def tenancy(url: Mapping[str, str], _: Form) -> web.Response | None:
-    """OpenShift's port for tenants: kube-rbac-proxy takes the namespace out of the URL, and nothing else."""
+    """Imitate OpenShift's tenancy port, where kube-rbac-proxy reads the namespace only from the URL."""
     if url.get("namespace"):
         return None
     return web.Response(status=400, text="Bad Request. The request or configuration is malformed.\n")
 
 
 class VictoriaMetrics:
-    """Refuses what VictoriaMetrics 1.79 refuses, in its words, and reads half a minute back unless told otherwise."""
+    """Imitates the errors of VictoriaMetrics 1.79, and its default of evaluating queries 30 s in the past."""
 
     unknown = re.compile(r"\b(histogram_count|histogram_sum|histogram_fraction)\(")
     longest = 16_384
@@ -87,7 +92,7 @@ class VictoriaMetrics:
         return None
 
     def _is_quoted(self, query: str) -> bool:
-        """Whether a name stands in quotes; arguments of functions may."""
+        """Return whether a metric or label name is quoted. Quoted function arguments are allowed."""
         selectors = re.findall(r"\{[^{}]*\}|by \([^()]*\)", query)
         return any(re.search(r'[{,(]\s*"', selector) for selector in selectors)
 

@@ -1,4 +1,4 @@
-"""Exact series of the past for tests of signals, as OpenMetrics text."""
+"""Exact historical series for the signal tests, as OpenMetrics text."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ DURATION_RATES: Final = {1.0: 0.2, 10.0: 0.6, 30.0: 0.9, 60.0: 1.0}
 
 
 def pod_name(workload: str, template_hash: str = "7f9c6d8b5", number: int = 0) -> str:
-    """A name as Kubernetes makes it for a pod of a Deployment."""
+    """Return a pod name in the form that a Deployment generates."""
     letters = "bcdfghjklmnpqrstvwxz2456789"
     return f"{workload}-{template_hash}-bcdf{letters[number]}"
 
 
 class Stage:
-    """Collects series; `text` is what `Prometheus.backfill` takes."""
+    """Collects series. Pass `text` to `Prometheus.backfill`."""
 
     def __init__(self, now: float = NOW) -> None:
         self.now = now
@@ -45,14 +45,14 @@ class Stage:
         last: float = 0.0,
         first: float = PAST_SECONDS,
     ) -> None:
-        """A series whose value is a function of the seconds since its start.
+        """Add a series whose value is a function of the seconds since its start.
 
         Args:
-            name: Of the metric.
-            labels: Of the series.
-            value: None is no sample.
-            last: It ends so many seconds before now,
-            first: and starts so many seconds before now.
+            name: The metric name.
+            labels: The labels of the series.
+            value: Returns the sample, or None for a gap.
+            last: Seconds before now at which the series ends.
+            first: Seconds before now at which it starts.
         """
         text = ",".join(f'{label}="{content}"' for label, content in labels.items())
         start = self.now - first
@@ -82,7 +82,7 @@ class Stage:
         last: float = 0.0,
         first: float = PAST_SECONDS,
     ) -> None:
-        """`rate` observations a second, distributed as `shares` says (what is missing to 1 lies above)."""
+        """Add a histogram of `rate` observations per second. `shares` is cumulative, and the rest is in `+Inf`."""
         for bound, share in shares.items():
             self.counter(f"{name}_bucket", rate * share, {**labels, "le": f"{bound:g}"}, last, first)
         self.counter(f"{name}_bucket", rate, {**labels, "le": "+Inf"}, last, first)
@@ -103,19 +103,19 @@ class Stage:
         job: str = "agents",
         extra: Mapping[str, str] | None = None,
     ) -> None:
-        """Everything that the contract asks of one pod, with constant rates.
+        """Add all metrics of the agent contract for one pod, with constant rates.
 
         Args:
-            pod: Its name.
+            pod: The pod's name.
             namespace: Its namespace.
-            rate: Runs that end, 1/s.
-            errors: Share of failed ones.
-            in_flight: Runs.
+            rate: Completed runs per second.
+            errors: The share of failed runs.
+            in_flight: Runs in flight.
             up: Whether the scrape succeeds.
-            last: Seconds before now at which its series end (`up` too).
+            last: Seconds before now at which its series end, including `up`.
             first: Seconds before now at which they start.
-            job: Scrape job.
-            extra: Further labels.
+            job: The scrape job.
+            extra: Additional labels.
         """
         at = {"namespace": namespace, "pod": pod, "job": job, "instance": f"{job}-{pod}", **(extra or {})}
 

@@ -1,4 +1,4 @@
-"""A namespace in which a test makes what `Targets` reads."""
+"""A namespace in which a test creates the objects that `Targets` reads."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TEMPLATE = {
 
 
 class World:
-    """One namespace, its records, and what `Targets` says of them."""
+    """One namespace, with its AgentDeployments and their live state."""
 
     def __init__(self, cluster: ControlPlane, api: KubeApi, namespace: str) -> None:
         self.cluster = cluster
@@ -70,7 +70,7 @@ class World:
         return {name: lives[record.uid] for name, record in records.items()}
 
     async def make(self, name: str, replicas: int = 1) -> AgentDeploymentRecord:
-        """What the actuator makes."""
+        """Create the Deployment and the ConfigMap, as the actuator would."""
         record = (await self.records())[name]
         await self.api.create(
             DEPLOYMENTS.path(self.namespace), deployment(record, replicas=replicas), field_manager=MANAGER
@@ -97,7 +97,7 @@ class World:
 
 
 async def eventually(read: Callable[[], Any], condition: Callable[[Any], bool], what: str) -> Any:
-    """Read again until the condition holds: `resourceVersion=0` may lag behind a write."""
+    """Poll until the condition holds, because a read with `resourceVersion=0` can lag behind a write."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not condition(seen := await read()):
         assert time.monotonic() < deadline, f"never saw {what}, but {seen}"

@@ -10,12 +10,12 @@ from e2e.harness.process import PATIENCE_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, TEMPLATE, Stage
 
 
-async def test_a_deployment_is_created_with_the_first_size_and_its_settings(stage: Stage) -> None:
+async def test_deployment_is_created_with_initial_replicas_and_settings(stage: Stage) -> None:
     stage.apply(tuning=AT_LEAST_TWO)
     await stage.tick()
     made = stage.deployment()
     assert made["spec"]["replicas"] == 2
-    assert made["metadata"]["generation"] == 1, "created as it is to be, in one write"
+    assert made["metadata"]["generation"] == 1, "created in its final form with one write"
     pod = made["spec"]["template"]["spec"]
     assert pod["volumes"][0]["configMap"]["name"] == "one-settings"
     assert pod["volumes"][0]["configMap"]["optional"] is True
@@ -29,10 +29,10 @@ async def test_a_deployment_is_created_with_the_first_size_and_its_settings(stag
     AgentDeploymentStatus.model_validate_json(json.dumps(status))
 
 
-async def test_a_template_edited_at_17_replicas_keeps_17(stage: Stage) -> None:
+async def test_template_change_keeps_the_replica_count(stage: Stage) -> None:
     stage.apply(tuning={"replicas": {"min": 17, "max": 20}})
     await stage.tick()
-    # The size has not been changed since the creation: it still belongs to the manager that applied it.
+    # The replica count is unchanged since the creation, so it is still owned by the manager that applied it.
     changed = {"spec": {"containers": [{**TEMPLATE["spec"]["containers"][0], "image": "agent:2"}]}}
     stage.apply(template=changed, tuning={"replicas": {"min": 17, "max": 20}})
     await stage.until(
@@ -65,7 +65,8 @@ async def test_manually_edited_template_is_restored_once(stage: Stage) -> None:
     ).raise_for_status()
     stage.now += 60
     await stage.until(
-        lambda: stage.deployment()["spec"]["template"]["spec"]["containers"][0]["image"] == "agent:1", "the image back"
+        lambda: stage.deployment()["spec"]["template"]["spec"]["containers"][0]["image"] == "agent:1",
+        "the restored image",
     )
     await stage.settle()
     assert any(reason == "Restored" for reason, _ in stage.events())
@@ -77,7 +78,7 @@ async def test_manually_edited_template_is_restored_once(stage: Stage) -> None:
     assert stage.writes() == before
 
 
-async def test_a_restart_by_kubectl_is_left_alone(stage: Stage) -> None:
+async def test_kubectl_rollout_restart_is_not_reverted(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     stage.cluster.kubectl("rollout", "restart", "deployment/one", "-n", stage.namespace)
@@ -88,7 +89,7 @@ async def test_a_restart_by_kubectl_is_left_alone(stage: Stage) -> None:
     assert "kubectl.kubernetes.io/restartedAt" in annotations
 
 
-async def test_a_deleted_deployment_comes_back_with_its_size(stage: Stage) -> None:
+async def test_deleted_deployment_is_recreated_with_its_replica_count(stage: Stage) -> None:
     stage.apply(tuning={"replicas": {"min": 1, "max": 20}})
     await stage.settle()
     stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=5")
@@ -96,11 +97,13 @@ async def test_a_deleted_deployment_comes_back_with_its_size(stage: Stage) -> No
     stage.cluster.request("DELETE", DEPLOYMENTS.path(stage.namespace, "one")).raise_for_status()
     stage.now += 20
     path = DEPLOYMENTS.path(stage.namespace, "one")
-    await stage.until(lambda: (found := stage.find(path)) and "deletionTimestamp" not in found["metadata"], "it back")
+    await stage.until(
+        lambda: (found := stage.find(path)) and "deletionTimestamp" not in found["metadata"], "its recreation"
+    )
     assert stage.deployment()["spec"]["replicas"] == 5
 
 
-async def test_a_deployment_without_its_label_is_taken_back(stage: Stage) -> None:
+async def test_removed_managed_by_label_is_restored_on_the_deployment(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     path = DEPLOYMENTS.path(stage.namespace, "one")
@@ -112,10 +115,10 @@ async def test_a_deployment_without_its_label_is_taken_back(stage: Stage) -> Non
     await stage.settle()
 
 
-async def test_deleting_the_object_deletes_what_it_owns(stage: Stage) -> None:
+async def test_owned_objects_are_garbage_collected(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(stage.namespace, "one")).raise_for_status()
     paths = (DEPLOYMENTS.path(stage.namespace, "one"), CONFIG_MAPS.path(stage.namespace, "one-settings"))
-    # The garbage collector looks for new kinds every 30 s.
-    wait_until(lambda: not any(map(stage.find, paths)), 2 * PATIENCE_SECONDS, "what it owned gone")
+    # The garbage collector discovers new kinds every 30 s.
+    wait_until(lambda: not any(map(stage.find, paths)), 2 * PATIENCE_SECONDS, "garbage collection")

@@ -7,7 +7,7 @@ from e2e.harness.process import PATIENCE_SECONDS, wait_until
 from tests.component.act_stage import TEMPLATE, Stage
 
 
-async def test_adoption_touches_no_template_and_deletion_leaves_target_and_settings(stage: Stage) -> None:
+async def test_adoption_keeps_the_template_and_deletion_keeps_target_and_settings(stage: Stage) -> None:
     volumes = [{"name": "s", "configMap": {"name": "one-settings", "optional": True}}]
     mounted = {**TEMPLATE["spec"]["containers"][0], "volumeMounts": [{"name": "s", "mountPath": "/etc/agentscaler"}]}
     stage.foreign_deployment("theirs", containers=[mounted], volumes=volumes)
@@ -28,7 +28,7 @@ async def test_adoption_touches_no_template_and_deletion_leaves_target_and_setti
     assert stage.config_map()["data"]
 
 
-async def test_a_pod_that_only_looks_like_one_of_the_target_is_left_alone(stage: Stage) -> None:
+async def test_foreign_pod_with_matching_labels_is_not_annotated(stage: Stage) -> None:
     stage.foreign_deployment("theirs", replicas=3)
     lookalike = {**TEMPLATE["spec"], "restartPolicy": "Always"}
     metadata = {"name": "canary", "namespace": stage.namespace, "labels": {"app": "theirs"}}
@@ -45,7 +45,7 @@ async def test_a_pod_that_only_looks_like_one_of_the_target_is_left_alone(stage:
     await stage.until(lambda: stage.deployment("theirs")["spec"]["replicas"] == 2, "two replicas")
     (canary,) = [pod for pod in stage.pods("app=theirs") if pod["metadata"]["name"] == "canary"]
     assert not any("deletion-cost" in key or "agentscaler" in key for key in canary["metadata"].get("annotations", ()))
-    await stage.until(lambda: stage.deployment("theirs")["spec"]["replicas"] == 1, "one replica, by a saving")
+    await stage.until(lambda: stage.deployment("theirs")["spec"]["replicas"] == 1, "automatic scale-in to one replica")
 
 
 async def test_missing_mount_is_reported_with_instructions(stage: Stage) -> None:

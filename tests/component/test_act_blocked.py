@@ -11,7 +11,7 @@ from e2e.harness.cluster import ControlPlane
 from tests.component.act_stage import AT_LEAST_TWO, TEMPLATE, Stage
 
 
-async def test_a_name_that_is_taken_is_never_touched(stage: Stage) -> None:
+async def test_foreign_object_with_the_same_name_is_not_modified(stage: Stage) -> None:
     stage.foreign_deployment("one")
     stage.cluster.apply(
         {
@@ -32,7 +32,7 @@ async def test_a_name_that_is_taken_is_never_touched(stage: Stage) -> None:
     assert stage.config_map("two")["data"] == {"mine": "yes"}
     writes = stage.writes()
     await stage.tick(3)
-    assert (stage.writes() - writes).total() <= 3, "it is not tried at every tick"
+    assert (stage.writes() - writes).total() <= 3, "the creation is not retried on every pass"
 
 
 @pytest.mark.parametrize("interval_seconds", [5, 300])
@@ -48,7 +48,7 @@ async def test_freed_name_is_used_in_the_next_pass(stage: Stage, interval_second
     await stage.tick(5)
     stage.cluster.request("DELETE", foreign).raise_for_status()
     stage.cluster.kubectl("delete", "deployment", "one", "-n", stage.namespace, "--wait")
-    await stage.tick(4)  # no more than 15 s on
+    await stage.tick(4)  # at most 15 s later
     assert stage.tuning("two")["generation"] >= 1
     assert "agentscaler.dev/name" in stage.deployment()["spec"]["selector"]["matchLabels"]
     assert {stage.condition("Stalled", name)["status"] for name in ("one", "two")} == {"False"}
@@ -61,12 +61,12 @@ async def test_immutable_config_map_is_reported_once_with_the_remedy(stage: Stag
     stage.merge(path, {"immutable": True})
     stage.apply(tuning={"workers": {"mode": "Off", "initial": 6}, "replicas": {"min": 3, "max": 5}})
     await stage.until(lambda: stage.condition("Stalled")["reason"] == "WriteFailed", "the refusal")
-    told = stage.condition("Stalled")["message"]
-    assert "field is immutable" in told
-    assert told.endswith("so that the operator recreates it, then restart the pods that mount it.")
-    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 3, "growth in spite of it")
+    message = stage.condition("Stalled")["message"]
+    assert "field is immutable" in message
+    assert message.endswith("so that the operator recreates it, then restart the pods that mount it.")
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 3, "scale-out despite the error")
     await stage.tick(5)
-    assert stage.condition("Stalled")["message"] == told
+    assert stage.condition("Stalled")["message"] == message
     stage.cluster.request("DELETE", path).raise_for_status()
     await stage.settle()
     assert stage.tuning()["workers"]["maxConcurrent"] == 6
@@ -96,7 +96,7 @@ async def test_status_has_no_decision_before_one_is_applied(stage: Stage) -> Non
         "InvalidTemplate",
     )
     decided = [record["decision"]["reason"] for record in stage.records.of(stage.namespace, "one")]
-    assert decided == ["Initial"], "the same decision is kept once, not at every try"
+    assert decided == ["Initial"], "a repeated decision is recorded only once"
     stage.apply()
     await stage.settle()
     status = stage.status()
@@ -108,7 +108,7 @@ async def test_status_has_no_decision_before_one_is_applied(stage: Stage) -> Non
     assert stage.conditions()["Stalled"] == "False"
 
 
-async def test_a_refused_template_leaves_the_running_one_alone(stage: Stage) -> None:
+async def test_rejected_template_keeps_the_running_one(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     stage.apply(template={"spec": {"containers": [{"name": "agent", "image": "agent:1", "imagee": "typo"}]}})
@@ -117,10 +117,10 @@ async def test_a_refused_template_leaves_the_running_one_alone(stage: Stage) -> 
     assert stage.deployment()["metadata"]["generation"] == 1
     stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=0")
     await stage.tick(2)
-    assert stage.deployment()["spec"]["replicas"] == 0, "what a person orders is carried out nevertheless"
+    assert stage.deployment()["spec"]["replicas"] == 0, "spec.replicas is still applied"
 
 
-async def test_an_invalid_spec_holds_everything(stage: Stage) -> None:
+async def test_invalid_spec_stalls_and_keeps_the_deployment(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     body = stage.object()
@@ -135,7 +135,7 @@ async def test_an_invalid_spec_holds_everything(stage: Stage) -> None:
     assert stage.find(DEPLOYMENTS.path(stage.namespace, "one")) is not None
 
 
-async def test_one_object_that_fails_does_not_disturb_the_others(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_exception_in_one_object_does_not_affect_others(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     stage.apply("bad")
     stage.apply("good")
     act = stage.loop._actuator.act

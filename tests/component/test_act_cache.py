@@ -6,14 +6,14 @@ from agentscaler.core.observation import SignalName
 from tests.component.act_stage import MEBIBYTE, Stage
 
 
-async def test_a_cache_that_evicts_grows_step_by_step_and_says_why(stage: Stage) -> None:
+async def test_evicting_cache_grows_in_steps_and_reports_the_reason(stage: Stage) -> None:
     bounds = {"min": "16Mi", "max": "512Mi", "initial": "64Mi"}
-    still = {"replicas": {"min": 1, "max": 1}, "workers": {"min": 4, "max": 4}}
-    stage.apply(tuning={"intervalSeconds": 5, **still, "cache": bounds})
+    fixed = {"replicas": {"min": 1, "max": 1}, "workers": {"min": 4, "max": 4}}
+    stage.apply(tuning={"intervalSeconds": 5, **fixed, "cache": bounds})
     await stage.settle()
     evicting = {SignalName.CACHE_HIT_RATIO: 0.3, SignalName.CACHE_MISS_RATE: 70.0, SignalName.CACHE_EVICTION_RATE: 60.0}
     stage.agents.values |= {**evicting, SignalName.CACHE_BYTES: 63.0 * MEBIBYTE, SignalName.PODS_REPORTING: 1.0}
-    # A law of memory needs pairs of runs and bytes that differ.
+    # Fitting the memory per run needs samples at different concurrencies.
     for number in range(40):
         busy = 1.0 + number % 4
         held = (163 + 20 * busy) * MEBIBYTE

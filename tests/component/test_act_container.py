@@ -1,4 +1,4 @@
-"""Decisions are about the agent's container: its memory, its limit."""
+"""Decisions use the memory and the memory limit of the agent's container."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from agentscaler.core.observation import SignalName
 from tests.component.act_stage import MEBIBYTE, TEMPLATE, Stage
 
 
-async def test_a_limit_of_the_namespace_keeps_workers_inside_it(stage: Stage) -> None:
+async def test_memory_limit_from_a_limit_range_bounds_workers(stage: Stage) -> None:
     limits = [{"type": "Container", "default": {"memory": "512Mi"}, "defaultRequest": {"memory": "256Mi"}}]
     metadata = {"name": "defaults", "namespace": stage.namespace}
     stage.cluster.apply({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": limits}})
@@ -15,14 +15,14 @@ async def test_a_limit_of_the_namespace_keeps_workers_inside_it(stage: Stage) ->
     await stage.settle()
     assert stage.condition("MetricsAvailable")["reason"] != "NoMemoryLimit"
     before = stage.tuning()["workers"]["maxConcurrent"]
-    stage.start()  # the limit has to be known at once
+    stage.start()  # a restarted operator must know the limit at once
     for name in (SignalName.MEMORY_MAX_BYTES, SignalName.MEMORY_MEAN_BYTES):
         stage.agents.values[name] = 500.0 * MEBIBYTE
     stage.agents.values |= {SignalName.IN_FLIGHT: 8.0, SignalName.IN_FLIGHT_MAX: 8.0, SignalName.QUEUE_DEPTH: 20.0}
     await stage.until(lambda: stage.tuning()["workers"]["maxConcurrent"] < before, "fewer workers")
 
 
-async def test_the_memory_of_an_adopted_agent_is_asked_for_from_the_first_tick(stage: Stage) -> None:
+async def test_adopted_agent_container_is_queried_from_the_first_pass(stage: Stage) -> None:
     proxy = {"name": "istio-proxy", "image": "proxyv2:1"}
     stage.foreign_deployment("theirs", containers=[proxy, *TEMPLATE["spec"]["containers"]])
     stage.apply(scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"})

@@ -12,7 +12,7 @@ from tests.component import signals_stage
 from tests.component.act_stage import Stage
 
 LATER = -3600.0
-"""Series go on for an hour after now: the stage's time runs ahead of the clock."""
+"""The series extend an hour into the future, because the stage's clock runs ahead of real time."""
 
 
 async def test_service_with_only_durations_scales_in_and_keeps_pods_without_completed_runs(
@@ -41,7 +41,7 @@ async def test_service_with_only_durations_scales_in_and_keeps_pods_without_comp
 
 
 def ready(stage: Stage) -> list[str]:
-    """Names of the pods that are ready."""
+    """Return the names of the ready pods."""
     return [
         pod["metadata"]["name"]
         for pod in stage.pods()

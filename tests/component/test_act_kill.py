@@ -12,29 +12,29 @@ from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import Request
 from tests.component.act_stage import TEMPLATE, Agents, Stage
 
-MOST_WRITES = 20
-AT_ONCE = {"annotations": {"agentscaler.dev/start-up-seconds": "0"}}
-"""Metadata of pods that nobody waits for."""
+MAX_WRITES = 20
+INSTANT_STARTUP = {"annotations": {"agentscaler.dev/start-up-seconds": "0"}}
+"""Pod metadata for pods that become ready at once."""
 
 
 class Killed(BaseException):
-    """What SIGKILL is to a process, this is to the tasks of one."""
+    """Simulates SIGKILL. Handlers of `Exception` do not catch it."""
 
 
 def kill_after(api: KubeApi, writes: int) -> list[int]:
-    """No request passes after that many writes; the list counts them."""
+    """Make every request fail after this many writes. The returned list has one item per write."""
     done: list[int] = []
     send = api._send
 
     async def sent(request: Request) -> dict[str, Any]:
         if len(done) >= writes:
             raise Killed
-        answer = await send(request)
+        response = await send(request)
         if request.method != "GET":
             done.append(1)
             if len(done) >= writes:
                 raise Killed
-        return answer
+        return response
 
     api._send = sent  # type: ignore[method-assign]  # the one place through which all requests go
     return done
@@ -54,7 +54,7 @@ async def ticks_until_killed(stage: Stage, ticks: int) -> bool:
 
 
 def state(stage: Stage) -> dict[str, Any]:
-    """All that a user sees, without times and generations."""
+    """Return the state that a user sees, without times and generations."""
     made, tuning, status = stage.deployment(), stage.tuning(), stage.status()
     tuning.pop("generation")
     status["settings"].pop("generation")
@@ -71,10 +71,10 @@ def state(stage: Stage) -> dict[str, Any]:
 
 
 def spec(version: int) -> dict[str, Any]:
-    """Two versions that differ in template, size and settings."""
+    """Return one of two specs that differ in template, replica count and settings."""
     container = {**TEMPLATE["spec"]["containers"][0], "image": f"agent:{version}"}
     return {
-        "template": {"metadata": AT_ONCE, "spec": {"containers": [container]}},
+        "template": {"metadata": INSTANT_STARTUP, "spec": {"containers": [container]}},
         "tuning": {
             "intervalSeconds": 5,
             "replicas": {"min": version, "max": version},
@@ -89,14 +89,14 @@ async def converge(stage: Stage) -> dict[str, Any]:
     return state(stage)
 
 
-async def test_a_kill_after_any_write_of_a_change_ends_in_the_same_state(stage: Stage) -> None:
+async def test_update_converges_after_a_kill_at_any_write(stage: Stage) -> None:
     expected = {}
     for version in (1, 2):
         stage.apply(**spec(version))
         expected[version] = await converge(stage)
     assert expected[1] != expected[2]
     at_any_write = {1: False, 2: False}
-    for writes in range(1, MOST_WRITES):
+    for writes in range(1, MAX_WRITES):
         for version in (1, 2):
             stage.apply(**spec(version))
             kill_after(stage.api, writes)
@@ -106,18 +106,18 @@ async def test_a_kill_after_any_write_of_a_change_ends_in_the_same_state(stage: 
             assert await converge(stage) == expected[version], f"to version {version}, killed after write {writes}"
         if all(at_any_write.values()):
             return
-    pytest.fail(f"more than {MOST_WRITES} writes for one change")
+    pytest.fail(f"more than {MAX_WRITES} writes for one change")
 
 
 async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stage) -> None:
     tuning = {"replicas": {"min": 1, "max": 20}}
     stage.apply(tuning=tuning, replicas=5)
     at_any_write = {1: False, 5: False}
-    for writes in range(1, MOST_WRITES):
+    for writes in range(1, MAX_WRITES):
         for size in (1, 5):
             stage.agents.values = Agents().values
             await stage.settle()
-            # Nothing but the order says how many pods there are to be.
+            # Without metrics, only spec.replicas determines the replica count.
             stage.agents.values = {}
             await stage.tick(2)
             assert stage.deployment()["spec"]["replicas"] != size
@@ -130,12 +130,12 @@ async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stag
             assert stage.deployment()["spec"]["replicas"] == size, f"killed after write {writes}"
         if all(at_any_write.values()):
             return
-    pytest.fail(f"more than {MOST_WRITES} writes for one size")
+    pytest.fail(f"more than {MAX_WRITES} writes for one size")
 
 
-async def test_a_kill_after_any_write_of_a_creation_ends_in_the_same_state(stage: Stage) -> None:
+async def test_creation_converges_after_a_kill_at_any_write(stage: Stage) -> None:
     expected: dict[str, Any] = {}
-    for writes in range(1, MOST_WRITES):
+    for writes in range(1, MAX_WRITES):
         name = f"o{writes}"
         stage.agents.values.pop(SignalName.APPLIED_GENERATION, None)
         stage.apply(name, **spec(2))
@@ -157,15 +157,15 @@ async def test_a_kill_after_any_write_of_a_creation_ends_in_the_same_state(stage
         ).raise_for_status()
         if not killed:
             return
-    pytest.fail(f"more than {MOST_WRITES} writes for one creation")
+    pytest.fail(f"more than {MAX_WRITES} writes for one creation")
 
 
 @pytest.mark.parametrize("signals", ["known", "just gone"])
 async def test_applied_spec_replicas_is_stored_at_once_so_that_the_previous_value_works_again(
     stage: Stage, signals: str
 ) -> None:
-    """An order is a `spec.replicas` other than the one that status remembers."""
-    template, tuning = {**TEMPLATE, "metadata": AT_ONCE}, {"replicas": {"min": 1, "max": 20}}
+    """The operator detects a request by comparing `spec.replicas` with the value stored in the status."""
+    template, tuning = {**TEMPLATE, "metadata": INSTANT_STARTUP}, {"replicas": {"min": 1, "max": 20}}
     first, second = (5, 2) if signals == "known" else (2, 5)
     stage.apply(template=template, tuning=tuning, replicas=first)
     await stage.settle()

@@ -10,7 +10,7 @@ from agentscaler.kube.client.paths import CONFIG_MAPS
 from tests.component.act_stage import TEMPLATE, Stage
 
 BASE = "# mine\nOPENAI_API_KEY=secret\nTOOL_EXECUTOR_MAX_WORKERS=3\nTOOL_EXECUTOR_TIMEOUT=20\n"
-KNOBS: dict[str, Any] = {
+TUNING: dict[str, Any] = {
     "workers": {"mode": "Off", "initial": 7},
     "cache": {"mode": "Off", "initial": "100Mi", "ttlSeconds": {"initial": 600}},
     "circuitBreaker": {"mode": "Off"},
@@ -42,20 +42,20 @@ def workers(stage: Stage) -> list[str]:
 
 
 def later(stage: Stage) -> None:
-    """The user's file is looked at again, and another restart is allowed."""
+    """Force the base file to be read again, and advance the clock until another restart is allowed."""
     base_files = stage.loop._targets._base_files
     base_files._read_at = dict.fromkeys(base_files._read_at, float("-inf"))
     stage.now += 120
 
 
 def tuning_with(workers_initial: int) -> dict[str, Any]:
-    return KNOBS | {"workers": {"mode": "Off", "initial": workers_initial}}
+    return TUNING | {"workers": {"mode": "Off", "initial": workers_initial}}
 
 
-async def test_both_files_are_written_at_once_and_the_users_own_stays_as_it_is(stage: Stage) -> None:
+async def test_both_files_are_written_together_and_the_base_is_unchanged(stage: Stage) -> None:
     put_base(stage, BASE)
     before = base_of(stage)
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     await stage.until(lambda: stage.find(CONFIG_MAPS.path(stage.namespace, "one-settings")), "the settings")
     made = stage.config_map()
     (entry,) = [each for each in made["metadata"]["managedFields"] if each["manager"] == "agentscaler"]
@@ -76,72 +76,77 @@ async def test_both_files_are_written_at_once_and_the_users_own_stays_as_it_is(s
     assert base_of(stage) == before
     writes = stage.writes()
     await stage.tick(6)
-    assert stage.writes() == writes, "at rest nothing is written"
+    assert stage.writes() == writes, "nothing is written in the steady state"
 
 
-async def test_a_changed_base_is_rendered_again_under_a_new_generation(stage: Stage) -> None:
+async def test_changed_base_is_rendered_with_a_new_generation(stage: Stage) -> None:
     put_base(stage, BASE)
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     await stage.settle()
     old = stage.tuning()
     put_base(stage, BASE.replace("TIMEOUT=20", "TIMEOUT=90"))
     later(stage)
     await stage.until(lambda: "TOOL_EXECUTOR_TIMEOUT=90" in native(stage), "the changed base")
     assert workers(stage) == ["TOOL_EXECUTOR_MAX_WORKERS=7"]
-    assert stage.tuning() == old | {"generation": old["generation"] + 1}, "pods have to read it anew"
-    assert not [note for reason, note in stage.events() if reason == "Restored"], "nobody has touched what is ours"
+    assert stage.tuning() == old | {"generation": old["generation"] + 1}, "pods must reload the file"
+    assert not [note for reason, note in stage.events() if reason == "Restored"], (
+        "the settings ConfigMap was not edited"
+    )
     await stage.settle()
 
 
-async def test_a_broken_base_leaves_the_last_good_file_and_disturbs_nothing_else(stage: Stage) -> None:
+async def test_invalid_base_keeps_the_last_valid_file_and_tuning_continues(stage: Stage) -> None:
     put_base(stage, BASE)
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     await stage.settle()
     good = native(stage)
     put_base(stage, BASE + "this is no assignment\n")
     later(stage)
-    await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "BaseBroken", "the broken base told")
-    told = stage.condition("NativeSettings")
-    assert told["status"] == "False"
+    await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "BaseBroken", "BaseBroken")
+    condition = stage.condition("NativeSettings")
+    assert condition["status"] == "False"
     assert (
         "ConfigMap mine, key aiecs.env, line 5: the line is not of the form KEY=value. Correct the file"
-        in told["message"]
+        in condition["message"]
     )
     assert native(stage) == good
     assert stage.conditions()["Ready"] == "True"
     stage.apply(framework="aiecs", delivery=DELIVERY, tuning=tuning_with(9))
     stage.now += 120
-    await stage.until(lambda: workers(stage) == ["TOOL_EXECUTOR_MAX_WORKERS=9"], "knobs that still move")
+    await stage.until(lambda: workers(stage) == ["TOOL_EXECUTOR_MAX_WORKERS=9"], "the new worker count")
     assert native(stage) == good.replace("WORKERS=7", "WORKERS=9")
-    stage.start()  # an operator that knows of the broken base only
+    stage.start()  # this operator has never seen the valid base
     await stage.tick(3)
     assert native(stage) == good.replace("WORKERS=7", "WORKERS=9")
     put_base(stage, BASE.replace("TIMEOUT=20", "TIMEOUT=33"))
     later(stage)
-    await stage.until(lambda: "TOOL_EXECUTOR_TIMEOUT=33" in native(stage), "the mended base")
+    await stage.until(lambda: "TOOL_EXECUTOR_TIMEOUT=33" in native(stage), "the corrected base")
     await stage.until(lambda: stage.condition("NativeSettings")["status"] == "True", "the condition cleared")
 
 
-async def test_a_base_that_is_broken_from_the_start_gets_no_file_and_the_pods_come(stage: Stage) -> None:
+async def test_initially_invalid_base_writes_no_file_and_pods_start(stage: Stage) -> None:
     put_base(stage, "TOOL_EXECUTOR_MAX_WORKERS=many\n")
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     await stage.settle()
     assert set(stage.config_map()["data"]) == {"tuning.json"}
     assert "TOOL_EXECUTOR_MAX_WORKERS must be a whole number" in stage.condition("NativeSettings")["message"]
 
 
 async def test_missing_base_or_key_is_reported_with_the_remedy(stage: Stage) -> None:
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     await stage.settle()
     assert stage.condition("NativeSettings")["reason"] == "BaseNotFound"
     assert "ConfigMap mine does not exist. Create it" in stage.condition("NativeSettings")["message"]
     put_base(stage, BASE, key="another.env")
     later(stage)
-    await stage.until(lambda: "has no key aiecs.env" in stage.condition("NativeSettings")["message"], "the key told")
+    await stage.until(
+        lambda: "has no key aiecs.env" in stage.condition("NativeSettings")["message"],
+        "the missing key in the condition",
+    )
     stage.apply(
         framework="aiecs",
         delivery=DELIVERY | {"baseConfigMap": {"name": "mine", "key": "another.env"}},
-        tuning=KNOBS,
+        tuning=TUNING,
     )
     later(stage)
     await stage.until(lambda: "OPENAI_API_KEY=secret" in native(stage), "the file of the other key")
@@ -149,46 +154,47 @@ async def test_missing_base_or_key_is_reported_with_the_remedy(stage: Stage) -> 
 
 async def test_manually_edited_native_file_is_restored(stage: Stage) -> None:
     put_base(stage, BASE)
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     await stage.settle()
     was, text = stage.tuning(), native(stage)
     edited = {"data": {"aiecs.env": text.replace("WORKERS=7", "WORKERS=700")}}
     stage.merge(CONFIG_MAPS.path(stage.namespace, "one-settings"), edited)
-    await stage.until(lambda: native(stage) == text, "the file back")
-    assert stage.tuning() == was, "running pods have not read it: only a start does"
+    await stage.until(lambda: native(stage) == text, "the restored file")
+    assert stage.tuning() == was, "the generation is kept, because pods read this file only at startup"
     assert ("Restored", "Restored aiecs.env after a change outside the operator.") in stage.events()
 
 
 async def test_a_restart_setting_is_reported_and_not_written_to_running_pods(stage: Stage) -> None:
     put_base(stage, BASE)
-    stage.apply(framework="aiecs", delivery={"baseConfigMap": {"name": "mine"}}, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery={"baseConfigMap": {"name": "mine"}}, tuning=TUNING)
     await stage.settle()
     assert native(stage) == BASE
-    told = stage.condition("NativeSettings")
-    assert (told["status"], told["reason"]) == ("False", "RestartNeeded")
-    assert "TOOL_EXECUTOR_MAX_WORKERS" in told["message"]
-    assert "delivery.mode: Restart" in told["message"]
-    assert stage.tuning()["workers"] == {"maxConcurrent": 7}, "what an agent reads live"
+    condition = stage.condition("NativeSettings")
+    assert (condition["status"], condition["reason"]) == ("False", "RestartNeeded")
+    assert "TOOL_EXECUTOR_MAX_WORKERS" in condition["message"]
+    assert "delivery.mode: Restart" in condition["message"]
+    assert stage.tuning()["workers"] == {"maxConcurrent": 7}, "tuning.json is still written for agents that reload it"
 
 
 async def test_variable_that_overrides_the_file_is_reported(stage: Stage) -> None:
     (container,) = TEMPLATE["spec"]["containers"]
     given = {**container, "env": [{"name": "TOOL_EXECUTOR_MAX_WORKERS", "value": "4"}, {"name": "OTHER", "value": "x"}]}
     template = {"spec": {"containers": [given]}}
-    stage.apply(framework="aiecs", delivery={"mode": "Restart"}, tuning=KNOBS, template=template)
+    stage.apply(framework="aiecs", delivery={"mode": "Restart"}, tuning=TUNING, template=template)
     await stage.settle()
-    told = stage.condition("NativeSettings")
-    assert (told["status"], told["reason"]) == ("Unknown", "Shadowed"), "the agent's loader decides"
-    assert told["message"].startswith("The pod template sets TOOL_EXECUTOR_MAX_WORKERS, which may override the")
-    stage.apply(framework="aiecs", tuning=KNOBS, template=template)  # Hot: it is theirs to set, as they were told
+    condition = stage.condition("NativeSettings")
+    assert (condition["status"], condition["reason"]) == ("Unknown", "Shadowed"), "the agent's loader decides"
+    assert condition["message"].startswith("The pod template sets TOOL_EXECUTOR_MAX_WORKERS, which may override the")
+    # In Hot mode, the user is expected to set the variable.
+    stage.apply(framework="aiecs", tuning=TUNING, template=template)
     await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "RestartNeeded", "no other advice")
 
 
-async def test_settings_of_a_dotnet_host_are_put_into_its_appsettings(stage: Stage) -> None:
+async def test_dotnet_settings_are_merged_into_appsettings(stage: Stage) -> None:
     put_base(
         stage, '{ // mine\n "performance": {"maxConcurrentAgents": 100, "TimeoutSeconds": 30}, }', "appsettings.json"
     )
-    stage.apply(framework="genericagents", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="genericagents", delivery=DELIVERY, tuning=TUNING)
     await stage.settle()
     assert json.loads(native(stage, "appsettings.json")) == {
         "performance": {
@@ -201,7 +207,7 @@ async def test_settings_of_a_dotnet_host_are_put_into_its_appsettings(stage: Sta
 
 async def test_a_restart_rolls_once_for_both_files(stage: Stage) -> None:
     put_base(stage, BASE)
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     await stage.settle()
     stage.apply(framework="aiecs", delivery=DELIVERY, tuning=tuning_with(9))
     put_base(stage, BASE.replace("TIMEOUT=20", "TIMEOUT=90"))
@@ -215,13 +221,13 @@ async def test_a_restart_rolls_once_for_both_files(stage: Stage) -> None:
 
 
 async def test_file_is_removed_when_the_framework_changes(stage: Stage) -> None:
-    stage.apply(framework="agentflow", tuning=KNOBS)
+    stage.apply(framework="agentflow", tuning=TUNING)
     await stage.settle()
     assert "worker_pool_size = 7" in native(stage, "agentflow.toml")
     assert 'state_cache_ttl = "600s"' in native(stage, "agentflow.toml")
     stage.merge(CONFIG_MAPS.path(stage.namespace, "one-settings"), {"data": {"theirs.txt": "x"}})
-    stage.apply(framework="generic", tuning=KNOBS)
-    await stage.until(lambda: "agentflow.toml" not in stage.config_map()["data"], "no file that nobody keeps")
+    stage.apply(framework="generic", tuning=TUNING)
+    await stage.until(lambda: "agentflow.toml" not in stage.config_map()["data"], "removal of the old file")
     assert stage.config_map()["data"]["theirs.txt"] == "x"
     assert stage.condition("NativeSettings")["reason"] == "NotNeeded"
 
@@ -229,32 +235,32 @@ async def test_file_is_removed_when_the_framework_changes(stage: Stage) -> None:
 async def test_cache_entry_limit_follows_the_observed_entry_size(stage: Stage) -> None:
 
     stage.agents.values |= {SignalName.CACHE_BYTES: 40.0 * 2**20, SignalName.CACHE_ENTRIES: 400.0}
-    stage.apply(framework="agentflow", tuning=KNOBS)
+    stage.apply(framework="agentflow", tuning=TUNING)
     await stage.settle()
-    assert "state_cache_size = 1000" in native(stage, "agentflow.toml"), "100Mi of 0.1Mi each"
+    assert "state_cache_size = 1000" in native(stage, "agentflow.toml"), "100Mi divided by 0.1Mi per entry"
     made = stage.config_map()["metadata"]["resourceVersion"]
     stage.agents.values[SignalName.CACHE_ENTRIES] = 350.0
     await stage.tick(4)
-    assert stage.config_map()["metadata"]["resourceVersion"] == made, "about the same is no new file"
+    assert stage.config_map()["metadata"]["resourceVersion"] == made, "a small change does not rewrite the file"
     stage.agents.values[SignalName.CACHE_ENTRIES] = Health.STALE
     await stage.tick(4)
-    stage.start()  # nor is a moment without metrics, nor another operator
+    stage.start()  # Neither a gap in the metrics nor an operator restart rewrites the file.
     await stage.tick(4)
     assert stage.config_map()["metadata"]["resourceVersion"] == made
     stage.agents.values[SignalName.CACHE_ENTRIES] = 100.0
     await stage.until(
-        lambda: "state_cache_size = 250" in native(stage, "agentflow.toml"), "entries four times as heavy"
+        lambda: "state_cache_size = 250" in native(stage, "agentflow.toml"), "entries four times as large"
     )
 
 
-async def test_a_broken_base_at_a_change_of_framework_brings_nothing_of_the_old_one(stage: Stage) -> None:
+async def test_framework_change_with_an_invalid_base_removes_the_old_file(stage: Stage) -> None:
     put_base(stage, "[runner]\nworker_pool_size = 3\n", key="agentflow.toml")
-    stage.apply(framework="agentflow", delivery={"baseConfigMap": {"name": "mine"}}, tuning=KNOBS)
+    stage.apply(framework="agentflow", delivery={"baseConfigMap": {"name": "mine"}}, tuning=TUNING)
     await stage.settle()
     assert "worker_pool_size = 7" in native(stage, "agentflow.toml")
     put_base(stage, "no assignment\n")
-    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=KNOBS)
+    stage.apply(framework="aiecs", delivery=DELIVERY, tuning=TUNING)
     later(stage)
-    await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "BaseBroken", "the broken base told")
+    await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "BaseBroken", "BaseBroken")
     await stage.until(lambda: set(stage.config_map()["data"]) == {"tuning.json"}, "no file of either")
     assert not [note for reason, note in stage.events() if reason == "Restored"]

@@ -1,6 +1,6 @@
-"""Every read that the operator makes while it works, refused, failing, cut short or late: nothing is concluded from it.
+"""The operator changes nothing when an API read is throttled, fails, is truncated or is slow.
 
-Each fails for one tick, and then for more than a minute.
+Each read fails for one pass, and then for more than a minute.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tests.component.act_stage import AT_LEAST_TWO, RATES, TEMPLATE, Stage
 from tests.component.api_recorder import Fault, Kind, Recorder
 from tests.component.test_act_native_settings import BASE, put_base
 
-OURS = ("/deployments?labelSelector", "/configmaps?labelSelector")
+OWNED = ("/deployments?labelSelector", "/configmaps?labelSelector")
 ADOPTED = "/deployments?fieldSelector"
 BASES = "/configmaps?fieldSelector"
 AUTOSCALERS = ("/horizontalpodautoscalers?", "/scaledobjects?")
@@ -27,7 +27,7 @@ ROLLOUT = ("/pods?", "/replicasets?")
 EACH_TICK = {"intervalSeconds": 5}
 TICKS = 5
 STEP_SECONDS = 15.0
-"""So that these ticks take more than the minute for which status is patient."""
+"""With this step, the passes outlast the minute after which the status reports a transient error."""
 
 
 @pytest.fixture
@@ -40,7 +40,7 @@ def recorder(cluster: ControlPlane, tmp_path: Path) -> Any:
 async def stage(
     cluster: ControlPlane, namespace: str, recorder: Recorder, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Stage]:
-    """The act side behind the recorder; what is read at a slow pace is read in every tick."""
+    """A stage behind the recorder. Resources that are normally read rarely are read in every pass."""
     monkeypatch.setattr(conflicts, "AUTOSCALERS_EVERY_SECONDS", 0.0)
     monkeypatch.setattr(conflicts, "_ABSENT_FOR_SECONDS", 0.0)
     monkeypatch.setattr(base_files, "PACE_SECONDS", 0.0)
@@ -50,8 +50,8 @@ async def stage(
     stage.close()
 
 
-def told(stage: Stage) -> dict[str, Any]:
-    """What others read of the status, or wait on."""
+def visible_status(stage: Stage) -> dict[str, Any]:
+    """Return the parts of the status that other tools read or wait for."""
     status = stage.status()
     counts = {
         key: status.get(key) for key in ("replicas", "readyReplicas", "selector", "settings", "observedGeneration")
@@ -59,15 +59,15 @@ def told(stage: Stage) -> dict[str, Any]:
     return counts | {kind: stage.conditions().get(kind) for kind in ("Ready", "Stalled", "Conflict")}
 
 
-def knobs(stage: Stage, target: str) -> tuple[Any, ...]:
+def applied_settings(stage: Stage, target: str) -> tuple[Any, ...]:
     return stage.deployment(target)["spec"]["replicas"], stage.config_map()["data"]
 
 
-async def withstands(
+async def check_faults(
     stage: Stage, recorder: Recorder, monkeypatch: pytest.MonkeyPatch, part: str, target: str = "one"
 ) -> None:
-    """Play every kind of failure for a tick, and one of them for more than a minute."""
-    before, set_to = told(stage), knobs(stage, target)
+    """Inject each kind of fault for one pass, and throttling for more than a minute. Assert that nothing changes."""
+    before, settings = visible_status(stage), applied_settings(stage, target)
     for kind in Kind:
         recorder.fault = Fault(kind, part)
         with monkeypatch.context() as patched:
@@ -77,31 +77,31 @@ async def withstands(
             await stage.tick(2 if part in AUTOSCALERS else 1)
         assert recorder.fault.played, f"{part} was not read"
         assert not stage.writes() - writes, f"{part} {kind}"
-        assert (told(stage), knobs(stage, target)) == (before, set_to), f"{part} {kind}"
+        assert (visible_status(stage), applied_settings(stage, target)) == (before, settings), f"{part} {kind}"
         recorder.fault = None
         await stage.tick()
     recorder.fault, began = Fault(Kind.THROTTLED, part), stage.now
     for _ in range(TICKS):
         await stage.tick()
-        assert knobs(stage, target) == set_to, part
+        assert applied_settings(stage, target) == settings, part
         if stage.now - began <= REPORT_AFTER_SECONDS:
-            assert told(stage) == before, part
+            assert visible_status(stage) == before, part
         stage.now += STEP_SECONDS
-    now = told(stage)
+    now = visible_status(stage)
     assert now | {"Ready": "True"} == before, part
     if now["Ready"] != "True":
         assert "try later" in stage.condition("Ready")["message"], part
     recorder.fault = None
     await stage.settle()
-    assert (told(stage), knobs(stage, target)) == (before, set_to), part
+    assert (visible_status(stage), applied_settings(stage, target)) == (before, settings), part
 
 
 async def test_reads_of_owned_objects(stage: Stage, recorder: Recorder, monkeypatch: pytest.MonkeyPatch) -> None:
     put_base(stage, BASE)
     stage.apply(framework="aiecs", delivery={"baseConfigMap": {"name": "mine"}}, tuning=EACH_TICK)
     await stage.settle()
-    for part in (*OURS, BASES, *AUTOSCALERS):
-        await withstands(stage, recorder, monkeypatch, part)
+    for part in (*OWNED, BASES, *AUTOSCALERS):
+        await check_faults(stage, recorder, monkeypatch, part)
 
 
 async def test_reads_of_an_adopted_deployment(
@@ -112,7 +112,7 @@ async def test_reads_of_an_adopted_deployment(
     stage.foreign_deployment("theirs", containers=[mounted], volumes=volumes)
     stage.apply(scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"}, tuning=EACH_TICK)
     await stage.settle()
-    await withstands(stage, recorder, monkeypatch, ADOPTED, "theirs")
+    await check_faults(stage, recorder, monkeypatch, ADOPTED, "theirs")
 
 
 async def test_reads_during_a_stuck_rollout(stage: Stage, recorder: Recorder) -> None:
@@ -120,20 +120,20 @@ async def test_reads_during_a_stuck_rollout(stage: Stage, recorder: Recorder) ->
     await stage.settle()
     nowhere = {"spec": {**TEMPLATE["spec"], "nodeSelector": {"is": "nowhere"}}}
     stage.apply(template=nowhere)
-    await stage.until(lambda: stage.condition("Stalled").get("reason") == "PodsNotComing", "pods that do not come")
+    await stage.until(lambda: stage.condition("Stalled").get("reason") == "PodsNotComing", "PodsNotComing")
     await stage.tick(2)
-    before, set_to = told(stage), knobs(stage, "one")
+    before, settings = visible_status(stage), applied_settings(stage, "one")
     for part in ROLLOUT:
         recorder.fault = Fault(Kind.THROTTLED, part)
         for _ in range(TICKS):
             await stage.tick()
-            assert (told(stage), knobs(stage, "one")) == (before, set_to), part
+            assert (visible_status(stage), applied_settings(stage, "one")) == (before, settings), part
             stage.now += STEP_SECONDS
         assert recorder.fault.played
 
 
 async def test_reads_before_a_write(stage: Stage, recorder: Recorder) -> None:
-    """A changed template is written over the Deployment as it is."""
+    """The operator reads the live Deployment before it writes a changed template."""
     stage.apply(replicas=3)
     await stage.settle()
     recorder.fault = Fault(Kind.FAILING, "/deployments/one")
@@ -152,23 +152,25 @@ async def test_reads_before_a_write(stage: Stage, recorder: Recorder) -> None:
     assert (spec["template"]["spec"]["containers"][0]["image"], spec["replicas"]) == ("agent:2", 3)
 
 
-async def test_signals_that_cannot_be_read(stage: Stage) -> None:
+async def test_failed_metric_queries_change_no_setting(stage: Stage) -> None:
     stage.apply(tuning=AT_LEAST_TWO | EACH_TICK)
     await stage.settle()
-    before, set_to, values = told(stage), knobs(stage, "one"), stage.agents.values
+    before, settings, values = visible_status(stage), applied_settings(stage, "one"), stage.agents.values
     stage.agents.values = dict.fromkeys(values, Health.ERROR)
     writes = stage.writes()
     await stage.tick()
-    assert not stage.writes() - writes, "one failure is no news"
+    assert not stage.writes() - writes, "a single failure is not reported"
     began = stage.now
     for _ in range(TICKS):
         await stage.tick()
-        assert knobs(stage, "one") == set_to
-        assert told(stage) == before | ({} if stage.now - began <= REPORT_AFTER_SECONDS else {"Ready": "False"})
+        assert applied_settings(stage, "one") == settings
+        assert visible_status(stage) == before | (
+            {} if stage.now - began <= REPORT_AFTER_SECONDS else {"Ready": "False"}
+        )
         stage.now += STEP_SECONDS
     stage.agents.values = values
     await stage.settle()
-    assert (told(stage), knobs(stage, "one")) == (before, set_to)
+    assert (visible_status(stage), applied_settings(stage, "one")) == (before, settings)
 
 
 async def test_scale_out_uses_the_last_known_state_but_scale_in_needs_a_current_one(
@@ -189,7 +191,7 @@ async def test_scale_out_uses_the_last_known_state_but_scale_in_needs_a_current_
         work(runs)
         await stage.tick(4)
         sizes.append(stage.deployment()["spec"]["replicas"])
-    assert sizes == sorted(set(sizes)), "each rise of the load is followed"
+    assert sizes == sorted(set(sizes)), "every load increase causes a scale-out"
     stage.agents.values = calm
     await stage.tick(40)
     assert stage.deployment()["spec"]["replicas"] == sizes[-1]

@@ -16,8 +16,8 @@ async def test_manually_edited_tuning_file_is_restored(stage: Stage) -> None:
     was = stage.tuning()
     edited = json.dumps({**was, "workers": {"maxConcurrent": 999}})
     stage.merge(CONFIG_MAPS.path(stage.namespace, "one-settings"), {"data": {"tuning.json": edited}})
-    await stage.until(lambda: stage.tuning().get("workers") == was["workers"], "the workers back")
-    assert stage.tuning()["generation"] == was["generation"] + 1, "pods may have read the other content by then"
+    await stage.until(lambda: stage.tuning().get("workers") == was["workers"], "the restored workers")
+    assert stage.tuning()["generation"] == was["generation"] + 1, "pods may already have read the edited file"
     assert ("Restored", "Restored tuning.json after a change outside the operator.") in stage.events()
     await stage.settle()
 
@@ -33,14 +33,14 @@ async def test_invalid_tuning_file_is_restored_after_operator_downtime(stage: St
     assert stage.tuning() == {**was, "generation": was["generation"] + 1}
 
 
-async def test_a_deleted_settings_map_comes_back_with_its_content(stage: Stage) -> None:
+async def test_deleted_settings_config_map_is_recreated(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     was = stage.tuning()
     stage.cluster.request("DELETE", CONFIG_MAPS.path(stage.namespace, "one-settings")).raise_for_status()
     stage.now += 20
-    await stage.until(lambda: stage.find(CONFIG_MAPS.path(stage.namespace, "one-settings")), "the ConfigMap back")
-    assert stage.tuning() == was, "nobody has read anything else, so that the generation stays"
+    await stage.until(lambda: stage.find(CONFIG_MAPS.path(stage.namespace, "one-settings")), "the recreated ConfigMap")
+    assert stage.tuning() == was, "the generation is kept, because no pod has read other content"
 
 
 async def test_settings_are_delivered_only_when_every_pod_reports_them(stage: Stage) -> None:
@@ -54,11 +54,11 @@ async def test_settings_are_delivered_only_when_every_pod_reports_them(stage: St
     marks = {pod["metadata"]["annotations"]["agentscaler.dev/touched"] for pod in stage.pods()}
     assert marks == {f"{old + 1}-1"}
     assert stage.condition("Delivered")["reason"] == "WaitingForReport"
-    assert stage.conditions()["Ready"] == "True", "a change of settings is Reconciling"
+    assert stage.conditions()["Ready"] == "True", "a settings change only sets Reconciling"
     assert stage.conditions()["Reconciling"] == "True"
     await stage.tick()
     marks = {pod["metadata"]["annotations"]["agentscaler.dev/touched"] for pod in stage.pods()}
-    assert marks == {f"{old + 1}-2"}, "no report came: touched again"
+    assert marks == {f"{old + 1}-2"}, "without a report, the pod is annotated again"
     stage.report()
     await stage.tick()
     assert stage.condition("Delivered")["reason"] == "Reported"
@@ -77,8 +77,8 @@ async def test_volume_refreshes_stop_if_no_agent_reports(stage: Stage) -> None:
     assert "tuning.workers.mode to Off" in stage.condition("Ready")["message"]
 
 
-async def test_a_restart_delivers_settings_at_most_once_in_its_interval(stage: Stage) -> None:
-    delivery = {"mode": "Restart", "minRestartIntervalSeconds": 7200}  # a rollout may take many ticks
+async def test_restart_delivery_respects_the_minimum_interval(stage: Stage) -> None:
+    delivery = {"mode": "Restart", "minRestartIntervalSeconds": 7200}  # a rollout may take many passes
     stage.apply(delivery=delivery, tuning={"workers": {"min": 4, "initial": 4}})
     await stage.settle()
     assert stage.tuning()["cache"]["maxBytes"] == 256 * 2**20
@@ -86,7 +86,9 @@ async def test_a_restart_delivers_settings_at_most_once_in_its_interval(stage: S
     stage.apply(delivery=delivery, tuning=smaller | {"workers": {"min": 6, "initial": 6}})
     await stage.tick()
     generation = stage.tuning()["generation"]
-    assert stage.tuning()["workers"]["maxConcurrent"] == 6, "no step before it that frees memory: it would be a restart"
+    assert stage.tuning()["workers"]["maxConcurrent"] == 6, (
+        "no intermediate step frees memory first, because it would need its own restart"
+    )
     assert stage.tuning()["cache"]["maxBytes"] == 64 * 2**20
     template = stage.deployment()["spec"]["template"]["metadata"]["annotations"]
     assert template["agentscaler.dev/settings-generation"] == str(generation)
@@ -98,14 +100,14 @@ async def test_a_restart_delivers_settings_at_most_once_in_its_interval(stage: S
     assert stage.conditions()["Delivered"] == "False"
     stage.start()
     await stage.tick(2)
-    assert stage.tuning()["workers"]["maxConcurrent"] == 6, "nor after a restart of the operator"
+    assert stage.tuning()["workers"]["maxConcurrent"] == 6, "the interval survives an operator restart"
     stage.now += 7200
     await stage.tick(2)
     assert stage.tuning()["workers"]["maxConcurrent"] == 8
     await stage.settle()
 
 
-async def test_settings_without_their_label_are_taken_back(stage: Stage) -> None:
+async def test_removed_managed_by_label_is_restored_on_the_config_map(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     path = CONFIG_MAPS.path(stage.namespace, "one-settings")

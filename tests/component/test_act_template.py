@@ -24,7 +24,7 @@ from e2e.harness.cluster import ControlPlane
 from tests.component.act_stage import TEMPLATE, Stage
 
 TERM = {"key": "a", "operator": "In", "values": ["b"]}
-WHOLE: dict[str, Any] = {
+FULL_TEMPLATE: dict[str, Any] = {
     "metadata": {"labels": {"team": "x"}, "annotations": {"note": "y"}},
     "spec": {
         "serviceAccountName": "admin-bot",
@@ -115,13 +115,13 @@ SWAPS: tuple[tuple[tuple[str | int, ...], Any], ...] = (
     (("spec", "volumes", 2), {"name": "scratch", "configMap": {"name": "c"}}),
     (("spec", "initContainers", 0), {"name": "proxy", "image": "proxy:1"}),
 )
-"""Another kind of the same thing in its place."""
+"""Replacements by another variant of the same field, such as a TCP probe for an HTTP probe."""
 
 Place = tuple[str | int, ...]
 
 
 def places(value: Any, here: Place = ()) -> Iterator[Place]:
-    """Everything that can be taken out of a template; the schema of the resource demands the others."""
+    """Yield the path of every field that can be removed from a template. The CRD requires the others."""
     for key, inner in value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ():
         if (*here, key) not in {("spec",), ("spec", "containers")} and key != "name":
             yield (*here, key)
@@ -129,8 +129,8 @@ def places(value: Any, here: Place = ()) -> Iterator[Place]:
 
 
 def changed(place: Place, value: Any = None) -> dict[str, Any]:
-    """The whole template with something else there, or nothing."""
-    template = deepcopy(WHOLE)
+    """Return the full template with one field replaced, or removed if the value is None."""
+    template = deepcopy(FULL_TEMPLATE)
     holder: Any = template
     for key in place[:-1]:
         holder = holder[key]
@@ -142,7 +142,7 @@ def changed(place: Place, value: Any = None) -> dict[str, Any]:
 
 
 class Bench:
-    """A Deployment without pods whose template is changed again and again."""
+    """A Deployment without pods whose template is changed repeatedly."""
 
     def __init__(self, cluster: ControlPlane, api: KubeApi, namespace: str, owner: str) -> None:
         self.cluster = cluster
@@ -154,23 +154,23 @@ class Bench:
         self.now = 0.0
 
     async def put(self, template: dict[str, Any]) -> str:
-        """Write it as the operator does; why it was refused, or nothing."""
+        """Write the template as the operator does. Return the error message, or "" on success."""
         self.now += 100
-        answer = self.cluster.request("GET", self.path)
-        facts = deployment_facts(answer.json()) if answer.ok else None
+        response = self.cluster.request("GET", self.path)
+        facts = deployment_facts(response.json()) if response.ok else None
         inputs = SimpleNamespace(record=self.record(template), now=self.now, live=SimpleNamespace(deployment=facts))
         delivered = Delivered(Condition(ConditionType.DELIVERED, True, Reason.REPORTED, ""))
         built = await self.deployment_writer.ensure(cast("Inputs", inputs), delivered, 0, self.progress)
         return built.problem.message if built.problem is not None else ""
 
     def fresh(self, template: dict[str, Any]) -> Any:
-        """What a Deployment with it would be that nobody has had before; text: why there is none."""
+        """Return the template of a new Deployment after server defaulting, or the error message if it is rejected."""
         body = deployment(self.record(template))
         body["metadata"]["name"] = "fresh"
-        answer = self.cluster.request(
+        response = self.cluster.request(
             "POST", DEPLOYMENTS.path(self.namespace), body, params={"dryRun": "All", "fieldValidation": "Strict"}
         )
-        return answer.json()["spec"]["template"] if answer.ok else answer.json()["message"]
+        return response.json()["spec"]["template"] if response.ok else response.json()["message"]
 
     def live(self) -> Any:
         return self.cluster.get(self.path)["spec"]["template"]
@@ -191,15 +191,15 @@ def bench(cluster: ControlPlane, api: KubeApi, namespace: str) -> Bench:
 
 
 async def test_removed_template_fields_leave_nothing_behind(bench: Bench) -> None:
-    assert await bench.put(WHOLE) == ""
+    assert await bench.put(FULL_TEMPLATE) == ""
     tried, different = 0, {}
-    for place, value in [*((place, None) for place in places(WHOLE)), *SWAPS]:
+    for place, value in [*((place, None) for place in places(FULL_TEMPLATE)), *SWAPS]:
         template = changed(place, value)
         expected = bench.fresh(template)
         if isinstance(expected, str):
-            continue  # a Deployment is no more without it
+            continue  # the Deployment is invalid without this field
         tried += 1
-        assert await bench.put(WHOLE) == ""
+        assert await bench.put(FULL_TEMPLATE) == ""
         refused = await bench.put(template)
         if refused or bench.live() != expected:
             different[place] = refused or "left behind"
@@ -207,7 +207,7 @@ async def test_removed_template_fields_leave_nothing_behind(bench: Bench) -> Non
     assert tried > 100
 
 
-async def test_the_default_account_is_back_when_the_template_names_none(stage: Stage) -> None:
+async def test_removing_the_service_account_restores_the_default(stage: Stage) -> None:
     stage.apply(template={"spec": {**TEMPLATE["spec"], "serviceAccountName": "admin-bot"}})
     await stage.settle()
     stage.apply()
@@ -267,7 +267,7 @@ async def test_event_is_emitted_only_for_an_actual_restore(stage: Stage) -> None
 
 
 async def test_deployment_from_the_first_release_is_repaired_with_its_next_change(stage: Stage) -> None:
-    """It was made by server-side apply, which left behind what the API server had filled in."""
+    """That release used server-side apply, which left the API server's defaults behind."""
     old = {"spec": {**TEMPLATE["spec"], "serviceAccountName": "admin-bot"}}
     stage.apply(template=old)
     await stage.tick()
@@ -283,7 +283,7 @@ async def test_deployment_from_the_first_release_is_repaired_with_its_next_chang
     ).raise_for_status()
     stage.start()
     await stage.settle()
-    assert stage.deployment()["metadata"]["generation"] == 1, "a new version rolls nothing"
+    assert stage.deployment()["metadata"]["generation"] == 1, "an operator upgrade causes no rollout"
     stage.apply()
     await stage.tick(2)
     made = stage.deployment()

@@ -13,7 +13,7 @@ from tests.component.act_stage import RATES, Stage
 
 @pytest.fixture
 def silent(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> Stage:
-    """Agents with what OpenTelemetry's metrics and those of LangGraph's server have in common."""
+    """Agents that export only the metrics that OpenTelemetry and the LangGraph server have in common."""
     stage.agents.values.pop(SignalName.CACHE_BYTES)
     monkeypatch.setattr(stage, "report", lambda _: None)
     return stage
@@ -56,10 +56,10 @@ async def test_queue_worker_without_tuned_workers_becomes_ready(silent: Stage, a
     assert silent.condition("Delivered") == delivered, "a failed query changes nothing"
 
 
-@pytest.mark.parametrize("asked_for", [False, True])
-async def test_report_is_expected_where_a_cache_is_tuned(silent: Stage, asked_for: bool) -> None:
+@pytest.mark.parametrize("configured", [False, True])
+async def test_report_is_expected_where_a_cache_is_tuned(silent: Stage, configured: bool) -> None:
     tuning: dict[str, Any] = {"workers": {"mode": "Off"}}
-    if asked_for:
+    if configured:
         tuning["cache"] = {"max": "512Mi"}
     else:
         silent.agents.values[SignalName.CACHE_BYTES] = 1e6

@@ -27,7 +27,7 @@ async def test_nothing_is_written_while_nothing_changes(stage: Stage) -> None:
     assert stage.object()["metadata"]["resourceVersion"] == version
 
 
-async def test_a_restarted_operator_writes_nothing_and_rolls_nothing(stage: Stage) -> None:
+async def test_restarted_operator_writes_nothing(stage: Stage) -> None:
     stage.apply()
     await stage.settle()
     await stage.tick(3)
@@ -79,9 +79,9 @@ async def test_loop_runs_until_it_is_stopped(stage: Stage) -> None:
     assert stage.telemetry.ticked_at is not None
 
 
-@pytest.mark.parametrize(("congested", "most"), [(False, 10), (True, 6)])
+@pytest.mark.parametrize(("congested", "max_writes"), [(False, 10), (True, 6)])
 async def test_creation_takes_few_writes_and_emits_no_false_events(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch, congested: bool, most: int
+    stage: Stage, monkeypatch: pytest.MonkeyPatch, congested: bool, max_writes: int
 ) -> None:
     monkeypatch.setattr(TokenBucket, "is_empty", congested)
     values = dict(stage.agents.values)
@@ -99,4 +99,4 @@ async def test_creation_takes_few_writes_and_emits_no_false_events(
     await stage.until(is_ready, "Ready")
     writes = {key: count for key, count in stage.api.requests.items() if key[0] not in {"get", "list"}}
     assert stage.events() == []
-    assert sum(writes.values()) <= most, writes
+    assert sum(writes.values()) <= max_writes, writes

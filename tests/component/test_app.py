@@ -14,7 +14,7 @@ from e2e.harness.process import wait_until
 from tests.component.operator_process import SLOW_SECONDS, agent, allow, as_rbac, exists, running
 
 
-def test_it_serves_an_object_and_ends_cleanly(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
+def test_operator_reconciles_an_object_and_exits_cleanly(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     with running(tmp_path, cluster.kubeconfig, "-n", namespace) as operator:
         wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "readiness")
         cluster.apply(agent(namespace, "one"))
@@ -44,7 +44,7 @@ def test_it_serves_an_object_and_ends_cleanly(cluster: ControlPlane, namespace: 
         assert [line for line in operator.lines if line["level"] == "error"] == []
 
 
-def test_the_written_rules_are_enough(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
+def test_declared_rbac_rules_are_sufficient(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     kubeconfig = allow(cluster, namespace, as_rbac())
     with running(tmp_path, kubeconfig, "-n", namespace) as operator:
         wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "readiness")
@@ -62,9 +62,7 @@ def test_the_written_rules_are_enough(cluster: ControlPlane, namespace: str, tmp
         assert operator.metric('agentscaler_kube_request_failures_total{error="Forbidden"}') == 0
 
 
-def test_a_missing_permission_ends_it_with_the_rule_to_add(
-    cluster: ControlPlane, namespace: str, tmp_path: Path
-) -> None:
+def test_missing_permission_exits_with_the_rule_to_add(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     kubeconfig = allow(cluster, namespace, as_rbac(without="deployments/scale"))
     with running(tmp_path, kubeconfig, "-n", namespace) as operator:
         assert operator.exit_code() == 1
@@ -73,29 +71,29 @@ def test_a_missing_permission_ends_it_with_the_rule_to_add(
     assert 'apiGroups ["apps"], resources ["deployments/scale"], verbs ["patch"]' in error
 
 
-def test_an_operator_that_may_not_list_its_objects_says_so(
-    cluster: ControlPlane, namespace: str, tmp_path: Path
-) -> None:
+def test_missing_list_permission_is_reported(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     with running(tmp_path, allow(cluster, namespace, [])) as operator:
         assert operator.exit_code() == 1
         error = operator.said("cannot start")["error"]
     assert "may not list agentdeployments.agentscaler.dev in the whole cluster" in error
 
 
-def test_a_kubeconfig_that_is_not_there_is_named(tmp_path: Path) -> None:
+def test_missing_kubeconfig_exits_with_code_1(tmp_path: Path) -> None:
     with running(tmp_path, tmp_path / "absent") as operator:
         assert operator.exit_code() == 1
         assert "cannot start" in [line["message"] for line in operator.lines]
 
 
-def test_a_wrong_setting_ends_it_with_code_2(cluster: ControlPlane, tmp_path: Path) -> None:
+def test_invalid_setting_exits_with_code_2(cluster: ControlPlane, tmp_path: Path) -> None:
     with running(tmp_path, cluster.kubeconfig, "--tick-seconds", "0.1") as operator:
         assert operator.exit_code() == 2
         assert "tickSeconds" in operator.log.read_text()
 
 
 @pytest.mark.parametrize("part", ["agentscaler.loop.Loop.run", "agentscaler.kube.watch.resync.Resync.run"])
-def test_when_a_part_dies_the_process_ends(cluster: ControlPlane, namespace: str, tmp_path: Path, part: str) -> None:
+def test_process_exits_when_a_component_crashes(
+    cluster: ControlPlane, namespace: str, tmp_path: Path, part: str
+) -> None:
     module, owner, method = part.rsplit(".", 2)
     program = (
         "import asyncio, sys\n"
@@ -118,7 +116,7 @@ def is_discovered(cluster: ControlPlane) -> bool:
     return '"agentscaler.dev"' in groups and '"agentdeployments"' in kinds
 
 
-def test_it_waits_for_an_api_server_that_is_away_and_survives_its_loss(
+def test_operator_waits_for_the_api_server_and_survives_its_outage(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     cluster.apiserver.kill()
@@ -127,7 +125,7 @@ def test_it_waits_for_an_api_server_that_is_away_and_survives_its_loss(
             operator.said("the API server is unavailable; retrying")
             assert operator.get("/livez").ok
             assert operator.get("/readyz").status_code == 503
-            # kopf looks for kinds only once: before discovery is whole again the operator would have to be restarted.
+            # kopf discovers kinds only once, so the operator must not see an incomplete discovery document.
             operator.process.send_signal(signal.SIGSTOP)
             cluster.apiserver.start()
             cluster.wait_ready()

@@ -25,15 +25,15 @@ class Targets:
         self._known: set[str] = set()
         self._running: set[str] = set()
 
-    async def discovery(self, asked: web.Request) -> web.Response:
+    async def discovery(self, request: web.Request) -> web.Response:
         pods = await asyncio.to_thread(self._cluster.get, PODS.path(self._namespace))
         self._running = {pod["metadata"]["name"] for pod in pods["items"] if "deletionTimestamp" not in pod["metadata"]}
         self._known |= self._running
         labels = ({"namespace": self._namespace, "pod": pod, "__metrics_path__": f"/{pod}"} for pod in self._known)
-        return web.json_response([{"targets": [asked.host], "labels": each} for each in labels])
+        return web.json_response([{"targets": [request.host], "labels": each} for each in labels])
 
-    async def metrics(self, asked: web.Request) -> web.Response:
-        if asked.match_info["pod"] not in self._running:
+    async def metrics(self, request: web.Request) -> web.Response:
+        if request.match_info["pod"] not in self._running:
             raise web.HTTPServiceUnavailable
         return web.Response(
             text=f"agent_inflight_requests 1\nagent_queue_depth 0\nagent_requests_total {time.time()}\n"

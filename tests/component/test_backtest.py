@@ -1,4 +1,4 @@
-"""`agentscaler backtest`: an object of a real API server, its history in a real Prometheus."""
+"""`agentscaler backtest` with an object in a real API server and its history in a real Prometheus."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ PATH = "/apis/agentscaler.dev/v1alpha1/namespaces/{}/agentdeployments"
 NAMESPACE = "backtests"
 HOUR = 3600.0
 PODS = ("researcher-7d4b9c-ddddd", "researcher-7d4b9c-bbbbb", "researcher-7d4b9c-ccccc")
-HOLE = (HOUR, HOUR + 1800)
+GAP = (HOUR, HOUR + 1800)
 """Seconds before now."""
 UNTIL = datetime.fromtimestamp(NOW, UTC).isoformat()
 
 
 @pytest.fixture(scope="module")
 def server(cluster: ControlPlane) -> Iterator[Prometheus]:
-    """Three hours of two runs a second of ten seconds on three pods; half an hour of it is missing."""
+    """Three hours of history with a gap of 30 minutes: three pods, 2 runs/s, 10 s per run."""
     cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}).raise_for_status()
     create(cluster, "researcher", replicas={"min": 2, "max": 30})
     create(cluster, "unseen")
     stage = Stage()
     for pod in PODS:
-        for first, last in ((3 * HOUR, HOLE[1]), (HOLE[0], 0.0)):
+        for first, last in ((3 * HOUR, GAP[1]), (GAP[0], 0.0)):
             stage.agent(pod, NAMESPACE, rate=2 / 3, in_flight=7.0, errors=0.0, first=first, last=last)
     with Prometheus(scrape_interval_seconds=1) as running:
         running.backfill(stage.text)
@@ -66,8 +66,8 @@ def create(cluster: ControlPlane, name: str, **tuning: Any) -> None:
 
 def backtest(cluster: ControlPlane, url: str, *arguments: object, name: str = "researcher") -> Result:
     common = ("--prometheus", url, "--until", UNTIL, "--scrape-seconds", STEP_SECONDS, "--seeds", 1)
-    words = ("backtest", f"{NAMESPACE}/{name}", "--kubeconfig", cluster.kubeconfig, *common, *arguments)
-    return CliRunner().invoke(app, [str(word) for word in words])
+    argv = ("backtest", f"{NAMESPACE}/{name}", "--kubeconfig", cluster.kubeconfig, *common, *arguments)
+    return CliRunner().invoke(app, [str(word) for word in argv])
 
 
 def test_backtest_compares_both_policies_and_marks_the_gap(
@@ -77,7 +77,7 @@ def test_backtest_compares_both_policies_and_marks_the_gap(
     result = backtest(cluster, server.url, "--since", "3h", "--json", rows_file, "--report", report)
     assert result.exit_code == 0, result.output
     assert "2.5 of 3.0 hours have complete metrics" in result.stdout
-    # Of the waits 80 % end within a second and 98 % within ten.
+    # 80 % of the waits end within 1 s, and 98 % within 10 s.
     assert "Actual: 7.5 replica-hours in the time with metrics, and 12.00 % of runs waited over 5 s." in result.stdout
     assert result.stdout.count("Not simulated:") == 1
     assert "Routing: shared." in result.stdout
@@ -85,7 +85,7 @@ def test_backtest_compares_both_policies_and_marks_the_gap(
     rows = {row["policy"]: row for row in json.loads(rows_file.read_text())}
     assert list(rows) == ["agentscaler", "hpa-inflight"]
     assert {row["trace"] for row in rows.values()} == {f"{NAMESPACE}/researcher"}
-    # With what was refused 29 runs at a time, for two and a half hours: the HPA takes six pods of 8 workers for them.
+    # Including rejected runs, the concurrency is 29 for 2.5 hours, for which the HPA uses six pods of 8 workers.
     assert rows["hpa-inflight"]["replica_hours"] == pytest.approx(15, rel=0.05)
     assert 2.5 * 29 / 8 < rows["agentscaler"]["replica_hours"] < 20
     assert all(row["violation_percent"] < 1 for row in rows.values())
@@ -93,10 +93,10 @@ def test_backtest_compares_both_policies_and_marks_the_gap(
     assert f"Backtest of {NAMESPACE}/researcher" in html
     assert "Not simulated:" in html
     figure = json.loads(html.split('class="figure">')[2].split("</script>")[0])
-    (hole,) = figure["layout"]["shapes"]
-    begin, end = (datetime.fromisoformat(hole[each]).replace(tzinfo=UTC).timestamp() for each in ("x0", "x1"))
-    assert begin == pytest.approx(NOW - HOLE[1], abs=180)
-    assert end == pytest.approx(NOW - HOLE[0], abs=180)
+    (gap,) = figure["layout"]["shapes"]
+    begin, end = (datetime.fromisoformat(gap[each]).replace(tzinfo=UTC).timestamp() for each in ("x0", "x1"))
+    assert begin == pytest.approx(NOW - GAP[1], abs=180)
+    assert end == pytest.approx(NOW - GAP[0], abs=180)
 
 
 def test_routing_changes_the_simulated_waits(cluster: ControlPlane, server: Prometheus) -> None:
@@ -125,9 +125,7 @@ def test_a_changed_manifest_is_compared_with_the_current_one(
     assert rows["agentscaler"]["replica_hours"] < rows["nine.yaml"]["replica_hours"]
 
 
-def test_a_schedule_meets_the_history_at_its_own_time(
-    cluster: ControlPlane, server: Prometheus, tmp_path: Path
-) -> None:
+def test_schedule_applies_at_the_time_of_the_history(cluster: ControlPlane, server: Prometheus, tmp_path: Path) -> None:
     begin, end = (datetime.fromtimestamp(NOW - ago, UTC).strftime("%H:%M") for ago in (25 * 60, 5 * 60))
     spec = dict(cluster.get(f"{PATH.format(NAMESPACE)}/researcher")["spec"])
     schedule = {"start": begin, "end": end, "timeZone": "UTC", "min": 25, "max": 25}
@@ -140,7 +138,7 @@ def test_a_schedule_meets_the_history_at_its_own_time(
     assert hours["scheduled.yaml"] > hours["agentscaler"] + (25 - 9) * 20 / 60
 
 
-def test_a_history_that_no_server_answers_at_once_is_read_in_parts(
+def test_long_history_is_read_in_several_queries(
     cluster: ControlPlane, server: Prometheus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = [tmp_path / "whole.json", tmp_path / "parts.json"]
@@ -165,7 +163,7 @@ def test_missing_history_error_says_what_to_check(cluster: ControlPlane, server:
     assert f"Prometheus has no metrics for {NAMESPACE}/unseen" in result.stderr
 
 
-def test_a_server_that_does_not_answer_is_named(cluster: ControlPlane, server: Prometheus) -> None:
+def test_unreachable_server_is_named(cluster: ControlPlane, server: Prometheus) -> None:
     assert server.url
     result = backtest(cluster, "http://127.0.0.1:1", "--since", "1h")
     assert result.exit_code == 1
@@ -173,7 +171,7 @@ def test_a_server_that_does_not_answer_is_named(cluster: ControlPlane, server: P
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "expected"),
     [
         (["--connection-close"], "Add --routing pinned"),
         (["--since", "soon"], "30m to 31d"),
@@ -181,15 +179,15 @@ def test_a_server_that_does_not_answer_is_named(cluster: ControlPlane, server: P
         (["--since", "1h", "--with", "/does/not/exist.yaml"], "exist.yaml"),
     ],
 )
-def test_wrong_input_exits_2_and_says_what_to_write(
-    cluster: ControlPlane, server: Prometheus, arguments: list[str], said: str
+def test_invalid_input_exits_2_with_a_remedy(
+    cluster: ControlPlane, server: Prometheus, arguments: list[str], expected: str
 ) -> None:
     result = backtest(cluster, server.url, *arguments)
     assert result.exit_code == 2, result.output
-    assert said in result.stderr
+    assert expected in result.stderr
 
 
-def test_without_a_server_the_flag_is_named(cluster: ControlPlane, server: Prometheus) -> None:
+def test_missing_server_error_names_the_flag(cluster: ControlPlane, server: Prometheus) -> None:
     assert server.url
     arguments = ["backtest", f"{NAMESPACE}/researcher", "--kubeconfig", str(cluster.kubeconfig)]
     result = CliRunner().invoke(app, arguments)

@@ -1,4 +1,4 @@
-"""The chart's rules, alerts and dashboard, on real figures of an operator that runs as the chart sets it up."""
+"""The chart's rules, alerts and dashboard, on real metrics of an operator with the chart's configuration."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ RUNBOOK = ROOT / "docs" / "runbook.md"
 PATIENCE_SECONDS = 120.0
 NAMESPACE = "monitored"
 JOB = "agentscaler"
-RIGHTS = {"ServiceAccount", "Role", "RoleBinding"}
+RBAC_KINDS = {"ServiceAccount", "Role", "RoleBinding"}
 
 
 def alerts() -> set[str]:
@@ -101,14 +101,14 @@ class Stage(NamedTuple):
         wait_until(holds, PATIENCE_SECONDS, what)
 
     def values(self, promql: str) -> list[float]:
-        """The values of a query; for the rates of a dashboard, which a person reads later, over what is there."""
+        """Return the values of a query. Dashboard rates get a short window, because there is little history."""
         for name, value in {"job": JOB, "namespace": NAMESPACE, "name": "researcher", "__rate_interval": "20s"}.items():
             promql = promql.replace(f"${name}", value)
         return [float(sample["value"][1]) for sample in self.prometheus.query(promql)]
 
 
 def manifests() -> list[Json]:
-    """An agent that gets load, and one whose target an HPA drives as well."""
+    """Return an agent that gets load, and one whose Deployment is also the target of an HPA."""
     tuning = {"intervalSeconds": 5, "replicas": {"min": 1, "max": 3}, "workers": {"initial": 2}}
     agents = [
         {
@@ -175,7 +175,7 @@ def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> It
             },
             namespace=NAMESPACE,
         )
-        cluster.apply([each for each in objects if each["kind"] in RIGHTS])
+        cluster.apply([each for each in objects if each["kind"] in RBAC_KINDS])
         config = directory / "operator.yaml"
         config.write_text(of(objects, "ConfigMap")["data"]["operator.yaml"])
         until_in_force(cluster, NAMESPACE, as_rbac(), RELEASE)
@@ -205,18 +205,18 @@ def queries() -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize(("title", "promql"), queries(), ids=lambda text: re.sub(r"\W+", "-", text)[:60])
 def test_every_dashboard_query_returns_data(stage: Stage, title: str, promql: str) -> None:
-    def figures() -> bool:
+    def has_data() -> bool:
         found = stage.values(promql)
         return bool(found) and all(map(math.isfinite, found))
 
-    stage.until(figures, f"figures of {title}: {promql}")
+    stage.until(has_data, f"data for {title}: {promql}")
 
 
 def test_dashboard_variables_have_options(stage: Stage) -> None:
     for choice in dashboard.render()["templating"]["list"][1:]:
-        asked = re.fullmatch(r"label_values\((.+), (\w+)\)", choice["definition"])
-        assert asked is not None
-        metric, label = asked.groups()
+        parsed = re.fullmatch(r"label_values\((.+), (\w+)\)", choice["definition"])
+        assert parsed is not None
+        metric, label = parsed.groups()
         stage.until(lambda m=metric, n=label: stage.values(f"count by ({n}) ({m})"), choice["definition"])  # type: ignore[misc]  # a loop's own values
 
 
@@ -232,14 +232,14 @@ def test_no_alert_fires_on_a_healthy_operator(stage: Stage) -> None:
     firing = stage.prometheus.query('ALERTS{alertstate="firing"}')
     assert [each["metric"]["alertname"] for each in firing] == []
 
-    def unwell() -> list[str]:
+    def unhealthy() -> list[str]:
         url = f"{stage.prometheus.url}/api/v1/rules"
         known = requests.get(url, params={"type": "alert"}, timeout=REQUEST_SECONDS).json()
         rules = [rule for group in known["data"]["groups"] for rule in group["rules"]]
         assert {rule["name"] for rule in rules} == alerts()
         return [rule["name"] for rule in rules if rule["health"] != "ok"]
 
-    stage.until(lambda: not unwell(), "the evaluation of all groups of rules")
+    stage.until(lambda: not unhealthy(), "the evaluation of all groups of rules")
 
 
 def test_chart_permissions_were_sufficient(stage: Stage) -> None:

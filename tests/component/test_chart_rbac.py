@@ -1,4 +1,4 @@
-"""Every right that the chart gives is one that the operator asks for: without it, it names what is missing."""
+"""The chart grants exactly the permissions that the operator needs, and the operator reports each missing one."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ SYSTEM = "rbac-system"
 EMPTY = "rbac-empty"
 API = "rbac.authorization.k8s.io"
 LEASE = (SYSTEM, RELEASE)
-WHOLE = "whole"
+COMPLETE = "whole"
 OPTIONAL = {(rule.group, rule.resource) for rule in RULES if not rule.required}
 
 
-class Right(NamedTuple):
+class Permission(NamedTuple):
     """One verb on one resource."""
 
     group: str
@@ -37,25 +37,25 @@ class Right(NamedTuple):
 
     @property
     def account(self) -> str:
-        """The ServiceAccount that has every right but this one."""
+        """The ServiceAccount that has every permission except this one."""
         return f"no-{self.verb}-{self.resource}".replace("/", "-")
 
 
-RIGHTS = [Right(rule.group, rule.resource, verb) for rule in (*RULES, LEASE_RULE) for verb in rule.verbs]
+PERMISSIONS = [Permission(rule.group, rule.resource, verb) for rule in (*RULES, LEASE_RULE) for verb in rule.verbs]
 
 
-def without(role: Json, right: Right) -> Json:
-    """The role, less one right."""
+def without(role: Json, permission: Permission) -> Json:
+    """Return the role without one permission."""
     less = copy.deepcopy(role)
     for rule in less["rules"]:
-        if (rule["apiGroups"], rule["resources"]) == ([right.group], [right.resource]):
-            rule["verbs"] = [verb for verb in rule["verbs"] if verb != right.verb]
+        if (rule["apiGroups"], rule["resources"]) == ([permission.group], [permission.resource]):
+            rule["verbs"] = [verb for verb in rule["verbs"] if verb != permission.verb]
     less["rules"] = [rule for rule in less["rules"] if rule["verbs"]]
     return less
 
 
 def bound(roles: list[Json], account: str) -> Iterator[Json]:
-    """A ServiceAccount with these roles."""
+    """Yield a ServiceAccount, the roles and their bindings."""
     yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": account, "namespace": SYSTEM}}
     for role in roles:
         metadata = {"name": account, "namespace": role["metadata"]["namespace"]}
@@ -79,61 +79,61 @@ def roles(tmp_path_factory: pytest.TempPathFactory) -> list[Json]:
 
 @pytest.fixture(scope="module")
 def accounts(cluster: ControlPlane, roles: list[Json]) -> ControlPlane:
-    """A cluster with an operator's ServiceAccount for each right that is taken away, and one with all of them."""
+    """A cluster with one ServiceAccount for each removed permission, and one with all permissions."""
     spaces = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": n}} for n in (AGENTS, SYSTEM, EMPTY)]
     cluster.apply(spaces)
-    given = list(bound(roles, WHOLE))
-    for right in RIGHTS:
-        given += bound([without(role, right) for role in roles], right.account)
+    given = list(bound(roles, COMPLETE))
+    for permission in PERMISSIONS:
+        given += bound([without(role, permission) for role in roles], permission.account)
     cluster.apply(given)
     return cluster
 
 
-async def told(
+async def check_permissions(
     cluster: ControlPlane, account: str, expected: int, namespaces: tuple[str, ...] = (AGENTS,)
 ) -> list[str]:
-    """What the start-up check says, as soon as the API server knows of all roles."""
+    """Return the result of the startup check, once the API server has seen all roles."""
     api = KubeApi(load_configuration(str(cluster.user_kubeconfig(SYSTEM, account))))
     deadline = time.monotonic() + PATIENCE_SECONDS
     try:
         while True:
-            said = await missing(api, namespaces, LEASE)
-            if len(said) == expected or time.monotonic() > deadline:
-                return said
+            messages = await missing(api, namespaces, LEASE)
+            if len(messages) == expected or time.monotonic() > deadline:
+                return messages
     finally:
         api.close()
 
 
 async def test_chart_permissions_are_sufficient(accounts: ControlPlane, caplog: pytest.LogCaptureFixture) -> None:
-    await told(accounts, WHOLE, 0)
-    caplog.clear()  # of what was said before the API server knew of all roles
-    assert await told(accounts, WHOLE, 0) == []
+    await check_permissions(accounts, COMPLETE, 0)
+    caplog.clear()  # discard logs from before the API server saw all roles
+    assert await check_permissions(accounts, COMPLETE, 0) == []
     assert "an optional permission is missing" not in caplog.messages
 
 
-@pytest.mark.parametrize("right", RIGHTS, ids=lambda right: right.account)
+@pytest.mark.parametrize("permission", PERMISSIONS, ids=lambda permission: permission.account)
 async def test_removed_permission_is_reported(
-    accounts: ControlPlane, right: Right, caplog: pytest.LogCaptureFixture
+    accounts: ControlPlane, permission: Permission, caplog: pytest.LogCaptureFixture
 ) -> None:
-    optional = (right.group, right.resource) in OPTIONAL
-    await told(accounts, right.account, 0 if optional else 1)
-    caplog.clear()  # of what was said before the API server knew of its roles
-    said = await told(accounts, right.account, 0 if optional else 1)
+    optional = (permission.group, permission.resource) in OPTIONAL
+    await check_permissions(accounts, permission.account, 0 if optional else 1)
+    caplog.clear()  # discard logs from before the API server saw its roles
+    messages = await check_permissions(accounts, permission.account, 0 if optional else 1)
     if optional:
-        assert said == []
-        said = [str(vars(record)["mend"]) for record in caplog.records if record.levelno == logging.WARNING]
-    where = SYSTEM if right.resource == LEASE_RULE.resource else AGENTS
-    (sentence,) = set(said)
+        assert messages == []
+        messages = [str(vars(record)["mend"]) for record in caplog.records if record.levelno == logging.WARNING]
+    where = SYSTEM if permission.resource == LEASE_RULE.resource else AGENTS
+    (sentence,) = set(messages)
     assert f"namespace {where}" in sentence
-    rule = f'apiGroups ["{right.group}"], resources ["{right.resource}"], verbs ["{right.verb}"]'
+    rule = f'apiGroups ["{permission.group}"], resources ["{permission.resource}"], verbs ["{permission.verb}"]'
     assert rule in sentence
 
 
 async def test_namespace_without_permissions_is_reported(accounts: ControlPlane) -> None:
     required = sum(len(rule.verbs) for rule in RULES if rule.required)
-    said = await told(accounts, WHOLE, required, (AGENTS, EMPTY))
-    assert len(said) == required
-    assert all(f"namespace {EMPTY}" in sentence for sentence in said)
+    messages = await check_permissions(accounts, COMPLETE, required, (AGENTS, EMPTY))
+    assert len(messages) == required
+    assert all(f"namespace {EMPTY}" in sentence for sentence in messages)
 
 
 async def test_the_cluster_wide_role_is_enough_everywhere(accounts: ControlPlane, tmp_path: Path) -> None:
@@ -142,8 +142,8 @@ async def test_the_cluster_wide_role_is_enough_everywhere(accounts: ControlPlane
     given = [each for each in objects if each["kind"] in wanted]
     accounts.apply(given)
     try:
-        assert await told(accounts, RELEASE, 0, ()) == []
-        assert await told(accounts, RELEASE, 0, (EMPTY,)) == []
+        assert await check_permissions(accounts, RELEASE, 0, ()) == []
+        assert await check_permissions(accounts, RELEASE, 0, (EMPTY,)) == []
     finally:
         accounts.kubectl(
             "delete", "clusterroles,clusterrolebindings", "--selector=app.kubernetes.io/part-of=agentscaler"
@@ -189,7 +189,7 @@ async def test_orphans_are_scaled_and_reowned_if_permitted(cluster: ControlPlane
     await stage.until(lambda: owners() == ["AgentDeployment"] * 2, "both owners")
     await stage.settle()
     assert stage.condition("AbleToScale")["reason"] == "ReadyToScale"
-    assert stage.deployment()["metadata"]["generation"] == generation, "an owner alone replaces no pod"
+    assert stage.deployment()["metadata"]["generation"] == generation, "adding an owner causes no rollout"
 
 
 def test_edit_role_includes_agent_deployments(accounts: ControlPlane, tmp_path: Path) -> None:
@@ -213,10 +213,10 @@ def test_edit_role_includes_agent_deployments(accounts: ControlPlane, tmp_path: 
             )
 
         def may(account: str, verb: str, resource: str = "agentdeployments.agentscaler.dev") -> bool:
-            as_who = f"--as=system:serviceaccount:{AGENTS}:{account}"
+            as_user = f"--as=system:serviceaccount:{AGENTS}:{account}"
             where = ("--namespace", AGENTS)
-            asked = accounts.kubectl("auth", "can-i", verb, resource, as_who, *where, check=False)
-            return asked.stdout.strip() == "yes"
+            result = accounts.kubectl("auth", "can-i", verb, resource, as_user, *where, check=False)
+            return result.stdout.strip() == "yes"
 
         def allowed() -> bool:
             edits = [may("may-edit", verb) for verb in ("create", "patch", "delete", "get")]

@@ -138,12 +138,12 @@ def test_network_policy_allows_the_helm_test_pod(helm4: Helm) -> None:
         (rule,) = of(objects, "NetworkPolicy")["spec"]["ingress"]
         return rule["from"], of(objects, "Pod", f"{RELEASE}-test")["metadata"]["labels"]
 
-    everybody, _ = admitted({})
-    assert everybody == [{"namespaceSelector": {}}]
+    peers, _ = admitted({})
+    assert peers == [{"namespaceSelector": {}}]
     prometheus = {"namespaceSelector": {"matchLabels": {"name": "monitoring"}}}
     (first, tester), labels = admitted({"ingressFrom": [prometheus]})
     assert first == prometheus
-    assert tester.keys() == {"podSelector"}  # of this namespace
+    assert tester.keys() == {"podSelector"}  # limited to this namespace
     assert tester["podSelector"]["matchLabels"].items() <= labels.items()
 
 
@@ -173,7 +173,7 @@ def test_helm_3_and_4_render_the_same(tmp_path: Path) -> None:
     assert sorted(first, key=order) == sorted(second, key=order)
 
 
-def test_a_packaged_chart_is_the_whole_chart(helm: Helm, tmp_path: Path) -> None:
+def test_packaged_chart_renders_like_the_source(helm: Helm, tmp_path: Path) -> None:
     helm("lint", "--strict", str(CHART))
     helm("package", str(CHART), "--destination", str(tmp_path))
     (package,) = tmp_path.glob("*.tgz")
@@ -186,14 +186,14 @@ def test_the_chart_has_the_version_of_the_operator(helm4: Helm) -> None:
     assert pod(helm4.template())["containers"][0]["image"] == f"agentscaler.dev/operator:{__version__}"
 
 
-def test_the_crd_is_the_one_of_the_models_and_outlives_the_release(helm: Helm) -> None:
+def test_crd_matches_the_models_and_is_kept_on_uninstall(helm: Helm) -> None:
     made = of(helm.template(), "CustomResourceDefinition", crd.NAME)
     assert made["spec"] == crd.render()["spec"]
     assert made["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
     assert "CustomResourceDefinition" not in kinds(helm.template({"crds": {"install": False}}))
 
 
-def test_the_operator_takes_its_configuration(helm: Helm, tmp_path: Path) -> None:
+def test_operator_loads_the_rendered_configuration(helm: Helm, tmp_path: Path) -> None:
     config = tmp_path / "operator.yaml"
     config.write_text(of(helm.template(EVERYTHING), "ConfigMap")["data"]["operator.yaml"])
     settings = load(config, {}, {})
@@ -266,7 +266,7 @@ def test_a_missing_secret_does_not_keep_the_pod_from_starting(helm4: Helm) -> No
     assert all(reference["optional"] for reference in references)
 
 
-def test_a_change_of_the_configuration_rolls_the_operator_and_nothing_else_does(helm4: Helm) -> None:
+def test_only_a_configuration_change_restarts_the_operator(helm4: Helm) -> None:
     def template(values: Json) -> Any:
         return of(helm4.template(values), "Deployment")["spec"]["template"]
 
@@ -287,7 +287,7 @@ def test_rbac_rules_equal_the_required_permissions(helm4: Helm) -> None:
     assert named == [operator_config(objects)["leaseName"]]
 
 
-def test_restricted_to_namespaces_it_has_roles_only(helm4: Helm) -> None:
+def test_namespaced_install_has_no_cluster_roles(helm4: Helm) -> None:
     objects = helm4.template({"namespaces": ["a", "b"]})
     assert not {"ClusterRole", "ClusterRoleBinding"} & kinds(objects)
     needed = {(rule.group, rule.resource, verb) for rule in RULES for verb in rule.verbs}
@@ -306,7 +306,7 @@ def test_roles_are_bound_to_the_service_account_in_use(helm4: Helm) -> None:
         assert ("ServiceAccount" in kinds(objects)) == given.get("create", True)
 
 
-def test_without_a_lease_two_operators_never_act_at_once(helm4: Helm) -> None:
+def test_recreate_strategy_is_used_without_leader_election(helm4: Helm) -> None:
     objects = helm4.template({"leaderElection": {"enabled": False}})
     assert of(objects, "Deployment")["spec"]["strategy"] == {"type": "Recreate"}
     assert operator_config(objects)["leaderElection"] is False

@@ -13,14 +13,14 @@ from charts import values as generator
 from tests.component.helm import VERSIONS, Helm, HelmError, Json, of, operator_config
 
 NAMES = ("0123", "20240115", "1e3", "true", "null", "yes", "y", "2026-12-18", "0x1f")
-"""What may be the name of a namespace, a label or a Secret, and is no text to YAML."""
+"""Valid names of a namespace, label or Secret that YAML does not read as strings."""
 TEXTS = ("~", "", "key: value", "text # no comment", "- item", "{{ .Values }}", '"quoted"', "1.10", "é: ü\n#")
-"""What may stand where anything may."""
+"""Strings for values that accept any text."""
 NAME, TEXT = "some-name", "some-text"
 
 
 def given(name: str, text: str) -> Json:
-    """All values that hold text of users."""
+    """Return chart values with a user-chosen string in every place that accepts one."""
     secret = {"secret": name, "key": name}
     tls = {"ca": {"configMap": name, "key": name}, "cert": secret, "key": secret}
     server = {
@@ -84,7 +84,7 @@ def given(name: str, text: str) -> Json:
     }
 
 
-NO_USERS_TEXT = {
+NOT_FREE_TEXT = {
     "global",
     "image.digest",
     "podDisruptionBudget.maxUnavailable",
@@ -95,7 +95,7 @@ NO_USERS_TEXT = {
 
 
 def paths(node: Any, prefix: str = "") -> set[str]:
-    """Where values stand, names that users choose written as the table of values writes them."""
+    """Return the paths of all values. User-chosen keys appear as in the reference table."""
     found = {prefix}
     for key, child in node.items() if isinstance(node, dict) else ():
         shown = {"prometheus": "<name>", "prometheus.<name>.secretHeaders": "<header>"}.get(prefix, key)
@@ -108,11 +108,11 @@ def test_every_string_value_is_covered() -> None:
     parents = {path.rpartition(".")[0] for path in rows}
     texts = {path for path, kind in rows.items() if re.search("string|object|array", kind)} - parents
     assert len(texts) > 60
-    assert texts - paths(given(NAME, TEXT)) == NO_USERS_TEXT
+    assert texts - paths(given(NAME, TEXT)) == NOT_FREE_TEXT
 
 
 def read(manifests: str, unquoted: str = "") -> list[Json]:
-    """All objects. What stands there unquoted is no text, also where this reader of YAML is not the one to mind."""
+    """Parse the manifests. An unquoted `unquoted` is flagged, because other parsers may not read it as a string."""
 
     class Loader(yaml.SafeLoader):
         def resolve(self, kind: type[yaml.Node], value: str, implicit: Any) -> str:
@@ -130,7 +130,7 @@ def read(manifests: str, unquoted: str = "") -> list[Json]:
 
 
 def replaced(node: Any, words: dict[str, str]) -> Any:
-    """The same with other words in it."""
+    """Return a copy with the words replaced in all keys and strings."""
     if isinstance(node, dict):
         return {replaced(key, words): replaced(child, words) for key, child in node.items()}
     if isinstance(node, list):
@@ -141,7 +141,7 @@ def replaced(node: Any, words: dict[str, str]) -> Any:
 
 
 def ordered(objects: list[Json]) -> list[Json]:
-    """Helm orders them by name."""
+    """Sort the objects, because Helm's order depends on their names."""
     places = [(each["kind"], each["metadata"].get("namespace", ""), each["metadata"]["name"]) for each in objects]
     return [each for _, each in sorted(zip(map(str, places), objects, strict=True), key=lambda pair: pair[0])]
 
@@ -160,7 +160,7 @@ def test_strings_are_rendered_unchanged(tmp_path: Path, name: str, text: str) ->
 
 
 def test_numeric_namespace_is_accepted(helm: Helm) -> None:
-    """Nothing else can be meant, and one that is not there is named."""
+    """A number can only mean a namespace of that name, and a namespace that does not exist is reported."""
     values = {
         "namespaces": [20240115, "team-a"],
         "prometheus": {"main": {"parameters": {"dedup": True, "n": 20240115}}},
@@ -179,7 +179,7 @@ def test_numeric_namespace_is_accepted(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "expected"),
     [
         ({"image": {"tag": 1.1}}, "image.tag must be a string"),
         ({"prometheus": {"main": {"headers": {"X-Scope-OrgID": 20240115}}}}, "prometheus.main.headers.X-Scope-OrgID"),
@@ -189,16 +189,16 @@ def test_numeric_namespace_is_accepted(helm: Helm) -> None:
         ({"serviceAccount": {"annotations": {"id": 1}}}, "serviceAccount.annotations.id"),
     ],
 )
-def test_number_given_for_a_string_is_rejected_with_the_fix(helm: Helm, values: Json, said: str) -> None:
+def test_number_given_for_a_string_is_rejected_with_the_fix(helm: Helm, values: Json, expected: str) -> None:
     with pytest.raises(HelmError) as refused:
         helm.template(values)
-    assert said in str(refused.value)
+    assert expected in str(refused.value)
     assert "quote it in the values file, or use --set-string" in str(refused.value)
 
 
 def test_set_string_is_accepted(helm: Helm) -> None:
-    mend = ("--set-string", "image.tag=1.10", "--set-string", "podAnnotations.scrape=true")
-    objects = [each for each in yaml.safe_load_all(helm.manifests({}, *mend)) if each]
+    flags = ("--set-string", "image.tag=1.10", "--set-string", "podAnnotations.scrape=true")
+    objects = [each for each in yaml.safe_load_all(helm.manifests({}, *flags)) if each]
     template = of(objects, "Deployment")["spec"]["template"]
     assert template["spec"]["containers"][0]["image"] == "agentscaler.dev/operator:1.10"
     assert template["metadata"]["annotations"]["scrape"] == "true"

@@ -1,4 +1,4 @@
-"""The values of the chart: complete, documented, and refused by name where they are wrong."""
+"""The chart's values are complete and documented, and an invalid one is rejected by name."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_every_setting_of_the_operator_has_a_value() -> None:
         ),
     ],
 )
-def test_a_wrong_value_is_refused_and_named(helm: Helm, wrong: Json, named: tuple[str, ...]) -> None:
+def test_invalid_value_is_rejected_by_name(helm: Helm, wrong: Json, named: tuple[str, ...]) -> None:
     with pytest.raises(HelmError) as refused:
         helm.template(wrong)
     for words in named:
@@ -83,7 +83,7 @@ def test_the_schema_is_complete() -> None:
         "podSecurityContext",
         "securityContext",
         "global",
-    }  # Kubernetes checks them, or nobody reads them
+    }  # validated by Kubernetes, or unused
 
     def walk(node: Any, path: str) -> None:
         if not isinstance(node, dict):

@@ -40,10 +40,10 @@ def set_status(cluster: ControlPlane, namespace: str, name: str) -> None:
         "lastDecision": {"at": "2026-01-01T00:00:00Z", "reason": "Burst", "summary": "workers 4 -> 7: all are busy"},
         "signals": [{"name": "inFlight", "value": "12", "health": "Fresh", "observedAt": "2026-01-01T00:00:00Z"}],
     }
-    answer = cluster.request(
+    response = cluster.request(
         "PATCH", f"{PATH.format(namespace)}/{name}/status", {"status": status}, "application/merge-patch+json"
     )
-    answer.raise_for_status()
+    response.raise_for_status()
 
 
 def test_status_lists_the_objects_of_one_namespace(cluster: ControlPlane, namespace: str) -> None:
@@ -71,7 +71,7 @@ def test_status_json_output(cluster: ControlPlane, namespace: str) -> None:
     assert [(each["name"], each["workers"], each["diagnosis"]) for each in found] == [("first", 7, "WorkerBound")]
 
 
-def test_explain_falls_back_to_status_and_says_so(cluster: ControlPlane, namespace: str) -> None:
+def test_explain_falls_back_to_status_with_a_notice(cluster: ControlPlane, namespace: str) -> None:
     create(cluster, namespace, "first")
     set_status(cluster, namespace, "first")
     result = invoke(cluster, "explain", "first", "-n", namespace)
@@ -88,7 +88,7 @@ def test_unknown_name_lists_the_available_objects(cluster: ControlPlane, namespa
     assert f"frist not found in namespace {namespace}; available: first" in result.stderr
 
 
-def test_an_operator_url_that_does_not_answer_is_an_error(cluster: ControlPlane, namespace: str) -> None:
+def test_unreachable_operator_url_is_an_error(cluster: ControlPlane, namespace: str) -> None:
     create(cluster, namespace, "first")
     result = invoke(cluster, "explain", "first", "-n", namespace, "--operator-url", "http://127.0.0.1:1")
     assert result.exit_code == 1

@@ -18,7 +18,7 @@ from tests.component.test_cli import PATH, create
 from tests.unit.test_cli_replay import record
 from tests.worlds import START
 
-MOVES = [
+CHANGES = [
     {
         "at": "2026-01-01T00:05:00Z",
         "reason": "Demand",
@@ -37,7 +37,7 @@ MOVES = [
 
 
 class Operator(BaseHTTPRequestHandler):
-    """Answers /records as the operator does."""
+    """A fake of the operator's /records endpoint."""
 
     def do_GET(self) -> None:
         body = json.dumps({"records": [to_json(record(START))]}).encode()
@@ -47,7 +47,7 @@ class Operator(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  (its name in the base class)
-        """Say nothing."""
+        """Suppress the access log."""
 
 
 @pytest.fixture
@@ -61,22 +61,22 @@ def operator() -> Iterator[str]:
 
 
 def history(cluster: ControlPlane, namespace: str, *arguments: str) -> Result:
-    words = ["history", "one", "-n", namespace, "--kubeconfig", str(cluster.kubeconfig), *arguments]
-    return CliRunner().invoke(app, words)
+    argv = ["history", "one", "-n", namespace, "--kubeconfig", str(cluster.kubeconfig), *arguments]
+    return CliRunner().invoke(app, argv)
 
 
-def moved(cluster: ControlPlane, namespace: str, moves: list[dict[str, Any]]) -> None:
+def create_with_changes(cluster: ControlPlane, namespace: str, changes: list[dict[str, Any]]) -> None:
     create(cluster, namespace, "one")
     cluster.request(
         "PATCH",
         f"{PATH.format(namespace)}/one/status",
-        {"status": {"records": moves}},
+        {"status": {"records": changes}},
         "application/merge-patch+json",
     ).raise_for_status()
 
 
 def test_history_falls_back_to_status_oldest_first(cluster: ControlPlane, namespace: str) -> None:
-    moved(cluster, namespace, MOVES)
+    create_with_changes(cluster, namespace, CHANGES)
     result = history(cluster, namespace)
     assert result.exit_code == 0, result.output
     lines = result.stdout.splitlines()
@@ -87,17 +87,17 @@ def test_history_falls_back_to_status_oldest_first(cluster: ControlPlane, namesp
 
 
 def test_operator_records_are_merged_with_status_records(cluster: ControlPlane, namespace: str, operator: str) -> None:
-    moved(cluster, namespace, MOVES)
+    create_with_changes(cluster, namespace, CHANGES)
     result = history(cluster, namespace, "--operator-url", operator, "-o", "json")
     assert result.exit_code == 0, result.output
-    told = json.loads(result.stdout)
-    assert [(each["source"], each["reason"]) for each in told][1:] == [("status", "Burst"), ("status", "Demand")]
-    assert told[0]["source"] == "operator"
-    assert told[0]["forecast_runs"] == record().decision.demand_runs
+    entries = json.loads(result.stdout)
+    assert [(each["source"], each["reason"]) for each in entries][1:] == [("status", "Burst"), ("status", "Demand")]
+    assert entries[0]["source"] == "operator"
+    assert entries[0]["forecast_runs"] == record().decision.demand_runs
 
 
-def test_an_object_that_was_never_decided_says_so(cluster: ControlPlane, namespace: str) -> None:
-    moved(cluster, namespace, [])
+def test_object_without_decisions_prints_a_notice(cluster: ControlPlane, namespace: str) -> None:
+    create_with_changes(cluster, namespace, [])
     result = history(cluster, namespace)
     assert result.exit_code == 0
     assert f"No decisions for {namespace}/one yet." in result.stdout

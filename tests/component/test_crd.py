@@ -1,4 +1,4 @@
-"""The CRD on a real API server: what it refuses, what it accepts, and what kubectl shows."""
+"""The CRD on a real API server: what it rejects and accepts, and what kubectl shows."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ def put_spec(cluster: ControlPlane, namespace: str, spec: dict[str, Any], name: 
     return cluster.request("PUT", path(namespace, name), live | {"spec": spec}, params=STRICT)
 
 
-def reason(answer: requests.Response) -> str:
-    """The API server's message; it writes keys of maps as `[key]`, the models as `.key`."""
-    return re.sub(r"\[([a-z]\w*)\]", r".\1", answer.json()["message"])
+def reason(response: requests.Response) -> str:
+    """Return the API server's message, with map keys written as `.key`, as in the models, instead of `[key]`."""
+    return re.sub(r"\[([a-z]\w*)\]", r".\1", response.json()["message"])
 
 
 def stored(cluster: ControlPlane, namespace: str) -> list[str]:
@@ -55,11 +55,11 @@ def stored(cluster: ControlPlane, namespace: str) -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def shelf(cluster: ControlPlane) -> str:
-    """One namespace for all specs that must leave nothing behind."""
-    body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "crd-shelf"}}
+def empty_namespace(cluster: ControlPlane) -> str:
+    """A namespace that is shared by all tests that must not store an object."""
+    body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "crd-empty"}}
     cluster.request("POST", "/api/v1/namespaces", body).raise_for_status()
-    return "crd-shelf"
+    return "crd-empty"
 
 
 def rules_in(schema: Any) -> Iterator[dict[str, str]]:
@@ -86,27 +86,31 @@ def test_the_api_server_stores_the_schema_as_it_is_generated(cluster: ControlPla
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if case.refused is None], ids=lambda case: case.name)
-def test_a_good_spec_is_accepted_by_both(cluster: ControlPlane, shelf: str, case: Case) -> None:
-    answer = post(cluster, shelf, case.spec, dryRun="All")
-    assert answer.status_code == 201, reason(answer)
+def test_valid_spec_is_accepted_by_api_server_and_models(
+    cluster: ControlPlane, empty_namespace: str, case: Case
+) -> None:
+    response = post(cluster, empty_namespace, case.spec, dryRun="All")
+    assert response.status_code == 201, reason(response)
     parse_spec(case.spec)
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if case.refused is not None], ids=lambda case: case.name)
-def test_invalid_spec_is_rejected_by_api_server_and_models(cluster: ControlPlane, shelf: str, case: Case) -> None:
+def test_invalid_spec_is_rejected_by_api_server_and_models(
+    cluster: ControlPlane, empty_namespace: str, case: Case
+) -> None:
     assert case.refused is not None
-    answer = post(cluster, shelf, case.spec)
-    assert answer.status_code in {400, 422}, answer.text
+    response = post(cluster, empty_namespace, case.spec)
+    assert response.status_code in {400, 422}, response.text
     field, _, fix = case.refused.partition(": ")
-    assert field in reason(answer)
-    assert (case.server_only or fix) in reason(answer)
-    assert stored(cluster, shelf) == []
+    assert field in reason(response)
+    assert (case.server_only or fix) in reason(response)
+    assert stored(cluster, empty_namespace) == []
     with pytest.raises(SpecError) as refusal:
         parse_spec(case.spec)
     assert case.refused in str(refusal.value)
 
 
-def test_every_rule_of_the_crd_is_refused_by_a_case() -> None:
+def test_every_crd_rule_has_a_rejected_case() -> None:
     rules = list(rules_in(render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]))
     transitions = {rule["message"] for rule in rules if "oldSelf" in rule["rule"]}
     refused = [case.refused.partition(": ")[2] for case in CASES if case.refused is not None]
@@ -120,10 +124,10 @@ def test_every_rule_of_the_crd_is_refused_by_a_case() -> None:
     [("a" * 47, "metadata.name must have at most 46 characters"), ("a.b", "metadata.name must be a DNS label")],
 )
 def test_invalid_name_is_rejected(cluster: ControlPlane, namespace: str, name: str, message: str) -> None:
-    answer = post(cluster, namespace, owned(), name)
-    assert answer.status_code == 422
-    assert "metadata.name: Invalid value" in reason(answer)
-    assert message in reason(answer)
+    response = post(cluster, namespace, owned(), name)
+    assert response.status_code == 422
+    assert "metadata.name: Invalid value" in reason(response)
+    assert message in reason(response)
     assert stored(cluster, namespace) == []
 
 
@@ -149,9 +153,9 @@ def test_the_target_cannot_be_changed(
     cluster: ControlPlane, namespace: str, before: dict[str, Any], after: dict[str, Any], message: str
 ) -> None:
     post(cluster, namespace, before).raise_for_status()
-    answer = put_spec(cluster, namespace, after)
-    assert answer.status_code == 422
-    assert message in reason(answer)
+    response = put_spec(cluster, namespace, after)
+    assert response.status_code == 422
+    assert message in reason(response)
     assert cluster.get(path(namespace, "sample"))["spec"] == before | {"replicas": 1}
 
 
@@ -258,10 +262,10 @@ def write_status(cluster: ControlPlane, namespace: str, status: dict[str, Any]) 
     )
 
 
-def test_status_is_stored_whole_and_read_by_the_models(cluster: ControlPlane, namespace: str) -> None:
+def test_status_is_stored_unchanged_and_parsed_by_the_models(cluster: ControlPlane, namespace: str) -> None:
     post(cluster, namespace, owned()).raise_for_status()
-    answer = write_status(cluster, namespace, STATUS)
-    assert answer.status_code == 200, reason(answer)
+    response = write_status(cluster, namespace, STATUS)
+    assert response.status_code == 200, reason(response)
     live = cluster.get(path(namespace, "sample"))["status"]
     assert live == STATUS
     assert AgentDeploymentStatus.model_validate(live).model_dump(by_alias=True, exclude_none=True, mode="json") == live
@@ -269,9 +273,9 @@ def test_status_is_stored_whole_and_read_by_the_models(cluster: ControlPlane, na
 
 def test_an_unknown_status_field_is_refused(cluster: ControlPlane, namespace: str) -> None:
     post(cluster, namespace, owned()).raise_for_status()
-    answer = write_status(cluster, namespace, STATUS | {"desired": 3})
-    assert answer.status_code in {400, 422}
-    assert "status.desired" in reason(answer)
+    response = write_status(cluster, namespace, STATUS | {"desired": 3})
+    assert response.status_code in {400, 422}
+    assert "status.desired" in reason(response)
 
 
 def test_kubectl_get_prints_the_columns(cluster: ControlPlane, namespace: str) -> None:
@@ -288,10 +292,10 @@ def test_kubectl_get_prints_the_columns(cluster: ControlPlane, namespace: str) -
 
 
 def test_kubectl_explain_prints_field_descriptions(cluster: ControlPlane) -> None:
-    def told() -> bool:
+    def is_published() -> bool:
         return "Minimum cache size" in cluster.kubectl("explain", "agd.spec.tuning.cache.min", check=False).stdout
 
-    wait_until(told, PATIENCE_SECONDS, "the meaning: OpenAPI follows a CRD after a while")
+    wait_until(is_published, PATIENCE_SECONDS, "the field description in OpenAPI")
 
 
 def test_mode_off_needs_no_quotes(cluster: ControlPlane, namespace: str) -> None:
@@ -307,5 +311,5 @@ def test_mode_off_needs_no_quotes(cluster: ControlPlane, namespace: str) -> None
     for other in ("Of", "on", "5"):
         refused = cluster.kubectl("apply", "-f", "-", input=text.replace("mode: Off", f"mode: {other}"), check=False)
         assert 'supported values: "Auto", "Recommend", "Off"' in refused.stderr
-    told = cluster.kubectl("explain", "agd.spec.tuning.replicas.mode").stdout
-    assert all(word in told for word in ("Auto", "Recommend", "Off"))
+    explained = cluster.kubectl("explain", "agd.spec.tuning.replicas.mode").stdout
+    assert all(word in explained for word in ("Auto", "Recommend", "Off"))

@@ -1,4 +1,4 @@
-"""Whatever spec one can think of, the models and a real API server judge it alike."""
+"""The models and a real API server accept and reject the same generated specs."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ WORDS = [
     "a b",
     "-",
 ]
-"""Each is right for some field and wrong for most."""
+"""Each is valid for some field and invalid for most."""
 
 
 def _value(schema: dict[str, Any], *, key: str = "") -> st.SearchStrategy[Any]:
-    """Values of a schema, mostly within its bounds; now and then one step outside."""
+    """Generate values for a schema, mostly within its bounds and sometimes just outside them."""
     if "enum" in schema:
         return st.sampled_from([*schema["enum"], *schema["enum"], 7 if schema.get("type") == "integer" else "Other"])
     if schema.get("x-kubernetes-int-or-string"):
@@ -80,30 +80,30 @@ TARGETS = st.sampled_from([OWNED, OWNED, OWNED, ADOPTED, ADOPTED, {}, OWNED | AD
 
 
 def one_block(name: str) -> st.SearchStrategy[dict[str, Any]]:
-    """A spec with one block at random: with all of them at once nearly every spec would be wrong."""
+    """Generate a spec with one random block. With all blocks random, nearly every spec would be invalid."""
     block = _value(SPEC["properties"][name], key=name)
     return st.builds(lambda target, value: {**target, name: value}, TARGETS, block)
 
 
 BLOCKS = sorted(SPEC["properties"].keys() - {"template", "scaleTargetRef"})
-KNOBS = ("replicas", "workers", "cache", "circuitBreaker")
+SETTINGS = ("replicas", "workers", "cache", "circuitBreaker")
 
 
 def verdicts(cluster: ControlPlane, spec: dict[str, Any]) -> tuple[bool, bool, str]:
-    """(whether the API server takes it, whether the models do, what was said)."""
+    """Return whether the API server accepts the spec, whether the models do, and their messages."""
     body = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "sample"}, "spec": spec}
-    answer = cluster.request(
+    response = cluster.request(
         "POST",
         f"/apis/{API_VERSION}/namespaces/default/{PLURAL}",
         body,
         params={"dryRun": "All", "fieldValidation": "Strict"},
     )
-    assert answer.status_code in {201, 400, 422}, answer.text
+    assert response.status_code in {201, 400, 422}, response.text
     try:
         parse_spec(spec)
     except SpecError as error:
-        return answer.status_code == 201, False, f"{error} / {answer.text}"
-    return answer.status_code == 201, True, answer.text
+        return response.status_code == 201, False, f"{error} / {response.text}"
+    return response.status_code == 201, True, response.text
 
 
 @pytest.mark.parametrize("name", BLOCKS)
@@ -113,22 +113,22 @@ def test_models_and_api_server_agree(cluster: ControlPlane, name: str) -> None:
     @settings(max_examples=examples, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
     @given(one_block(name))
     def agree(spec: dict[str, Any]) -> None:
-        server, models, said = verdicts(cluster, spec)
-        assert server == models, said
+        server, models, messages = verdicts(cluster, spec)
+        assert server == models, messages
 
     agree()
 
 
-@pytest.mark.parametrize("knob", KNOBS)
-def test_models_and_api_server_agree_on_a_knob(cluster: ControlPlane, knob: str) -> None:
-    block = _value(SPEC["properties"]["tuning"]["properties"][knob], key=knob)
+@pytest.mark.parametrize("setting", SETTINGS)
+def test_models_and_api_server_agree_on_each_setting(cluster: ControlPlane, setting: str) -> None:
+    block = _value(SPEC["properties"]["tuning"]["properties"][setting], key=setting)
     seen: set[bool] = set()
 
     @settings(max_examples=60, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
     @given(block)
     def agree(value: Any) -> None:
-        server, models, said = verdicts(cluster, {"template": TEMPLATE, "tuning": {knob: value}})
-        assert server == models, said
+        server, models, messages = verdicts(cluster, {"template": TEMPLATE, "tuning": {setting: value}})
+        assert server == models, messages
         seen.add(server)
 
     agree()

@@ -1,4 +1,4 @@
-"""C# on Mono: the tests of the client library, and its size."""
+"""The C# client library on Mono: its tests and its size."""
 
 from __future__ import annotations
 
@@ -25,6 +25,6 @@ def test_the_library_that_users_copy_stays_small() -> None:
     assert 100 < len(code) <= 200
 
 
-def test_those_who_need_mono_are_told_the_same_packages() -> None:
+def test_mono_packages_are_listed_consistently() -> None:
     for file in (".ci/run", "CONTRIBUTING.md", "clients/dotnet/README.md"):
         assert " ".join(dotnet.PACKAGES) in (dotnet.ROOT / file).read_text(), file

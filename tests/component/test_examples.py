@@ -34,7 +34,7 @@ def spec_of(name: str) -> AgentDeploymentSpec:
 
 
 def given(value: Any, path: str) -> set[str]:
-    """Paths of the values in a manifest."""
+    """Return the paths of the values in a manifest."""
     if isinstance(value, dict):
         return {leaf for key, below in value.items() for leaf in given(below, f"{path}.{key}")}
     if isinstance(value, list):
@@ -76,8 +76,8 @@ def test_the_pods_of_an_example_are_valid(cluster: ControlPlane, namespace: str,
             },
         }
         params = {"dryRun": "All", "fieldValidation": "Strict"}
-        answer = cluster.request("POST", f"/apis/apps/v1/namespaces/{namespace}/deployments", body, params=params)
-        assert answer.status_code == 201, answer.text
+        response = cluster.request("POST", f"/apis/apps/v1/namespaces/{namespace}/deployments", body, params=params)
+        assert response.status_code == 201, response.text
 
 
 def test_every_field_is_shown() -> None:

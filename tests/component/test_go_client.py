@@ -1,4 +1,4 @@
-"""The client library in Go: its own tests, and its size; and the form of the agent in Go."""
+"""The Go client library passes its tests and stays small, and all Go code is formatted."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_the_library_is_vetted_and_passes_its_own_tests() -> None:
     run(LIBRARY, tools.go(), "test", "-count=1", "./...")
 
 
-def test_what_is_in_go_is_formatted() -> None:
+def test_go_code_is_formatted() -> None:
     gofmt = Path(run(ROOT, tools.go(), "env", "GOROOT").strip()) / "bin" / "gofmt"
     assert run(ROOT, str(gofmt), "-l", "clients", "e2e", "benchmarks") == ""
 

@@ -20,28 +20,28 @@ from tests.component.api_recorder import Recorder
 from tests.component.operator_process import SLOW_SECONDS, Running, agent, allow, as_rbac, exists, running
 
 MANY = 24
-BLIND = "it looks at its Lease no more"
-GOES_BLIND = f"""
+STOPPED_RENEWING = "stopped reading the Lease"
+STOPS_RENEWING = f"""
 import asyncio, logging, signal
 from agentscaler.kube.client import lease
 
-async def look_away(election):
-    logging.getLogger("test").warning("{BLIND}")
+async def hang(election):
+    logging.getLogger("test").warning("{STOPPED_RENEWING}")
     await asyncio.sleep(600)
 
-def go_blind(*_):
+def stop_renewing(*_):
     lease.RENEW_DEADLINE_SECONDS = 600.0
-    lease.Election._attempt = look_away
+    lease.Election._attempt = hang
 
-signal.signal(signal.SIGUSR1, go_blind)
+signal.signal(signal.SIGUSR1, stop_renewing)
 from agentscaler.cli import app
 app()
 """
-"""A leader that neither renews its Lease nor learns of its loss once it has got the signal."""
+"""A program for a leader that, after SIGUSR1, neither renews its Lease nor notices that it has lost it."""
 
 
 class Pair:
-    """Two operators that share one Lease, each with a recorded way to the API server of its own."""
+    """Two operators that share one Lease. Each reaches the API server through its own recorder."""
 
     def __init__(self, cluster: ControlPlane, namespace: str, directory: Path, stack: ExitStack) -> None:
         self._cluster, self._namespace, self._directory, self._stack = cluster, namespace, directory, stack
@@ -111,7 +111,7 @@ def test_standby_writes_nothing_and_takes_over_from_a_killed_leader(
     assert held["leaseDurationSeconds"] == LEASE_SECONDS
 
     first.process.kill()
-    # How soon is asserted where the machine is the cluster's own: on kind.
+    # The takeover time is asserted on kind, where other tests do not load the machine.
     wait_until(lambda: leads(second) and has_ticked(second), SLOW_SECONDS, "the standby's first tick")
     after = lease(cluster, namespace)["spec"]
     assert after["holderIdentity"] != held["holderIdentity"]
@@ -146,24 +146,22 @@ def test_terminated_standby_leaves_the_lease_alone(pair: Pair) -> None:
     assert leads(first)
 
 
-def test_a_leader_that_was_paused_writes_nothing_after_it_wakes_up(
-    cluster: ControlPlane, namespace: str, pair: Pair
-) -> None:
+def test_paused_leader_writes_nothing_after_it_resumes(cluster: ControlPlane, namespace: str, pair: Pair) -> None:
     first = pair.start("first")
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
     second = pair.start("second")
     wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
     of_first, of_second = pair.recorders["first"], pair.recorders["second"]
-    of_first.delay_seconds = 1.0  # so that many writes wait for their turn when it is paused
+    of_first.delay_seconds = 1.0  # so that many writes are pending when it is paused
     cluster.apply([agent(namespace, f"many-{number}") for number in range(MANY)])
-    wait_until(lambda: len(of_first.writes) >= 8, SLOW_SECONDS, "writes under way")
+    wait_until(lambda: len(of_first.writes) >= 8, SLOW_SECONDS, "writes in progress")
 
     first.process.send_signal(signal.SIGSTOP)
     wait_until(lambda: leads(second) and of_second.writes, SLOW_SECONDS, "writes of the new leader")
     woken_at = time.monotonic()
     first.process.send_signal(signal.SIGCONT)
 
-    wait_until(lambda: not leads(first), SLOW_SECONDS, "that it stands by")
+    wait_until(lambda: not leads(first), SLOW_SECONDS, "standby mode")
     wait_until(
         lambda: all(exists(cluster, DEPLOYMENTS.path(namespace, f"many-{number}")) for number in range(MANY)),
         SLOW_SECONDS,
@@ -179,42 +177,42 @@ def test_a_leader_that_was_paused_writes_nothing_after_it_wakes_up(
     path = AGENT_DEPLOYMENTS.path(namespace, "many-0")
     cluster.request("PATCH", path, {"spec": {"replicas": 3}}, "application/merge-patch+json").raise_for_status()
     deployment = DEPLOYMENTS.path(namespace, "many-0")
-    wait_until(lambda: cluster.get(deployment)["spec"]["replicas"] == 3, SLOW_SECONDS, "a move in its next term")
+    wait_until(lambda: cluster.get(deployment)["spec"]["replicas"] == 3, SLOW_SECONDS, "a scale-out in its next term")
 
 
-def test_a_paused_leader_that_does_not_notice_its_loss_is_stopped_by_its_clock_alone(
+def test_paused_leader_is_stopped_by_its_deadline_without_reading_the_lease(
     cluster: ControlPlane, namespace: str, pair: Pair
 ) -> None:
-    first = pair.start("first", program=GOES_BLIND)
+    first = pair.start("first", program=STOPS_RENEWING)
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
     second = pair.start("second")
     wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
     of_first, of_second = pair.recorders["first"], pair.recorders["second"]
     of_first.delay_seconds = 1.0
     cluster.apply([agent(namespace, f"many-{number}") for number in range(MANY)])
-    wait_until(lambda: len(of_first.writes) >= 8, SLOW_SECONDS, "writes under way")
+    wait_until(lambda: len(of_first.writes) >= 8, SLOW_SECONDS, "writes in progress")
     first.process.send_signal(signal.SIGUSR1)
-    first.said(BLIND)
+    first.said(STOPPED_RENEWING)
     first.process.send_signal(signal.SIGSTOP)
     wait_until(lambda: leads(second) and of_second.writes, SLOW_SECONDS, "the standby's first write")
     woken_at = time.monotonic()
     first.process.send_signal(signal.SIGCONT)
     refused = 'agentscaler_kube_request_failures_total{error="NotLeader"}'
     wait_until(lambda: first.metric(refused) > 0, SLOW_SECONDS, "refused writes")
-    assert leads(first), "without this the test would prove nothing"
+    assert leads(first), "it must still consider itself the leader, or the test proves nothing"
     assert [each for each in of_first.writes if each.at > woken_at] == []
     assert max(each.at for each in of_first.writes) < min(each.at for each in of_second.writes)
 
 
-def test_a_leader_without_an_api_server_stands_by_and_leads_again_without_a_restart(
+def test_leader_steps_down_during_an_api_server_outage_and_recovers(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, environ=electing(namespace)) as operator:
-        # kopf's discovery looks once: a process whose watch has not begun ends with a server that has just started.
+        # kopf runs discovery once, and fails against a server that has just started. So wait until the watch runs.
         wait_until(lambda: leads(operator) and operator.get("/readyz").ok, SLOW_SECONDS, "a leader that watches")
         cluster.apiserver.kill()
         try:
-            wait_until(lambda: not leads(operator), SLOW_SECONDS, "that it gives up")
+            wait_until(lambda: not leads(operator), SLOW_SECONDS, "loss of leadership")
         finally:
             cluster.apiserver.start()
             cluster.wait_ready()
@@ -226,7 +224,7 @@ def test_a_leader_without_an_api_server_stands_by_and_leads_again_without_a_rest
 def test_missing_lease_permission_exits_with_the_rule_to_add(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
-    # That each of its rights is missed is seen in test_chart_rbac.
+    # test_chart_rbac covers each of the Lease permissions.
     rule = {"apiGroups": [LEASE_RULE.group], "resources": [LEASE_RULE.resource], "verbs": ["get", "create"]}
     kubeconfig = allow(cluster, namespace, [*as_rbac(), rule])
     with running(tmp_path, kubeconfig, "-n", namespace, environ=electing(namespace)) as operator:
@@ -235,7 +233,7 @@ def test_missing_lease_permission_exits_with_the_rule_to_add(
     assert f"may not update leases.coordination.k8s.io in namespace {namespace}" in error
 
 
-def test_the_written_rules_are_enough_for_a_leader_and_their_loss_is_named(
+def test_declared_lease_rules_are_sufficient_and_their_loss_is_reported(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     rule = {"apiGroups": [LEASE_RULE.group], "resources": [LEASE_RULE.resource]}
@@ -249,7 +247,9 @@ def test_the_written_rules_are_enough_for_a_leader_and_their_loss_is_named(
         role = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}/roles/operator"
         before = cluster.get(role)
         cluster.request("PUT", role, {**before, "rules": as_rbac()}).raise_for_status()
-        wait_until(lambda: "may not update leases" in operator.get("/readyz").text, SLOW_SECONDS, "what is lacking")
+        wait_until(
+            lambda: "may not update leases" in operator.get("/readyz").text, SLOW_SECONDS, "the missing permission"
+        )
         before["metadata"].pop("resourceVersion")
         cluster.request("PUT", role, before).raise_for_status()
         wait_until(lambda: leads(operator) and operator.get("/readyz").ok, SLOW_SECONDS, "its next term")

@@ -1,4 +1,4 @@
-"""The whole operator while parts of the world are taken away: itself, the API server, the series, Prometheus."""
+"""The whole operator during failures of itself, the API server, the scrapes and Prometheus."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.component.operator_service import NAMESPACE
 from tests.component.operator_stage import BUSY, Stage, growing, shared_stage
 
 KILLS = 5
-LEAST_LIFE_SECONDS, MOST_LIFE_SECONDS = 0.5, 3.0
+MIN_LIFE_SECONDS, MAX_LIFE_SECONDS = 0.5, 3.0
 
 
 @pytest.fixture(scope="module")
@@ -23,7 +23,7 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
     yield from shared_stage(request, cluster)
 
 
-def test_an_operator_killed_five_times_in_a_spike_ends_at_full_capacity_and_never_takes_any(stage: Stage) -> None:
+def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Stage) -> None:
     service = growing(stage, "killed", prometheus=Fault.FAILING)
     growing(stage, "spiky")
     service.until_serving()
@@ -31,8 +31,8 @@ def test_an_operator_killed_five_times_in_a_spike_ends_at_full_capacity_and_neve
     moments = random.Random(since)
     service.load(BUSY)
     for _ in range(KILLS):
-        killed_at = time.time() + moments.uniform(LEAST_LIFE_SECONDS, MOST_LIFE_SECONDS)
-        wait_until(lambda at=killed_at: time.time() >= at, MOST_LIFE_SECONDS + 1, "the moment of the kill")  # type: ignore[misc]  # mypy cannot infer lambdas with defaults
+        killed_at = time.time() + moments.uniform(MIN_LIFE_SECONDS, MAX_LIFE_SECONDS)
+        wait_until(lambda at=killed_at: time.time() >= at, MAX_LIFE_SECONDS + 1, "the moment of the kill")  # type: ignore[misc]  # mypy cannot infer lambdas with defaults
         stage.operator.kill()
         stage.operator.start()
     service.until_size(3)
@@ -49,13 +49,13 @@ def test_an_operator_killed_five_times_in_a_spike_ends_at_full_capacity_and_neve
     service.load(1)
 
 
-def test_a_spike_puts_workers_in_force_and_patches_replicas(stage: Stage) -> None:
+def test_spike_raises_workers_and_replicas(stage: Stage) -> None:
     service = growing(stage, "spiky")
     service.until_serving()
     service.until(lambda: (service.replicas, service.metric("agent_worker_limit")) == (1, [2]), "the first settings")
     service.load(BUSY)
     service.until(lambda: service.tuning["workers"]["maxConcurrent"] > 2, "more workers in tuning.json")
-    service.until(lambda: any(limit > 2 for limit in service.metric("agent_worker_limit")), "more workers in force")
+    service.until(lambda: any(limit > 2 for limit in service.metric("agent_worker_limit")), "more workers applied")
     service.until_size(3)
     service.until_serving(3)
     decided = service.status["records"]
@@ -63,7 +63,7 @@ def test_a_spike_puts_workers_in_force_and_patches_replicas(stage: Stage) -> Non
     assert any(each.get("to", {}).get("workers", 0) > 2 for each in decided)
 
 
-def test_an_api_server_that_was_away_costs_nothing_and_edits_are_followed_again(stage: Stage) -> None:
+def test_api_server_outage_keeps_capacity_and_later_edits_apply(stage: Stage) -> None:
     service = growing(stage, "spiky")
     service.until_condition("Ready", "True")
     before, name = service.seen()[-1], "agentscaler_kube_request_failures_total"
@@ -81,7 +81,7 @@ def test_an_api_server_that_was_away_costs_nothing_and_edits_are_followed_again(
     assert after.workers >= before.workers
 
 
-def test_nothing_shrinks_while_series_and_then_prometheus_are_gone_though_the_load_falls(stage: Stage) -> None:
+def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stage: Stage) -> None:
     service = growing(stage, "spiky")
     service.until_condition("Ready", "True")
     service.load(BUSY)
@@ -104,5 +104,5 @@ def test_nothing_shrinks_while_series_and_then_prometheus_are_gone_though_the_lo
     seen = service.seen(since)
     assert {each.replicas for each in seen} == {3}
     assert [each.workers for each in seen] == sorted(each.workers for each in seen)
-    # What happens when the window has passed is seen in test_operator_patience.
+    # test_operator_patience covers the scale-in after the metrics window.
     service.until_edited(pausedScaleIn=True)

@@ -1,4 +1,4 @@
-"""What only the operator can see of a bad input: a condition with the mend, that object holds, all others go on."""
+"""Invalid input that only the operator can detect sets a condition with a remedy, and affects no other object."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
     yield from shared_stage(request, cluster)
 
 
-class Bad(NamedTuple):
-    """An input, the condition that tells of it, words of the mend, and what mends it."""
+class InvalidInput(NamedTuple):
+    """An invalid spec, its expected condition, words in the condition's message, and a function that fixes it."""
 
     name: str
     spec: dict[str, Any]
     condition: tuple[str, str, str]
     words: tuple[str, ...]
-    mend: Callable[[Service], None]
+    fix: Callable[[Service], None]
 
 
-UNTOLD = template(real=False)
+SIMULATED = template(real=False)
 UNKNOWN_FIELD = template(real=False)
 UNKNOWN_FIELD["spec"]["containers"][0]["imagee"] = "typo"
 TAKEN = CONFIG_MAPS.path(NAMESPACE, "taken-settings")
@@ -39,17 +39,17 @@ def remove(service: Service, path: str) -> None:
 
 
 INPUTS = (
-    Bad(
+    InvalidInput(
         "nowhere",
-        {"template": UNTOLD, "prometheus": "nowhere"},
+        {"template": SIMULATED, "prometheus": "nowhere"},
         ("MetricsAvailable", "False", "UnknownPrometheus"),
         ("nowhere", "default"),
         lambda service: service.edit(prometheus="default"),
     ),
-    Bad(
+    InvalidInput(
         "refused",
         {
-            "template": UNTOLD,
+            "template": SIMULATED,
             "signals": {
                 "overrides": {"inFlight": {"metric": "busy", "kind": "Gauge", "matchers": {"pool": "~(?=x)y"}}}
             },
@@ -58,35 +58,35 @@ INPUTS = (
         ("invalid or unsupported Perl syntax",),
         lambda service: service.edit(signals=None),
     ),
-    Bad(
+    InvalidInput(
         "sidecar",
         {"scaleTargetRef": reference("sidecar"), "container": "other"},
         ("Stalled", "True", "ContainerNotFound"),
         ("other", "agent", "Correct spec.container"),
         lambda service: service.edit(container="agent"),
     ),
-    Bad(
+    InvalidInput(
         "typo",
         {"template": UNKNOWN_FIELD},
         ("Stalled", "True", "InvalidTemplate"),
         ("imagee",),
-        lambda service: service.edit(template={"spec": {"containers": UNTOLD["spec"]["containers"]}}),
+        lambda service: service.edit(template={"spec": {"containers": SIMULATED["spec"]["containers"]}}),
     ),
-    Bad(
+    InvalidInput(
         "taken",
-        {"template": UNTOLD},
+        {"template": SIMULATED},
         ("Stalled", "True", "NameTaken"),
         ("taken-settings", "Delete or rename"),
         lambda service: remove(service, TAKEN),
     ),
-    Bad(
+    InvalidInput(
         "missing",
         {"scaleTargetRef": reference("missing")},
         ("Stalled", "True", "TargetNotFound"),
         ("missing", "Create it"),
-        lambda service: service.stage.cluster.apply(foreign("missing", UNTOLD)),
+        lambda service: service.stage.cluster.apply(foreign("missing", SIMULATED)),
     ),
-    Bad(
+    InvalidInput(
         "unlimited",
         {"template": template(memory=None)},
         ("MetricsAvailable", "True", "NoMemoryLimit"),
@@ -99,12 +99,12 @@ BY_NAME = {each.name: each for each in INPUTS}
 
 @pytest.fixture(scope="module")
 def bad(stage: Stage) -> dict[str, Service]:
-    """All of them at once, and beside them what they need."""
+    """Create all invalid objects at once, with the objects that they need and one valid object."""
     cluster = stage.cluster
     metadata = {"name": "taken-settings", "namespace": NAMESPACE}
     cluster.apply(
         [
-            foreign("sidecar", UNTOLD),
+            foreign("sidecar", SIMULATED),
             {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"mine": "yes"}},
         ]
     )
@@ -117,7 +117,7 @@ def good_one(stage: Stage) -> Service:
 
 
 @pytest.mark.parametrize("name", BY_NAME)
-def test_a_bad_input_is_a_condition_with_reason_and_mend(bad: dict[str, Service], name: str) -> None:
+def test_invalid_input_sets_a_condition_with_a_remedy(bad: dict[str, Service], name: str) -> None:
     kind, status, reason = BY_NAME[name].condition
     message = bad[name].until_condition(kind, status, reason)["message"]
     for words in BY_NAME[name].words:
@@ -126,7 +126,7 @@ def test_a_bad_input_is_a_condition_with_reason_and_mend(bad: dict[str, Service]
         assert bad[name].condition("Ready")["status"] == "False"
 
 
-def test_what_is_not_ours_is_left_alone(stage: Stage, bad: dict[str, Service]) -> None:
+def test_foreign_objects_are_not_modified(stage: Stage, bad: dict[str, Service]) -> None:
     bad["taken"].until_condition("Stalled", "True", "NameTaken")
     bad["sidecar"].until_condition("Stalled", "True", "ContainerNotFound")
     stage.until_ticks()
@@ -136,20 +136,20 @@ def test_what_is_not_ours_is_left_alone(stage: Stage, bad: dict[str, Service]) -
         assert stage.cluster.request("GET", DEPLOYMENTS.path(NAMESPACE, name)).status_code == 404
 
 
-def test_all_others_go_on(stage: Stage, bad: dict[str, Service]) -> None:
+def test_valid_object_is_unaffected(stage: Stage, bad: dict[str, Service]) -> None:
     for name, service in bad.items():
         service.until_condition(*BY_NAME[name].condition)
     good = good_one(stage)
     good.until_serving()
-    good.until(lambda: good.metric("agent_worker_limit") == [3], "its settings in force")
+    good.until(lambda: good.metric("agent_worker_limit") == [3], "its applied settings")
     good.until_edited(tuning={"replicas": {"min": 2}})
     good.until_serving(2)
 
 
-def test_what_is_mended_goes_on_without_a_restart(stage: Stage, bad: dict[str, Service]) -> None:
+def test_corrected_input_is_applied_without_a_restart(stage: Stage, bad: dict[str, Service]) -> None:
     for name, service in bad.items():
         service.until_condition(*BY_NAME[name].condition)
-        BY_NAME[name].mend(service)
+        BY_NAME[name].fix(service)
     for name, service in bad.items():
         kind, _, reason = BY_NAME[name].condition
         service.until_without(kind, reason)

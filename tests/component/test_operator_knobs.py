@@ -1,4 +1,4 @@
-"""Every knob's way from a signal of real agents to the pods, and what pauses and modes stop on it."""
+"""Each setting is tuned from the metrics of real agents and reaches the pods, unless a pause or a mode prevents it."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ MEMORY_LIMIT_BYTES = 640 * MEBIBYTE
 MEMORY_PERCENT = 60
 SMALL_RUNS, LARGE_RUNS = 0.01, 0.29
 REAL_RUNS = ("--memory-scale", "1", "--memory-tail-quantile", "0.3")
-"""A run holds 210 MB times the factor of its caller, peaks cut; a cached result about 1 MB."""
-ALL_RECOMMEND = {knob: {"mode": "Recommend"} for knob in ("replicas", "workers", "cache", "circuitBreaker")}
-ALL_AUTO = {knob: {"mode": "Auto"} for knob in ("replicas", "workers", "cache", "circuitBreaker")}
+"""A run uses 210 MB times the request's memory factor, without rare peaks. A cached result uses about 1 MB."""
+ALL_RECOMMEND = {setting: {"mode": "Recommend"} for setting in ("replicas", "workers", "cache", "circuitBreaker")}
+ALL_AUTO = {setting: {"mode": "Auto"} for setting in ("replicas", "workers", "cache", "circuitBreaker")}
 
 
 @pytest.fixture(scope="module")
@@ -31,8 +31,8 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
 
 @pytest.fixture(scope="module", autouse=True)
 def services(stage: Stage) -> dict[str, Service]:
-    """All of this module at once: while one fills its cache, another one's provider falls ill."""
-    ill = stage.service(
+    """Create all services of this module at once, so that their waiting times overlap."""
+    degraded = stage.service(
         "ill",
         prometheus=Fault.SLOW,
         template=template(args=("--upstream", stage.ill_upstream.url)),
@@ -60,9 +60,9 @@ def services(stage: Stage) -> dict[str, Service]:
             "cache": {"min": "8Mi", "max": "48Mi", "initial": "48Mi"},
         },
     )
-    careless = stage.service(
+    unguarded = stage.service(
         "careless",
-        # Its own gate knows of no limit, and nobody tells the operator what it holds.
+        # Its own memory check has no limit, and the operator gets no memory metric.
         template=template(memory="400Mi", time_scale=0.1, args=(*REAL_RUNS, "--memory-limit-bytes", str(2**40))),
         signals={"windowSeconds": 60, "overrides": {"memory": {"metric": "untold", "kind": "Gauge"}}},
         tuning={
@@ -82,28 +82,28 @@ def services(stage: Stage) -> dict[str, Service]:
         },
     )
     edited = growing(stage, "edited", prometheus=Fault.GARBAGE)
-    found = {service.name: service for service in (ill, heavy, careless, held, edited)}
+    found = {service.name: service for service in (degraded, heavy, unguarded, held, edited)}
     for service in found.values():
         service.until_serving()
-    ill.load(1)
+    degraded.load(1)
     heavy.load(6, SMALL_RUNS)
-    careless.load(6, SMALL_RUNS)
+    unguarded.load(6, SMALL_RUNS)
     held.load(6)
     return found
 
 
-def test_advice_alone_is_given_and_not_followed(services: dict[str, Service]) -> None:
+def test_recommend_mode_reports_without_applying(services: dict[str, Service]) -> None:
     held = services["held"]
-    held.until(lambda: held.status.get("recommended", {}).get("replicas", 0) > 1, "advice on replicas")
-    held.until(lambda: held.status.get("recommended", {}).get("workers", 0) > 2, "advice on workers")
+    held.until(lambda: held.status.get("recommended", {}).get("replicas", 0) > 1, "a recommendation for replicas")
+    held.until(lambda: held.status.get("recommended", {}).get("workers", 0) > 2, "a recommendation for workers")
     assert held.condition("ScalingActive")["reason"] == "RecommendOnly"
     assert {(each.replicas, each.workers) for each in held.seen()} == {(1, 2)}
-    held.until(lambda: held.metric("agent_worker_limit") == [2], "the same workers in force")
+    held.until(lambda: held.metric("agent_worker_limit") == [2], "the same workers applied")
 
 
-def test_a_pause_stops_its_direction_and_no_other(services: dict[str, Service]) -> None:
+def test_pause_stops_only_its_direction(services: dict[str, Service]) -> None:
     held = services["held"]
-    held.until(lambda: held.status.get("recommended", {}).get("replicas", 0) > 1, "advice on replicas")
+    held.until(lambda: held.status.get("recommended", {}).get("replicas", 0) > 1, "a recommendation for replicas")
     held.until_edited(paused=True, tuning=ALL_AUTO)
     held.until_condition("ScalingActive", "False", "Paused")
     held.until_decided()
@@ -113,66 +113,64 @@ def test_a_pause_stops_its_direction_and_no_other(services: dict[str, Service]) 
     assert {(each.replicas, each.workers) for each in held.seen()} == {(1, 2)}
     held.until_edited(pausedScaleOut=False, pausedScaleIn=True)
     held.until_size(3)
-    held.until(lambda: any(limit > 2 for limit in held.metric("agent_worker_limit")), "more workers in force")
+    held.until(lambda: any(limit > 2 for limit in held.metric("agent_worker_limit")), "more workers applied")
     held.load(0)
 
 
-def test_an_outage_of_the_provider_moves_the_breaker_and_no_replica(stage: Stage, services: dict[str, Service]) -> None:
-    ill = services["ill"]
-    breaker = ill.tuning["circuitBreaker"]
+def test_provider_outage_tightens_the_breaker_and_keeps_replicas(stage: Stage, services: dict[str, Service]) -> None:
+    degraded = services["ill"]
+    breaker = degraded.tuning["circuitBreaker"]
     assert breaker["failureRateThresholdPercent"] == 50
-    before, since = ill.seen()[-1], time.time()
+    before, since = degraded.seen()[-1], time.time()
     stage.ill_upstream.mode(mode="outage")
-    ill.until(lambda: ill.tuning["circuitBreaker"]["failureRateThresholdPercent"] < 50, "a tighter breaker")
-    generation = ill.tuning["generation"]
-    ill.until(lambda: ill.lowest("agent_tuning_applied_generation") >= generation, "the breaker in force")
-    ill.until(lambda: ill.lowest("agent_breaker_state") >= 1, "open breakers")
-    ill.until(lambda: ill.status.get("diagnosis") == "DependencyBound", "the diagnosis")
-    seen = ill.seen(since)
+    degraded.until(lambda: degraded.tuning["circuitBreaker"]["failureRateThresholdPercent"] < 50, "a tighter breaker")
+    generation = degraded.tuning["generation"]
+    degraded.until(lambda: degraded.lowest("agent_tuning_applied_generation") >= generation, "the breaker applied")
+    degraded.until(lambda: degraded.lowest("agent_breaker_state") >= 1, "open breakers")
+    degraded.until(lambda: degraded.status.get("diagnosis") == "DependencyBound", "the diagnosis")
+    seen = degraded.seen(since)
     assert {each.replicas for each in seen} == {before.replicas}
-    # Until the outage shows, workers may still follow the load from before it.
+    # Until the metrics show the outage, workers may still follow the earlier load.
     outage = [each for each in seen if each.tuning["circuitBreaker"]["failureRateThresholdPercent"] < 50]
     assert max(each.workers for each in outage) == outage[0].workers
 
 
-def test_memory_pressure_takes_cache_and_workers_before_it_kills(services: dict[str, Service]) -> None:
+def test_memory_pressure_reduces_cache_and_workers_before_an_oom_kill(services: dict[str, Service]) -> None:
     heavy = services["heavy"]
     heavy.until(lambda: heavy.lowest("agent_cache_bytes") > 40 * MEBIBYTE, "a full cache", 2 * PATIENCE_SECONDS)
     heavy.until(lambda: heavy.metric("agent_worker_limit") == [8], "all workers")
     kills = heavy.stage.fleet.stats()["totals"].get("oom_kills", 0)
-    heavy.load(12, 0.8 * LARGE_RUNS)  # eight of them need 500 MB, far above the objective and below the limit
-    heavy.until(lambda: heavy.highest("agent_worker_limit") < 8, "fewer workers in force")
-    heavy.until(lambda: heavy.highest("agent_cache_limit_bytes") < 24 * MEBIBYTE, "a smaller cache in force")
+    heavy.load(12, 0.8 * LARGE_RUNS)  # eight need 500 MB: above the objective, below the limit
+    heavy.until(lambda: heavy.highest("agent_worker_limit") < 8, "fewer workers applied")
+    heavy.until(lambda: heavy.highest("agent_cache_limit_bytes") < 24 * MEBIBYTE, "a smaller cache applied")
     goal = MEMORY_PERCENT / 100 * MEMORY_LIMIT_BYTES
     heavy.until(lambda: heavy.highest("process_resident_memory_bytes") < goal, "memory inside its objective")
     assert heavy.stage.fleet.stats()["totals"].get("oom_kills", 0) == kills
     heavy.load(6, SMALL_RUNS)
 
 
-def test_a_pod_that_is_killed_for_memory_gets_fewer_workers_until_it_lives(
-    stage: Stage, services: dict[str, Service]
-) -> None:
-    careless = services["careless"]
-    careless.until(lambda: careless.metric("agent_worker_limit") == [8], "all workers")
-    careless.load(12, LARGE_RUNS)  # eight of them need 550 MB, four need 300
-    careless.until(lambda: careless.tuning["workers"]["maxConcurrent"] < 8, "fewer workers", 2 * PATIENCE_SECONDS)
+def test_oom_kills_reduce_workers_until_the_pod_survives(stage: Stage, services: dict[str, Service]) -> None:
+    unguarded = services["careless"]
+    unguarded.until(lambda: unguarded.metric("agent_worker_limit") == [8], "all workers")
+    unguarded.load(12, LARGE_RUNS)  # eight of them need 550 MB, four need 300
+    unguarded.until(lambda: unguarded.tuning["workers"]["maxConcurrent"] < 8, "fewer workers", 2 * PATIENCE_SECONDS)
 
-    def told() -> list[str]:
+    def kill_messages() -> list[str]:
         steps = [step for record in stage.records("careless") for step in record["decision"]["steps"]]
         return [step["message"] for step in steps if step["rule"] == "kills"]
 
-    careless.until(lambda: bool(told()), "a record, which follows the write")
-    assert told()[0].startswith("pods were OOMKilled")
+    unguarded.until(lambda: bool(kill_messages()), "a record, which follows the write")
+    assert kill_messages()[0].startswith("pods were OOMKilled")
 
-    def lives() -> bool:
-        """Eight at once have killed every process. Six are at the limit: such a pod may die while it is asked."""
-        return careless.lowest("agent_queue_wait_seconds_count") >= 40 and careless.highest("agent_worker_limit") < 8
+    def survives() -> bool:
+        """Eight concurrent runs always cause a kill. Six are at the limit, so the pod may die during this check."""
+        return unguarded.lowest("agent_queue_wait_seconds_count") >= 40 and unguarded.highest("agent_worker_limit") < 8
 
-    careless.until(lives, "forty runs in a pod with fewer workers", 2 * PATIENCE_SECONDS)
-    careless.load(0)
+    unguarded.until(survives, "forty runs in a pod with fewer workers", 2 * PATIENCE_SECONDS)
+    unguarded.load(0)
 
 
-def test_hand_edited_settings_are_put_back_in_the_agents_too(stage: Stage, services: dict[str, Service]) -> None:
+def test_manually_edited_settings_are_restored_in_the_agents(stage: Stage, services: dict[str, Service]) -> None:
     service = services["edited"]
     before = service.tuning
     path = CONFIG_MAPS.path(NAMESPACE, "edited-settings")
@@ -181,6 +179,6 @@ def test_hand_edited_settings_are_put_back_in_the_agents_too(stage: Stage, servi
     assert service.tuning["generation"] > before["generation"]
     service.until(
         lambda: service.metric("agent_tuning_applied_generation") == [service.tuning["generation"]],
-        "the settings in force",
+        "the settings applied",
     )
-    service.until(lambda: service.metric("agent_worker_limit") == [2], "the workers in force")
+    service.until(lambda: service.metric("agent_worker_limit") == [2], "the workers applied")

@@ -1,6 +1,6 @@
-"""What takes a minute to be seen: sizes that users set otherwise than by demand, and what goes when the load has gone.
+"""Scenarios that take a minute or more: schedules, the fallback, manual scaling, and scale-in after the load ends.
 
-All of it waits at the same time: what `evening` begins is looked at by the tests after it, the first to end first.
+Their waiting times overlap: `evening` starts them all, and the tests check them in the order in which they finish.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from e2e.harness.cluster import ControlPlane
 from tests.component.operator_service import NAMESPACE, Service, template
 from tests.component.operator_stage import BUSY, Stage, contested, growing, shared_stage
 
-PLAYED = template(real=False)
-"""Pods without a process: nothing is known of them, so that sizes move by order only."""
+SIMULATED = template(real=False)
+"""Simulated pods without metrics, so that only explicit requests change the replica count."""
 EVERY_DAY = {"start": "00:00", "end": "24:00"}
-LEAST_NIGHT = timedelta(seconds=20)
-LONGEST_NIGHT_SECONDS = 80.0
+MIN_NIGHT = timedelta(seconds=20)
+MAX_NIGHT_SECONDS = 80.0
 LONG = 180.0
-"""Three times the window of signals, which must have passed before anything shrinks."""
+"""Three times the metrics window, which must pass before any scale-in."""
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +30,7 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
 
 
 class Services(NamedTuple):
-    """All of this module at once: while one is looked at, the others come up."""
+    """All services of this module. They are created together, so that their startups overlap."""
 
     timed: Service
     blind: Service
@@ -39,17 +39,17 @@ class Services(NamedTuple):
     contested: Service
 
 
-def played(stage: Stage, name: str, **replicas: Any) -> Service:
+def simulated(stage: Stage, name: str, **replicas: Any) -> Service:
     tuning = {"intervalSeconds": 5, "replicas": {"min": 1, "max": 9, **replicas}}
-    return stage.service(name, template=PLAYED, tuning=tuning)
+    return stage.service(name, template=SIMULATED, tuning=tuning)
 
 
 @pytest.fixture(scope="module", autouse=True)
 def services(stage: Stage) -> Services:
     atlantis = {**EVERY_DAY, "timeZone": "Europe/Atlantis", "min": 8}
     found = Services(
-        timed=played(stage, "timed", min=2, schedules=[atlantis, {**EVERY_DAY, "name": "always", "min": 4}]),
-        blind=played(stage, "blind", fallback={"failureThreshold": 3, "replicas": 3}),
+        timed=simulated(stage, "timed", min=2, schedules=[atlantis, {**EVERY_DAY, "name": "always", "min": 4}]),
+        blind=simulated(stage, "blind", fallback={"failureThreshold": 3, "replicas": 3}),
         stateful=growing(stage, "stateful", statefulness="inMemory"),
         calm=growing(stage, "calm"),
         contested=contested(stage),
@@ -61,15 +61,15 @@ def services(stage: Stage) -> Services:
 
 
 def until_soon() -> dict[str, str]:
-    """A window of today or tonight that has begun and ends with one of the next minutes."""
+    """Return a schedule window that has started and ends within the next two minutes."""
     now = datetime.now(UTC)
-    end = (now + LEAST_NIGHT).replace(second=0, microsecond=0) + timedelta(minutes=1)
+    end = (now + MIN_NIGHT).replace(second=0, microsecond=0) + timedelta(minutes=1)
     return {"start": f"{now - timedelta(minutes=1):%H:%M}", "end": f"{end:%H:%M}"}
 
 
 @pytest.fixture(scope="module")
 def evening(stage: Stage, services: Services) -> None:
-    """A night begins, a rival goes, and so does the load: of `calm` under a pause."""
+    """Start a schedule to zero, delete the HPA and stop the load. Scale-in of `calm` is paused."""
     services.contested.until_condition("Conflict", "True", "ForeignAutoscaler")
     stage.remove_rival()
     for service in (services.stateful, services.calm):
@@ -81,9 +81,7 @@ def evening(stage: Stage, services: Services) -> None:
     services.timed.until_edited(tuning={"replicas": {"schedules": [until_soon() | {"name": "night", "max": 0}]}})
 
 
-def test_after_failed_observations_there_are_as_many_pods_as_the_fallback_says(
-    stage: Stage, services: Services
-) -> None:
+def test_fallback_replicas_apply_after_failed_observations(stage: Stage, services: Services) -> None:
     blind = services.blind
     blind.until_size(3)
     assert [each.replicas for each in blind.seen()] == [1, 3]
@@ -95,7 +93,7 @@ def test_after_failed_observations_there_are_as_many_pods_as_the_fallback_says(
     assert blind.replicas == 5
 
 
-def test_a_schedule_sets_the_bounds_and_one_in_an_unknown_time_zone_is_named(services: Services) -> None:
+def test_schedule_sets_the_bounds_and_an_unknown_time_zone_is_reported(services: Services) -> None:
     timed = services.timed
     timed.until_size(4)
     timed.until_pods(4)
@@ -104,7 +102,7 @@ def test_a_schedule_sets_the_bounds_and_one_in_an_unknown_time_zone_is_named(ser
     timed.until_edited(tuning={"replicas": {"schedules": [{**EVERY_DAY, "name": "always", "min": 5}]}})
     timed.until_size(5)
     timed.until_condition("Stalled", "False")
-    # By the user's order pods go although nobody knows what they do.
+    # The user's maximum removes pods even though their load is unknown.
     timed.until_edited(tuning={"replicas": {"schedules": [{**EVERY_DAY, "name": "always", "max": 3}]}})
     timed.until_size(3)
 
@@ -119,22 +117,24 @@ def test_a_schedule_to_zero_stops_the_service(services: Services) -> None:
 
 
 @pytest.mark.usefixtures("evening")
-def test_when_the_hpa_goes_the_object_is_scaled_again(services: Services) -> None:
+def test_scaling_resumes_after_the_hpa_is_deleted(services: Services) -> None:
     services.contested.until_edited(tuning={"replicas": {"min": 4}})
     services.contested.until_condition("Conflict", "False", "NoConflict")
     services.contested.until_size(4)
 
 
-def stopped(service: Service, reason: str) -> bool:
-    """Whether a decision would have removed pods, but for the reason."""
+def is_held_by(service: Service, reason: str) -> bool:
+    """Return whether the latest decision has a replica step with this reason."""
     steps = service.stage.records(service.name)[-1]["decision"]["steps"]
     return any(step["knob"] == "replicas" and step["reason"] == reason for step in steps)
 
 
 @pytest.mark.usefixtures("evening")
-def test_pods_with_state_in_memory_stay_without_work_and_go_by_hand(stage: Stage, services: Services) -> None:
+def test_stateful_pods_are_removed_only_by_manual_scaling(stage: Stage, services: Services) -> None:
     stateful = services.stateful
-    stateful.until(lambda: stopped(stateful, "HoldingState"), "a scale-in that was stopped for the state of pods", LONG)
+    stateful.until(
+        lambda: is_held_by(stateful, "HoldingState"), "a scale-in that was stopped for the state of pods", LONG
+    )
     assert stateful.replicas == 3
     stage.cluster.kubectl("scale", "agd/stateful", "-n", NAMESPACE, "--replicas=2")
     stateful.until_size(2)
@@ -142,9 +142,9 @@ def test_pods_with_state_in_memory_stay_without_work_and_go_by_hand(stage: Stage
 
 
 @pytest.mark.usefixtures("evening")
-def test_quiet_takes_capacity_back_but_not_while_scale_in_is_paused(services: Services) -> None:
+def test_idle_service_scales_in_only_when_not_paused(services: Services) -> None:
     calm = services.calm
-    calm.until(lambda: stopped(calm, "Paused"), "a scale-in that the pause stopped", LONG)
+    calm.until(lambda: is_held_by(calm, "Paused"), "a scale-in that the pause stopped", LONG)
     assert calm.replicas == 3
     calm.until(lambda: len(calm.urls()) == 3, "all three ready")
     calm.edit(pausedScaleIn=False)
@@ -153,14 +153,14 @@ def test_quiet_takes_capacity_back_but_not_while_scale_in_is_paused(services: Se
 
 
 @pytest.mark.usefixtures("evening")
-def test_the_end_of_a_schedule_to_zero_brings_the_service_back_at_once(services: Services) -> None:
+def test_service_restarts_when_a_schedule_to_zero_ends(services: Services) -> None:
     timed = services.timed
-    timed.until_size(2, LONGEST_NIGHT_SECONDS)
+    timed.until_size(2, MAX_NIGHT_SECONDS)
     timed.until_pods(2)
     assert [each.replicas for each in timed.seen()][-2:] == [0, 2]
 
 
-def test_a_service_without_pods_on_purpose_is_not_counted_as_unknown(stage: Stage, services: Services) -> None:
+def test_service_scaled_to_zero_is_not_counted_as_unknown(stage: Stage, services: Services) -> None:
     name = 'agentscaler_signals{health="Empty",signal="inFlight"}'
     services.blind.until_size(5)
     before = stage.operator_metric(name)
@@ -169,7 +169,7 @@ def test_a_service_without_pods_on_purpose_is_not_counted_as_unknown(stage: Stag
     services.blind.until(lambda: stage.operator_metric(name) < before, "one unknown object less")
 
 
-def test_zero_by_hand_stays_although_a_schedule_asks_for_pods(stage: Stage, services: Services) -> None:
+def test_manual_zero_takes_precedence_over_a_schedule(stage: Stage, services: Services) -> None:
     timed = services.timed
     timed.until_edited(tuning={"replicas": {"schedules": [{**EVERY_DAY, "min": 3}]}})
     timed.until_size(3)

@@ -1,4 +1,4 @@
-"""What people and other controllers do to the size: kubectl scale, adoption, an HPA, a second AgentDeployment."""
+"""Scaling by users and other controllers: kubectl scale, adoption, an HPA and a second AgentDeployment."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from e2e.harness.process import PATIENCE_SECONDS, wait_until
 from tests.component.operator_service import NAMESPACE, Service, foreign, reference, template
 from tests.component.operator_stage import Stage, contested, shared_stage
 
-PLAYED = template(real=False)
-"""Pods without a process: nothing is known of them, so that sizes move by order only."""
+SIMULATED = template(real=False)
+"""Simulated pods without metrics, so that only explicit requests change the replica count."""
 
 
 @pytest.fixture(scope="module")
@@ -25,19 +25,19 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
 
 
 def mounted(name: str) -> dict[str, Any]:
-    """A foreign pod template that mounts the settings of the AgentDeployment of that name."""
+    """Return a user's pod template that mounts the settings of this AgentDeployment."""
     pod = template()
     pod["spec"]["volumes"] = [{"name": "s", "configMap": {"name": f"{name}-settings", "optional": True}}]
     pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "s", "mountPath": "/etc/agentscaler"}]
     return pod
 
 
-def scale(stage: Stage, what: str, replicas: int) -> None:
-    stage.cluster.kubectl("scale", what, "-n", NAMESPACE, f"--replicas={replicas}")
+def scale(stage: Stage, resource: str, replicas: int) -> None:
+    stage.cluster.kubectl("scale", resource, "-n", NAMESPACE, f"--replicas={replicas}")
 
 
 class Services(NamedTuple):
-    """All of this module at once: while one is looked at, the others come up."""
+    """All services of this module. They are created together, so that their startups overlap."""
 
     auto: Service
     off: Service
@@ -49,11 +49,13 @@ class Services(NamedTuple):
 
 @pytest.fixture(scope="module", autouse=True)
 def services(stage: Stage) -> Services:
-    stage.cluster.apply([foreign("theirs", mounted("adopter")), foreign("bare", template()), foreign("shared", PLAYED)])
+    stage.cluster.apply(
+        [foreign("theirs", mounted("adopter")), foreign("bare", template()), foreign("shared", SIMULATED)]
+    )
 
     def sized(name: str, mode: str) -> Service:
         tuning = {"intervalSeconds": 5, "replicas": {"mode": mode, "min": 1, "max": 9}}
-        return stage.service(name, template=PLAYED, tuning=tuning)
+        return stage.service(name, template=SIMULATED, tuning=tuning)
 
     def adopting(name: str, target: str, **tuning: Any) -> Service:
         tuning = {"intervalSeconds": 5, "replicas": {"min": 2, "max": 9}, **tuning}
@@ -70,7 +72,7 @@ def services(stage: Stage) -> Services:
     )
 
 
-def test_an_hpa_on_the_target_is_named_and_not_fought(stage: Stage) -> None:
+def test_hpa_on_the_target_is_reported_and_not_overridden(stage: Stage) -> None:
     service = contested(stage)
     message = service.until_condition("Conflict", "True", "ForeignAutoscaler")["message"]
     assert f"HorizontalPodAutoscaler {NAMESPACE}/rival" in message
@@ -78,10 +80,10 @@ def test_an_hpa_on_the_target_is_named_and_not_fought(stage: Stage) -> None:
     service.until_edited(tuning={"replicas": {"min": 4}})
     service.until_decided()
     assert max(each.replicas for each in service.seen()) <= 2
-    # What happens when it goes is seen in test_operator_patience.
+    # test_operator_patience covers the deletion of the HPA.
 
 
-def test_kubectl_scale_of_the_object_sets_the_size_and_zero_means_zero(stage: Stage, services: Services) -> None:
+def test_kubectl_scale_of_the_object_sets_replicas_including_zero(stage: Stage, services: Services) -> None:
     both = (services.auto, services.off)
     for service in both:
         service.until_pods(1)
@@ -95,21 +97,21 @@ def test_kubectl_scale_of_the_object_sets_the_size_and_zero_means_zero(stage: St
         assert service.condition("Conflict")["status"] == "False"
 
 
-def test_one_kubectl_scale_of_the_deployment_is_taken_as_the_size(stage: Stage, services: Services) -> None:
+def test_single_kubectl_scale_of_the_deployment_is_accepted(stage: Stage, services: Services) -> None:
     service = services.below
     service.until_pods(1)
     scale(stage, "deployment/scaled-below", 5)
     service.until_pods(5)
     service.until_decided()
     assert service.replicas == 5
-    service.until(lambda: service.status["settings"]["replicas"] == 5, "the size in status")
+    service.until(lambda: service.status["settings"]["replicas"] == 5, "the replica count in the status")
     assert service.condition("Conflict")["status"] == "False"
 
 
 def test_an_adopted_deployment_is_tuned_and_outlives_its_agent_deployment(stage: Stage, services: Services) -> None:
     service = services.adopter
     service.until_serving(2)
-    service.until(lambda: service.metric("agent_worker_limit") == [3, 3], "workers in force")
+    service.until(lambda: service.metric("agent_worker_limit") == [3, 3], "workers applied")
     service.until_condition("Delivered", "True")
     pods = {pod["metadata"]["uid"] for pod in stage.cluster.get(PODS.path(NAMESPACE))["items"]}
     before = service.deployment
@@ -124,12 +126,12 @@ def test_an_adopted_deployment_is_tuned_and_outlives_its_agent_deployment(stage:
     assert service.tuning["workers"]["maxConcurrent"] == 3
     owners = stage.cluster.get(CONFIG_MAPS.path(NAMESPACE, "adopter-settings"))["metadata"]["ownerReferences"]
     assert [owner["uid"] for owner in owners] == [before["metadata"]["uid"]]
-    service.until(lambda: service.metric("agent_worker_limit") == [3, 3], "workers still in force")
+    service.until(lambda: service.metric("agent_worker_limit") == [3, 3], "workers still applied")
     for url in service.urls().values():
         assert requests.post(f"{url}/run", json={}, timeout=PATIENCE_SECONDS).status_code == 200
 
 
-def test_an_adopted_deployment_without_the_mount_is_scaled_and_told_what_to_add(services: Services) -> None:
+def test_adopted_deployment_without_the_mount_is_scaled_and_reported(services: Services) -> None:
     service = services.bare
     message = service.until_condition("Delivered", "False", "NotMounted")["message"]
     assert "configMap: {name: bare-settings, optional: true}" in message
@@ -139,16 +141,14 @@ def test_an_adopted_deployment_without_the_mount_is_scaled_and_told_what_to_add(
     assert service.deployment["spec"]["template"]["spec"].get("volumes") is None
 
 
-def test_of_two_on_one_target_the_newer_yields_and_follows_when_the_older_goes(
-    stage: Stage, services: Services
-) -> None:
+def test_newer_object_on_a_shared_target_waits_until_the_older_is_deleted(stage: Stage, services: Services) -> None:
     older = services.older
     older.until_size(2)
     created = datetime.fromisoformat(older.body["metadata"]["creationTimestamp"])
     wait_until(
         lambda: datetime.now(UTC) - created > timedelta(seconds=1),
         PATIENCE_SECONDS,
-        "another second, in which ages count",
+        "the next second, because creation times have no fractions",
     )
     newer = stage.service(
         "newer", target="shared", scaleTargetRef=reference("shared"), tuning={"replicas": {"min": 6, "max": 9}}

@@ -1,4 +1,4 @@
-"""Prometheus servers that are slow, refuse, fail or talk nonsense: hold, and recover without a restart."""
+"""With a slow, rejecting, failing or corrupt Prometheus, the operator holds capacity and later recovers."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
 
 @pytest.fixture(scope="module")
 def services(stage: Stage) -> dict[Fault, Service]:
-    """One service for each fault; those of other modules where they run already."""
+    """One service for each fault. Services of other modules are reused if they are running."""
     names = {Fault.SLOW: "ill", Fault.REFUSING: "heavy", Fault.FAILING: "killed", Fault.GARBAGE: "edited"}
     found = {fault: growing(stage, name, prometheus=fault) for fault, name in names.items()}
     for service in found.values():
         service.until_condition("MetricsAvailable", "True")
-        # Runs of the usual size do not fit into "heavy", and would take its workers.
+        # Runs of the usual size do not fit into "heavy", and would reduce its workers.
         service.load(2, memory_factor=0.01)
     return found
 
 
 def decided_by_memory(stage: Stage, service: Service, since: float) -> Iterator[int]:
-    """Workers of the decisions in which memory, freshly measured, had its say."""
+    """Yield the workers of each decision that was limited by fresh memory metrics."""
     for record in stage.records(service.name):
         decision, signals = record["decision"], record["observation"]["signals"]
         fresh = all(signals.get(name, {}).get("health") == "Fresh" for name in ("memoryMeanBytes", "inFlight"))
@@ -47,7 +47,7 @@ def decided_by_memory(stage: Stage, service: Service, since: float) -> Iterator[
             yield decision["settings"]["workers"]
 
 
-def test_no_answer_and_no_proper_answer_hold_everything_and_go_by(stage: Stage, services: dict[Fault, Service]) -> None:
+def test_prometheus_faults_hold_capacity_until_they_end(stage: Stage, services: dict[Fault, Service]) -> None:
     before = {fault: service.seen()[-1] for fault, service in services.items()}
     since = time.time()
     stage.proxy.break_all()
@@ -61,9 +61,9 @@ def test_no_answer_and_no_proper_answer_hold_everything_and_go_by(stage: Stage, 
         for fault, service in services.items():
             for each in service.seen(since):
                 assert each.replicas >= before[fault].replicas, fault
-            # The load has just changed: the last answer before the fault may have told of larger runs.
-            least = min([before[fault].workers, *decided_by_memory(stage, service, since - LAST_TICK_SECONDS)])
-            assert all(each.workers >= least for each in service.seen(since)), fault
+            # The load has just changed, so the last response before the fault may have shown larger runs.
+            minimum = min([before[fault].workers, *decided_by_memory(stage, service, since - LAST_TICK_SECONDS)])
+            assert all(each.workers >= minimum for each in service.seen(since)), fault
         growing(stage, "spiky").until_condition("MetricsAvailable", "True")
     finally:
         stage.proxy.mend()

@@ -1,4 +1,4 @@
-"""What a running operator decided, told by `history` and made again by `replay`."""
+"""`history` lists the decisions of a running operator, and `replay` reproduces them."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
 @pytest.fixture(scope="module")
 def service(stage: Stage) -> Service:
     made = growing(stage, NAME)
-    wait_until(lambda: bool(moves(stage)), PATIENCE_SECONDS, "a decision that moves something")
+    wait_until(lambda: bool(change_times(stage)), PATIENCE_SECONDS, "a decision that changes a setting")
     return made
 
 
-def moves(stage: Stage) -> list[float]:
+def change_times(stage: Stage) -> list[float]:
     kept = [each["decision"] | {"now": each["now"]} for each in stage.records(NAME)]
     return [each["now"] for each in kept if each["current"] != each["settings"]]
 
@@ -39,7 +39,7 @@ def invoke(stage: Stage, *arguments: str, text: str | None = None) -> Result:
     return CliRunner().invoke(app, [*arguments, *(() if text is not None else url)], input=text)
 
 
-def test_every_decision_in_the_log_of_a_running_operator_is_made_again(stage: Stage, service: Service) -> None:
+def test_every_logged_decision_is_reproduced(stage: Stage, service: Service) -> None:
     assert service.name == NAME
     log = (stage.directory / "operator.log").read_text()
     result = invoke(stage, "replay", "-", "-o", "json", text=log)
@@ -49,17 +49,17 @@ def test_every_decision_in_the_log_of_a_running_operator_is_made_again(stage: St
     assert all(each["same"] for each in replayed)
 
 
-def test_history_tells_the_moves_in_order_with_their_numbers(stage: Stage, service: Service) -> None:
+def test_history_lists_changes_in_order(stage: Stage, service: Service) -> None:
     assert service.name == NAME
     result = invoke(stage, "history", NAME, "-n", NAMESPACE, "-o", "json")
     assert result.exit_code == 0, result.output
-    told = json.loads(result.stdout)
-    assert [each["at"] for each in told] == sorted(each["at"] for each in told)
-    assert set(moves(stage)[:1]) <= {each["at"] for each in told if each["moved_to"]}
-    assert "operator" in {each["source"] for each in told}
+    entries = json.loads(result.stdout)
+    assert [each["at"] for each in entries] == sorted(each["at"] for each in entries)
+    assert set(change_times(stage)[:1]) <= {each["at"] for each in entries if each["moved_to"]}
+    assert "operator" in {each["source"] for each in entries}
 
 
-def test_what_explain_gives_to_programs_can_be_replayed(stage: Stage, service: Service) -> None:
+def test_explain_json_output_can_be_replayed(stage: Stage, service: Service) -> None:
     assert service.name == NAME
     record = invoke(stage, "explain", NAME, "-n", NAMESPACE, "-o", "json")
     assert record.exit_code == 0, record.output

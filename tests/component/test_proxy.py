@@ -1,4 +1,4 @@
-"""An API server behind a proxy, or under another name: reads, writes and the watch go the way that kubectl goes."""
+"""Reads, writes and the watch honor proxy settings and the TLS server name, as kubectl does."""
 
 from __future__ import annotations
 
@@ -22,33 +22,33 @@ from e2e.harness.cluster import ControlPlane
 from tests.component.test_watch import agent, in_thread, names, until, watching
 
 UNKNOWN = "https://kubernetes.example:6443"
-"""No resolver knows the name: only the proxy does."""
+"""A name that only the proxy can resolve."""
 
 
 class Proxy:
-    """Carries every CONNECT to one port of loopback, whatever name was asked for, and remembers what was."""
+    """Tunnels every CONNECT request to one loopback port, and records the requested hosts."""
 
     def __init__(self, target: int) -> None:
         self._target = target
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self.users: set[str] = set()
         self.port = 0
-        self._carried: dict[asyncio.Task[None], list[asyncio.StreamWriter]] = {}
+        self._tunnels: dict[asyncio.Task[None], list[asyncio.StreamWriter]] = {}
 
     async def end(self) -> None:
-        for writers in self._carried.values():
+        for writers in self._tunnels.values():
             for writer in writers:
                 writer.transport.abort()
-        await asyncio.gather(*self._carried, return_exceptions=True)
+        await asyncio.gather(*self._tunnels, return_exceptions=True)
 
-    async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def tunnel(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
-        self.asked.append(head[0].removesuffix(" HTTP/1.1").removesuffix(" HTTP/1.0"))
+        self.requests.append(head[0].removesuffix(" HTTP/1.1").removesuffix(" HTTP/1.0"))
         self.users |= {line.partition(": ")[2] for line in head if line.lower().startswith("proxy-authorization")}
         far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self._target)
         task = asyncio.current_task()
         assert task is not None
-        self._carried[task] = [writer, far_writer]
+        self._tunnels[task] = [writer, far_writer]
         writer.write(b"HTTP/1.1 200 Connection established\r\n\r\n")
 
         async def pump(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
@@ -64,7 +64,7 @@ class Proxy:
 @asynccontextmanager
 async def proxy_to(cluster: ControlPlane) -> AsyncIterator[Proxy]:
     made = Proxy(urlsplit(yaml.safe_load(cluster.kubeconfig.read_text())["clusters"][0]["cluster"]["server"]).port or 0)
-    server = await asyncio.start_server(made.carry, "127.0.0.1", 0)
+    server = await asyncio.start_server(made.tunnel, "127.0.0.1", 0)
     made.port = server.sockets[0].getsockname()[1]
     try:
         yield made
@@ -81,8 +81,8 @@ def kubeconfig(cluster: ControlPlane, directory: Path, **fields: str) -> str:
     return str(path)
 
 
-async def both_halves_work(cluster: ControlPlane, namespace: str, path: str) -> None:
-    """The LIST finds an object, and the watch the next one."""
+async def check_list_and_watch(cluster: ControlPlane, namespace: str, path: str) -> None:
+    """Check that a list finds an existing object and that the watch finds a new one."""
     api, store = KubeApi(load_configuration(path)), Store()
     try:
         cluster.apply(agent(namespace, "listed"))
@@ -96,10 +96,10 @@ async def both_halves_work(cluster: ControlPlane, namespace: str, path: str) -> 
         api.close()
 
 
-async def test_proxy_url_and_tls_server_name_of_the_kubeconfig_are_obeyed(
+async def test_kubeconfig_proxy_url_and_tls_server_name_are_used(
     cluster: ControlPlane, namespace: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("NO_PROXY", "kubernetes.example")  # of the environment's proxy, not of the kubeconfig's
+    monkeypatch.setenv("NO_PROXY", "kubernetes.example")  # does not apply to the kubeconfig's proxy
     async with proxy_to(cluster) as proxy:
         path = kubeconfig(
             cluster,
@@ -107,31 +107,31 @@ async def test_proxy_url_and_tls_server_name_of_the_kubeconfig_are_obeyed(
             server=UNKNOWN,
             **{"proxy-url": f"http://me:secret@127.0.0.1:{proxy.port}", "tls-server-name": "kubernetes.default.svc"},
         )
-        await both_halves_work(cluster, namespace, path)
-        assert set(proxy.asked) == {"CONNECT kubernetes.example:6443"}
+        await check_list_and_watch(cluster, namespace, path)
+        assert set(proxy.requests) == {"CONNECT kubernetes.example:6443"}
         assert proxy.users == {"Basic bWU6c2VjcmV0"}
 
 
-async def test_the_proxy_of_the_environment_is_obeyed_and_so_are_its_exceptions(
+async def test_https_proxy_and_no_proxy_variables_are_used(
     cluster: ControlPlane, namespace: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("http_proxy", "no_proxy", "NO_PROXY", "all_proxy", "ALL_PROXY", "https_proxy"):
         monkeypatch.delenv(name, raising=False)
     async with proxy_to(cluster) as proxy:
         monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{proxy.port}")
-        await both_halves_work(cluster, namespace, kubeconfig(cluster, tmp_path))
-        assert not proxy.asked  # a cluster on this machine, as kind's, is reached without, as by kubectl
+        await check_list_and_watch(cluster, namespace, kubeconfig(cluster, tmp_path))
+        assert not proxy.requests  # as with kubectl, a local cluster such as kind bypasses the proxy
         path = kubeconfig(cluster, tmp_path, server="https://kubernetes.default.svc:443")
         monkeypatch.setenv("NO_PROXY", ".svc")
         assert load_configuration(path).proxy is None
         monkeypatch.setenv("NO_PROXY", ".example")
         assert load_configuration(path).proxy == f"http://127.0.0.1:{proxy.port}"
         assert cluster.request("DELETE", AGENT_DEPLOYMENTS.path(namespace)).ok
-        await both_halves_work(cluster, namespace, path)
-        assert set(proxy.asked) == {"CONNECT kubernetes.default.svc:443"}
+        await check_list_and_watch(cluster, namespace, path)
+        assert set(proxy.requests) == {"CONNECT kubernetes.default.svc:443"}
 
 
-def test_a_proxy_that_cannot_be_had_is_named_at_the_start(cluster: ControlPlane, tmp_path: Path) -> None:
+def test_unsupported_proxy_is_reported_at_startup(cluster: ControlPlane, tmp_path: Path) -> None:
     path = kubeconfig(cluster, tmp_path, **{"proxy-url": "socks5://me:secret@127.0.0.1:1080"})
     with pytest.raises(ConfigException, match=r"socks5://127\.0\.0\.1:1080.*PySocks.*HTTP proxy"):
         load_configuration(path)

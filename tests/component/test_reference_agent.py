@@ -21,12 +21,12 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
 ROOT = Path(__file__).parents[2]
-RUNS = 300  # so many that they keep twenty workers busy for seconds
+RUNS = 300  # enough to keep twenty workers busy for seconds
 
 
 @pytest.fixture
 def agent(tmp_path: Path, upstream: Upstream, request: pytest.FixtureRequest) -> Iterator[Agent]:
-    """A test's parameter is more arguments, which win."""
+    """The agent. An indirect parameter adds flags, which override the defaults."""
     argv = [sys.executable, "-m", "e2e.agents.reference", "--upstream", upstream.url]
     argv += ["--time-scale", str(TIME_SCALE), "--seed", "1", *PATIENT]
     argv += ["--drain-delay-seconds", "0", "--drain-linger-seconds", "0.2", *getattr(request, "param", ())]
@@ -44,7 +44,7 @@ async def caller(agent: Agent) -> AsyncIterator[Caller]:
         yield Caller(session, agent)
 
 
-async def test_new_workers_are_in_force_at_once_and_no_request_is_lost(agent: Agent, caller: Caller) -> None:
+async def test_worker_changes_apply_at_once_and_lose_no_request(agent: Agent, caller: Caller) -> None:
     agent.tune(1, workers={"maxConcurrent": 1})
     await until(lambda: agent.metric("agent_worker_limit") == 1, "one worker")
     runs = caller.start(RUNS)
@@ -55,26 +55,26 @@ async def test_new_workers_are_in_force_at_once_and_no_request_is_lost(agent: Ag
     assert agent.metric("agent_cache_limit_bytes") == 1_000_000
     agent.tune(3, workers={"maxConcurrent": 10})
     await until(lambda: agent.metric("agent_tuning_applied_generation") == 3, "fewer workers")
-    answers = await asyncio.gather(*runs)
-    assert [status for status, _, _ in answers] == [200] * RUNS
+    responses = await asyncio.gather(*runs)
+    assert [status for status, _, _ in responses] == [200] * RUNS
     assert agent.metric("agent_requests_total", status="success") == RUNS
     assert agent.metric("agent_queue_wait_seconds_count") == RUNS
-    assert max(float(headers["X-Queue-Wait-Seconds"]) for _, headers, _ in answers) > 0.1
+    assert max(float(headers["X-Queue-Wait-Seconds"]) for _, headers, _ in responses) > 0.1
 
 
 @pytest.mark.parametrize("agent", [LONG_RUNS], indirect=True, ids=["long_runs"])
-async def test_memory_is_really_taken_and_really_given_back(agent: Agent, caller: Caller) -> None:
+async def test_runs_allocate_and_release_real_memory(agent: Agent, caller: Caller) -> None:
     idle = agent.resident_megabytes()
     assert idle <= 60
     runs = caller.start(8, memory_factor=4)  # 8 runs x 4 x 0.05 x 210 MB
 
     def is_taken() -> bool:
-        told = agent.metric("process_resident_memory_bytes") / 1e6
-        return min(agent.resident_megabytes(), told) > idle + 250 and agent.metric("agent_inflight_requests") >= 6
+        reported = agent.metric("process_resident_memory_bytes") / 1e6
+        return min(agent.resident_megabytes(), reported) > idle + 250 and agent.metric("agent_inflight_requests") >= 6
 
     await until(is_taken, "memory is taken by runs")
     await asyncio.gather(*runs)
-    await until(lambda: agent.resident_megabytes() < idle + 30, "memory is given back")
+    await until(lambda: agent.resident_megabytes() < idle + 30, "memory is released")
 
 
 async def test_the_cache_holds_bytes_and_saves_upstream_calls(agent: Agent, caller: Caller, upstream: Upstream) -> None:
@@ -86,7 +86,7 @@ async def test_the_cache_holds_bytes_and_saves_upstream_calls(agent: Agent, call
     calls_of_a_miss = upstream.stats()["calls"]
     assert await caller.statuses(20, key="the same") == [200] * 20
     assert agent.metric("agent_cache_hits_total") == 20
-    assert upstream.stats()["calls"] - calls_of_a_miss >= 20, "a hit still asks for the answer"
+    assert upstream.stats()["calls"] - calls_of_a_miss >= 20, "a cache hit still makes the final provider call"
     assert agent.metric("agent_cache_bytes") >= first["context_bytes"]
     await asyncio.gather(*(caller.run(key=f"other {number}") for number in range(250)))
     held = agent.metric("agent_cache_bytes") / 1e6
@@ -94,10 +94,10 @@ async def test_the_cache_holds_bytes_and_saves_upstream_calls(agent: Agent, call
     assert agent.resident_megabytes() - before > 0.8 * held
     agent.tune(2, cache={"maxBytes": 0})
     await until(lambda: agent.metric("agent_cache_bytes") == 0, "the cache is empty")
-    await until(lambda: agent.resident_megabytes() < before + 10, "its memory is given back")
+    await until(lambda: agent.resident_megabytes() < before + 10, "its memory is released")
 
 
-async def test_an_outage_opens_the_breaker_calls_stop_and_resume(
+async def test_outage_opens_the_breaker_until_the_provider_recovers(
     agent: Agent, caller: Caller, upstream: Upstream
 ) -> None:
     agent.tune(1, circuitBreaker={"minimumNumberOfCalls": 5, "waitDurationInOpenStateSeconds": 300})
@@ -123,7 +123,7 @@ async def test_an_outage_opens_the_breaker_calls_stop_and_resume(
 
 
 @pytest.mark.parametrize("agent", [HASTY], indirect=True, ids=["hasty"])
-async def test_each_way_to_fail_is_counted_as_what_it_is(agent: Agent, caller: Caller, upstream: Upstream) -> None:
+async def test_provider_errors_are_counted_by_kind(agent: Agent, caller: Caller, upstream: Upstream) -> None:
     agent.tune(1, circuitBreaker={"minimumNumberOfCalls": 10_000}, workers={"maxConcurrent": 40})
     await until(lambda: agent.metric("agent_tuning_applied_generation") == 1, "a breaker that stays closed")
     upstream.mode(mode="rate_limited", requests_per_second=0.01)
@@ -135,7 +135,7 @@ async def test_each_way_to_fail_is_counted_as_what_it_is(agent: Agent, caller: C
     assert await caller.statuses(30) == [502] * 30
     assert agent.metric("agent_upstream_errors_total", kind="5xx") >= 5
     assert agent.metric("agent_upstream_errors_total", kind="timeout") >= 5
-    await until(lambda: upstream.stats()["in_flight"] == 0, "calls that were given up end")
+    await until(lambda: upstream.stats()["in_flight"] == 0, "abandoned calls end")
     by_kind = upstream.stats()["failed_by_kind"]
     for kind in ("429", "5xx", "timeout"):
         assert by_kind[kind] == agent.metric("agent_upstream_errors_total", kind=kind)
@@ -143,7 +143,7 @@ async def test_each_way_to_fail_is_counted_as_what_it_is(agent: Agent, caller: C
 
 
 @pytest.mark.parametrize("agent", [LONG_RUNS], indirect=True, ids=["long_runs"])
-async def test_a_caller_who_hangs_up_gives_the_worker_back(agent: Agent, caller: Caller) -> None:
+async def test_client_disconnect_frees_the_worker(agent: Agent, caller: Caller) -> None:
     await checks.frees_workers_of_callers_who_hang_up(agent, caller)
     assert agent.metric("agent_upstream_errors_total", kind="timeout") == 0
 
@@ -155,7 +155,7 @@ async def test_sigterm_drains_and_exits(agent: Agent, caller: Caller) -> None:
     await checks.drains(agent, caller, busy=4, waiting=3)
 
 
-def test_what_makes_no_sense_is_refused(agent: Agent) -> None:
+def test_invalid_request_bodies_are_rejected(agent: Agent) -> None:
     checks.refuses_nonsense(agent)
     assert agent.metric("agent_requests_total", status="error") == 0
 
@@ -174,7 +174,7 @@ def test_an_unknown_mode_is_refused(upstream: Upstream) -> None:
     assert requests.get(f"{upstream.url}/mode", timeout=REQUEST_SECONDS).json()["mode"] == "healthy"
 
 
-def test_work_has_the_measured_shape() -> None:
+def test_run_durations_and_memory_match_the_measured_distribution() -> None:
     shape = Shape(time_scale=1, memory_scale=1, tail_quantile=1, seed=1)
     jobs = [shape.draw() for _ in range(20_000)]
     seconds = sorted(job.context_seconds + sum(job.answer_seconds) for job in jobs)
@@ -186,7 +186,7 @@ def test_work_has_the_measured_shape() -> None:
         assert values[int(quantile * len(values))] == pytest.approx(expected, rel=0.08), (quantile, expected)
 
 
-def test_rare_peaks_of_memory_can_be_cut_and_jobs_scaled() -> None:
+def test_memory_peaks_can_be_capped_and_runs_scaled() -> None:
     shape = Shape(time_scale=0.05, memory_scale=0.05, tail_quantile=0.9, seed=1)
     jobs = [shape.draw(key="same", memory_factor=2) for _ in range(5_000)]
     assert max(job.held_bytes + job.excursion_bytes for job in jobs) <= 2 * 0.05 * 441e6 + 1

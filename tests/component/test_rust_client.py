@@ -1,4 +1,4 @@
-"""The client library in Rust: its own tests, and its size; and what a machine needs for the crates."""
+"""The Rust client library: its tests, its size and the toolchain that it needs."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def cargo(home: Path, *command: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_library_is_without_lint_and_passes_its_own_tests() -> None:
+def test_library_passes_clippy_and_its_tests() -> None:
     compilers.need_rust()
     sources = rust.sources(ROOT, ("clients/rust", "docs/tuning.schema.json"), tools.cache_directory())
     cargo(sources / "clients/rust", "clippy", "--release", "--locked", "--all-targets", "--", "--deny", "warnings")
@@ -31,7 +31,7 @@ def test_the_library_is_without_lint_and_passes_its_own_tests() -> None:
 
 
 @pytest.mark.parametrize("crate", [LIBRARY, AGENT], ids=["library", "agent"])
-def test_a_crate_is_formatted_and_says_which_rust_it_needs(crate: Path) -> None:
+def test_crate_is_formatted_and_declares_its_rust_version(crate: Path) -> None:
     cargo(crate, "fmt", "--check")
     assert f'rust-version = "{".".join(map(str, rust.OLDEST))}"' in (crate / "Cargo.toml").read_text()
 
@@ -41,7 +41,7 @@ def test_the_library_that_users_copy_stays_small() -> None:
     assert 100 < len([line for line in lines if line and not line.startswith("//")]) <= 200
 
 
-def test_a_machine_without_rust_is_told_what_to_install(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_missing_or_old_rust_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path))
     with pytest.raises(RuntimeError, match="apt-get install cargo-web"):

@@ -1,4 +1,4 @@
-"""How the operator shows a server who it is, and what it believes of the server."""
+"""Authentication to Prometheus, and verification of its certificate."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from tests.component.signals_fake import Fake, answering, assert_unknown, once, 
 from tests.component.signals_stage import collector
 
 
-async def test_secrets_are_read_for_each_call_and_follow_no_redirect(fake: Fake, tmp_path: Path) -> None:
+async def test_token_is_reread_for_each_query_and_not_sent_to_a_redirect(fake: Fake, tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("one\n")
     signals = collector(fake.url, bearer_token_file=str(token))
     await seen_by(signals)
     token.write_text("two\n")
     await seen_by(signals)
-    assert [asked.headers["Authorization"] for asked, _ in (fake.seen[0], fake.seen[-1])] == [
+    assert [request.headers["Authorization"] for request, _ in (fake.seen[0], fake.seen[-1])] == [
         "Bearer one",
         "Bearer two",
     ]
@@ -32,7 +32,7 @@ async def test_secrets_are_read_for_each_call_and_follow_no_redirect(fake: Fake,
     fake.handler = answering(302, headers={"Location": f"{fake.url}/elsewhere"})
     token.write_text("three")
     await once(fake, fake.handler, bearer_token_file=str(token))
-    assert all("elsewhere" not in asked.path for asked, _ in fake.seen)
+    assert all("elsewhere" not in request.path for request, _ in fake.seen)
     await signals.close()
 
 
@@ -43,7 +43,7 @@ async def test_a_password_is_sent_as_basic_authorization(fake: Fake, tmp_path: P
 
 
 def certificate(directory: Path, name: str, issuer: str | None) -> None:
-    """A key and a certificate for 127.0.0.1, signed by the issuer or by itself."""
+    """Write a key and a certificate for 127.0.0.1, signed by the issuer or self-signed."""
     signed = ["-CA", str(directory / f"{issuer}.pem"), "-CAkey", str(directory / f"{issuer}.key")] if issuer else []
     extensions = ["-addext", "subjectAltName=IP:127.0.0.1"]
     subprocess.run(
@@ -54,7 +54,7 @@ def certificate(directory: Path, name: str, issuer: str | None) -> None:
     )  # fmt: skip
 
 
-async def test_certificates_are_checked_both_ways(tmp_path: Path) -> None:
+async def test_mutual_tls_verifies_both_certificates(tmp_path: Path) -> None:
     for name, issuer in (("ca", None), ("server", "ca"), ("client", "ca")):
         certificate(tmp_path, name, issuer)
     files = {name: str(tmp_path / name) for name in ("ca.pem", "client.pem", "client.key")}
@@ -71,9 +71,9 @@ async def test_certificates_are_checked_both_ways(tmp_path: Path) -> None:
     both = {"ca_file": files["ca.pem"], "cert_file": files["client.pem"], "key_file": files["client.key"]}
     try:
         assert (await once(fake, answering(), **both)).value(SignalName.IN_FLIGHT) == 5
-        for lacking in ("ca_file", "cert_file"):
-            fields = {name: value for name, value in both.items() if name != lacking}
-            fields = fields if lacking == "ca_file" else {"ca_file": both["ca_file"]}
+        for omitted in ("ca_file", "cert_file"):
+            fields = {name: value for name, value in both.items() if name != omitted}
+            fields = fields if omitted == "ca_file" else {"ca_file": both["ca_file"]}
             assert_unknown(await once(fake, answering(), **fields), Reason.QUERY_FAILED)
         missing = await once(fake, answering(), ca_file=str(tmp_path / "nowhere.pem"))
         assert "nowhere.pem" in missing.problems[0][1]

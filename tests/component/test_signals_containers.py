@@ -1,4 +1,4 @@
-"""What the agent's container uses, and not what else runs in its pods or beside them."""
+"""Memory and CPU signals cover only the agent's container, not sidecars or other pods."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ GIBIBYTE = 2.0**30
 
 
 def stage_containers(stage: Stage, name: str, renamed: str = "", **sizes: float) -> None:
-    """The kubelet's series of one pod: memory by container, and a core for each GiB."""
+    """Add the kubelet's series of one pod: memory for each container, and one core per GiB."""
     for container, size in sizes.items():
         labels = {"namespace": "agents", "pod": name, "job": "kubelet", "instance": "node"}
         labels["container"] = container
-        if renamed:  # by the labels of the pod that was scraped
+        if renamed:  # the labels of the scraped pod take precedence
             labels |= {"exported_pod": name, "exported_container": container, "pod": renamed, "container": renamed}
         stage.gauge("container_memory_working_set_bytes", size * GIBIBYTE, labels)
         stage.counter("container_cpu_usage_seconds_total", size, labels)
@@ -35,11 +35,11 @@ def url() -> Iterator[str]:
         stage_containers(stage, pod("beside", number), agent=size, vectors=2.0, POD=0.001)
     stage.agent(pod("mixed", 0))
     stage_containers(stage, pod("mixed", 0), agent=0.25, vectors=2.0)
-    stage.agent(pod("mixed", 1))  # nobody measures the containers of its node
+    stage.agent(pod("mixed", 1))  # its node has no container metrics
     stage.agent(pod("killed"))
     stage_containers(stage, pod("killed"), vectors=2.0)
     stage_containers(stage, pod("renamed"), renamed="cadvisor", agent=0.25, vectors=2.0)
-    # Others in the namespace: of a Job, a DaemonSet, a CronJob, a StatefulSet, and a pod that a person has named.
+    # Other pods in the namespace: of a Job, a DaemonSet, a CronJob and a StatefulSet, and one named manually.
     stage.agent(pod("team"), in_flight=1)
     stage_containers(stage, pod("team"), agent=0.25)
     for name in ("team-reindex-x7k2p", "team-cdc-x7k2p", "team-29567890-x7k2p", "team-0", "team-7f9c6d8b5-debug"):
@@ -63,12 +63,12 @@ async def seen(url: str) -> dict[str, Observation]:
 
 
 def usage(observation: Observation) -> list[float | None]:
-    """Worst and mean memory in GiB, and cores."""
-    most, mean = observation.value(SignalName.MEMORY_MAX_BYTES), observation.value(SignalName.MEMORY_MEAN_BYTES)
-    return [most and most / GIBIBYTE, mean and mean / GIBIBYTE, observation.value(SignalName.CPU_CORES)]
+    """Return the maximum and the mean memory in GiB, and the CPU cores."""
+    highest, mean = observation.value(SignalName.MEMORY_MAX_BYTES), observation.value(SignalName.MEMORY_MEAN_BYTES)
+    return [highest and highest / GIBIBYTE, mean and mean / GIBIBYTE, observation.value(SignalName.CPU_CORES)]
 
 
-def test_a_larger_container_beside_the_agent_does_not_count(seen: dict[str, Observation]) -> None:
+def test_larger_sidecar_is_not_counted(seen: dict[str, Observation]) -> None:
     assert usage(seen["beside"]) == pytest.approx([0.4, 0.3, 0.6])
     assert seen["beside"].problems == ()
 
@@ -93,7 +93,7 @@ async def test_containers_are_distinguished_without_a_name_matcher(url: str) -> 
     assert usage(found["agents/killed"]) == [None, None, None]
 
 
-async def test_a_scrape_that_renames_the_labels_is_understood(url: str) -> None:
+async def test_renamed_scrape_labels_are_supported(url: str) -> None:
     signals = collector(url, pod_label="exported_pod")
     found = (await signals.collect([request("renamed")], NOW))["agents/renamed"]
     await signals.close()
@@ -115,7 +115,7 @@ async def test_history_uses_the_agent_container(url: str) -> None:
         assert list(found) == pytest.approx([worst * GIBIBYTE]), workload
 
 
-async def test_a_container_that_is_not_known_yet_has_no_memory(url: str) -> None:
+async def test_unknown_container_has_no_memory_signal(url: str) -> None:
     signals = collector(url)
     found = (await signals.collect([request("beside", container="")], NOW))["agents/beside"]
     await signals.close()

@@ -1,6 +1,6 @@
-"""A server that fails: what the objects get to know, how often it is asked, and how it recovers.
+"""A failing Prometheus: the resulting signals, the backoff and the recovery.
 
-A real Prometheus is killed and brought back; what it cannot be made to do on demand a small HTTP server does.
+One test kills and restarts a real Prometheus. A fake server produces the faults that a real one cannot on demand.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ async def test_valid_response_of_the_fake_server_is_accepted(fake: Fake) -> None
 async def test_queries_are_posted_in_the_body_and_parameters_in_the_url(fake: Fake) -> None:
     await once(fake, answering(), headers=(("X-Scope-OrgID", "me"),), parameters=(("dedup", "true"),))
     assert len(fake.seen) <= MAX_QUERIES
-    for asked, form in fake.seen:
-        assert (asked.method, asked.query_string) == ("POST", "dedup=true")
-        assert asked.headers["X-Scope-OrgID"] == "me"
+    for received, form in fake.seen:
+        assert (received.method, received.query_string) == ("POST", "dedup=true")
+        assert received.headers["X-Scope-OrgID"] == "me"
         assert (form["time"], "dedup" in form) == (f"{NOW:.3f}", False)
         assert form["timeout"].endswith("ms")
 
@@ -60,19 +60,19 @@ async def test_invalid_response_is_an_error_and_never_a_number(
     assert_unknown(await once(fake, answering(status, text, headers)), reason)
 
 
-async def test_rows_of_an_unknown_form_do_not_break_the_tick(fake: Fake) -> None:
+async def test_malformed_rows_are_an_error(fake: Fake) -> None:
     rows: list[Any] = [{"metric": {"namespace": "agents", "obj": "researcher"}, "value": [NOW, "5"]}, {"metric": {}}, 7]
     observation = await once(fake, answering(data={"resultType": "vector", "result": rows}))
     assert_unknown(observation, Reason.QUERY_FAILED)
 
 
 async def test_truncated_response_is_an_error(fake: Fake) -> None:
-    async def cut(asked: web.Request) -> web.StreamResponse:
+    async def cut(received: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Length": "100000"})
-        await response.prepare(asked)
+        await response.prepare(received)
         await response.write(b'{"status":"success","data":')
-        assert asked.transport is not None
-        asked.transport.close()
+        assert received.transport is not None
+        received.transport.close()
         return response
 
     observation = await once(fake, cut)
@@ -86,11 +86,11 @@ async def test_oversized_response_is_an_error(fake: Fake) -> None:
 
 
 @pytest.mark.parametrize("pieces", [0, 1, 100], ids=["silent", "stalling", "dripping"])
-async def test_a_slow_server_ends_the_tick_in_time(fake: Fake, pieces: int) -> None:
-    async def slow(asked: web.Request) -> web.StreamResponse:
+async def test_slow_server_times_out(fake: Fake, pieces: int) -> None:
+    async def slow(received: web.Request) -> web.StreamResponse:
         response = web.StreamResponse()
         if pieces:
-            await response.prepare(asked)
+            await response.prepare(received)
             for _ in range(pieces):
                 await response.write(b" " * 300_000)
                 await asyncio.sleep(0.1)
@@ -126,9 +126,9 @@ async def test_promql_annotations_are_not_partial(fake: Fake) -> None:
 
 
 async def test_one_failing_query_does_not_affect_others(fake: Fake) -> None:
-    async def handler(asked: web.Request) -> web.StreamResponse:
-        query = str((await asked.post())["query"])
-        return await answering(500 if "agent_queue_wait_seconds_bucket" in query else 200)(asked)
+    async def handler(received: web.Request) -> web.StreamResponse:
+        query = str((await received.post())["query"])
+        return await answering(500 if "agent_queue_wait_seconds_bucket" in query else 200)(received)
 
     observation = await once(fake, handler)
     assert observation.signal(SignalName.QUEUE_WAIT).health is Health.ERROR
@@ -136,36 +136,36 @@ async def test_one_failing_query_does_not_affect_others(fake: Fake) -> None:
     assert observation.problems == (("QueryFailed", "Prometheus server main: HTTP 500."),)
 
 
-async def test_without_the_age_of_the_samples_nothing_is_trusted(fake: Fake) -> None:
-    async def handler(asked: web.Request) -> web.StreamResponse:
-        query = str((await asked.post())["query"])
-        return await answering(500 if "timestamp(agent_inflight_requests" in query else 200)(asked)
+async def test_signals_are_errors_if_the_sample_age_query_fails(fake: Fake) -> None:
+    async def handler(received: web.Request) -> web.StreamResponse:
+        query = str((await received.post())["query"])
+        return await answering(500 if "timestamp(agent_inflight_requests" in query else 200)(received)
 
     signal = (await once(fake, handler)).signal(SignalName.IN_FLIGHT)
     assert (signal.health, signal.value) == (Health.ERROR, None)
     assert signal.detail == "the age of the samples is unknown: HTTP 500"
 
 
-async def test_a_failing_server_is_probed_once_a_tick_with_growing_pauses_and_comes_back(fake: Fake) -> None:
+async def test_failing_server_is_probed_with_backoff_until_it_recovers(fake: Fake) -> None:
     clock = Clock()
     signals = Collector({"main": server(fake.url)}, PRESETS, clock=clock)
     fake.handler = answering(500)
     await seen_by(signals)
-    whole = len(fake.seen)
-    asked: list[int] = []
+    full_pass = len(fake.seen)
+    sent: list[int] = []
     for _ in range(60):
         clock.seconds += 1
         before = len(fake.seen)
         observation = await seen_by(signals)
         assert_unknown(observation, Reason.QUERY_FAILED)
-        asked.append(len(fake.seen) - before)
-    assert set(asked) == {0, 1}
-    assert sum(asked) <= 8
+        sent.append(len(fake.seen) - before)
+    assert set(sent) == {0, 1}
+    assert sum(sent) <= 8
     fake.handler = answering()
     clock.seconds += 15
     before = len(fake.seen)
     assert (await seen_by(signals)).value(SignalName.IN_FLIGHT) == 5
-    assert whole - 1 <= len(fake.seen) - before <= whole
+    assert full_pass - 1 <= len(fake.seen) - before <= full_pass
     await signals.close()
 
 
@@ -193,7 +193,7 @@ async def test_unknown_server_affects_only_its_object(fake: Fake) -> None:
     assert seen[UID].value(SignalName.IN_FLIGHT) == 5
 
 
-async def test_a_bad_server_does_not_touch_the_objects_of_a_good_one(fake: Fake) -> None:
+async def test_failing_server_does_not_affect_objects_of_another(fake: Fake) -> None:
     servers = {"main": server(fake.url), "bad": server("http://127.0.0.1:1", name="bad")}
     signals = Collector(servers, PRESETS)
     seen = await signals.collect([request(), request("other", server="bad")], NOW)
@@ -206,7 +206,7 @@ async def test_a_bad_server_does_not_touch_the_objects_of_a_good_one(fake: Fake)
     assert seen[UID].value(SignalName.IN_FLIGHT) == 5
 
 
-async def test_a_killed_prometheus_is_unknown_and_back_without_a_restart(prometheus: Prometheus) -> None:
+async def test_signals_recover_after_a_prometheus_restart(prometheus: Prometheus) -> None:
     stage = Stage()
     stage.agent("researcher-5d9c7b-bcdfg", in_flight=5)
     prometheus.backfill(stage.text)

@@ -1,4 +1,4 @@
-"""What can be trusted: each pitfall of metrics, staged in a real Prometheus, and the health that it gets."""
+"""The health of the signals for each pitfall of metrics, on a real Prometheus."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def reasons(observation: Observation) -> set[str]:
     return {reason for reason, _ in observation.problems}
 
 
-def test_an_idle_service_is_idle_and_no_problem(seen: dict[str, Observation]) -> None:
+def test_idle_service_has_idle_signals_and_no_problem(seen: dict[str, Observation]) -> None:
     idle = seen["idle"]
     assert idle.signal(SignalName.IN_FLIGHT) == Signal(0.0, Health.FRESH, NOW)
     assert idle.signal(SignalName.REQUEST_RATE_60).value == 0
@@ -97,7 +97,7 @@ def test_series_that_stopped_a_minute_ago_are_stale(seen: dict[str, Observation]
     assert reasons(stale) == {Reason.SIGNALS_STALE}
 
 
-def test_samples_of_two_lost_scrapes_are_still_fresh(seen: dict[str, Observation]) -> None:
+def test_samples_stay_fresh_after_two_missed_scrapes(seen: dict[str, Observation]) -> None:
     signal = seen["recent"].signal(SignalName.IN_FLIGHT)
     assert (signal.health, signal.observed_at) == (Health.FRESH, NOW - 10)
 
@@ -129,11 +129,11 @@ def test_two_jobs_that_scrape_one_pod_do_not_double_the_demand(seen: dict[str, O
     assert reasons(doubled) == {Reason.DUPLICATE_SCRAPE}
 
 
-def test_the_label_agent_deployment_comes_before_the_name_of_the_pod(seen: dict[str, Observation]) -> None:
+def test_agent_deployment_label_takes_precedence_over_the_pod_name(seen: dict[str, Observation]) -> None:
     assert seen["overlaid"].value(SignalName.IN_FLIGHT) == 5
 
 
-def test_deployments_with_a_common_prefix_are_told_apart(seen: dict[str, Observation]) -> None:
+def test_deployments_with_a_common_prefix_are_distinguished(seen: dict[str, Observation]) -> None:
     assert seen["web"].value(SignalName.IN_FLIGHT) == 1
     assert seen["web-api"].value(SignalName.IN_FLIGHT) == 2
 
@@ -142,8 +142,8 @@ def test_the_same_name_in_another_namespace_is_another_object(seen: dict[str, Ob
     assert seen["healthy"].value(SignalName.IN_FLIGHT) == 6
 
 
-def test_a_restarted_process_gives_no_negative_and_no_huge_rate(seen: dict[str, Observation]) -> None:
-    # 2/s without a break but for the scrape in which the counter fell
+def test_counter_reset_does_not_distort_the_rate(seen: dict[str, Observation]) -> None:
+    # A constant 2/s, except for the scrape in which the counter was reset.
     rate = seen["reset"].value(SignalName.REQUEST_RATE_300)
     assert rate is not None
     assert 1.9 <= rate <= 2.0
@@ -153,7 +153,7 @@ def test_a_window_that_spans_a_rollout_has_the_rate_of_old_and_new_pods(seen: di
     rolled = seen["rolled"]
     for name in (SignalName.REQUEST_RATE_60, SignalName.REQUEST_RATE_300):
         assert rolled.value(name) == pytest.approx(2.0)
-    # half a scrape more at the end of each old series
+    # Prometheus extrapolates each old series by half a scrape interval.
     assert rolled.value(SignalName.REQUEST_RATE_600) == pytest.approx(2.0, rel=0.01)
     assert rolled.value(SignalName.SERVICE_TIME) == pytest.approx(10.0, rel=0.01)
     assert rolled.signal(SignalName.REQUEST_RATE_600).health is Health.FRESH
@@ -161,10 +161,10 @@ def test_a_window_that_spans_a_rollout_has_the_rate_of_old_and_new_pods(seen: di
     assert rolled.value(SignalName.PODS_REPORTING) == 1
 
 
-async def test_errors_of_the_old_version_are_gone_with_the_window(url: str) -> None:
+async def test_errors_of_old_pods_expire_with_the_window(url: str) -> None:
     signals = collector(url)
-    asked = [request("rolled", uid=str(window), window_seconds=window) for window in (120, 300, 600)]
-    ratios = [(await signals.collect([each], NOW))[each.uid].value(SignalName.ERROR_RATIO) for each in asked]
+    requests = [request("rolled", uid=str(window), window_seconds=window) for window in (120, 300, 600)]
+    ratios = [(await signals.collect([each], NOW))[each.uid].value(SignalName.ERROR_RATIO) for each in requests]
     await signals.close()
     assert ratios[:2] == [0.0, 0.0]
     assert ratios[2] == pytest.approx(0.5 * (600 - ROLLED_SECONDS_AGO) / 600, rel=0.02)
@@ -193,7 +193,7 @@ def test_few_observations_appear_in_the_detail(seen: dict[str, Observation]) -> 
     assert not seen["healthy"].signal(SignalName.QUEUE_WAIT).detail
 
 
-def test_a_service_of_failures_only_has_no_latency_and_is_not_idle(seen: dict[str, Observation]) -> None:
+def test_service_with_only_failures_has_no_latency_and_is_not_idle(seen: dict[str, Observation]) -> None:
     latency = seen["failing"].signal(SignalName.LATENCY)
     assert (latency.health, latency.detail) == (Health.EMPTY, "runs ended, but none succeeded")
     assert seen["failing"].value(SignalName.ERROR_RATIO) == 1
@@ -230,7 +230,7 @@ async def test_short_window_is_widened_and_noted_in_the_detail(url: str) -> None
     assert observation.signal(SignalName.REQUEST_RATE_300).detail == ""
 
 
-async def test_mandatory_matchers_hold_for_every_series(url: str) -> None:
+async def test_server_matchers_apply_to_every_series(url: str) -> None:
     signals = collector(url, matchers=(("job", "agents-again"),))
     observations = await signals.collect([request("healthy"), request("doubled")], NOW)
     await signals.close()
@@ -239,7 +239,7 @@ async def test_mandatory_matchers_hold_for_every_series(url: str) -> None:
     assert observations["agents/doubled"].problems == ()
 
 
-async def test_runs_in_flight_of_single_pods(url: str) -> None:
+async def test_in_flight_runs_are_read_per_pod(url: str) -> None:
     signals = collector(url)
     assert await signals.pods_in_flight("main", "generic", "agents", "doubled", NOW) == {pod("doubled"): 4}
     assert await signals.pods_in_flight("main", "generic", "agents", "stale", NOW) == {}

@@ -26,12 +26,13 @@ GUIDE_BUCKETS = {1.0: 0.1, 10.0: 0.5}
 Condition = Callable[[Observation], bool]
 
 
-async def observed(signals_url: str, asked: SignalRequest, condition: Condition, interval: int = 1) -> Observation:
+async def observed(signals_url: str, wanted: SignalRequest, condition: Condition, interval: int = 1) -> Observation:
     """Collect once a second until the condition holds."""
     end = time.monotonic() + PATIENCE_SECONDS
     while True:
-        signals = collector(signals_url, scrape_interval_seconds=interval)  # a new one each time: nothing is cached
-        observation = (await signals.collect([asked], time.time()))[asked.uid]
+        # A new collector each time, so that nothing is cached.
+        signals = collector(signals_url, scrape_interval_seconds=interval)
+        observation = (await signals.collect([wanted], time.time()))[wanted.uid]
         await signals.close()
         if condition(observation):
             return observation
@@ -78,32 +79,32 @@ async def latency_of(prometheus: Prometheus, shares: dict[float, float], target_
     stage.histogram("agent_request_duration_seconds", 1.0, shares, 2.0, {**LABELS, "status": "success"})
     prometheus.backfill(stage.text)
     signals = collector(prometheus.url)
-    asked = request(latency_target_seconds=target_seconds, queue_wait_quantile=None, required=frozenset())
-    observation = (await signals.collect([asked], NOW))["agents/researcher"]
+    wanted = request(latency_target_seconds=target_seconds, queue_wait_quantile=None, required=frozenset())
+    observation = (await signals.collect([wanted], NOW))["agents/researcher"]
     await signals.close()
     return observation
 
 
-@pytest.mark.parametrize(("share", "kept"), [(0.94, False), (0.95, True), (0.96, True)])
-async def test_an_objective_on_the_bound_of_a_bucket_is_judged_by_the_share_below_it(
-    prometheus: Prometheus, share: float, kept: bool
+@pytest.mark.parametrize(("share", "met"), [(0.94, False), (0.95, True), (0.96, True)])
+async def test_objective_on_a_bucket_bound_is_evaluated_exactly(
+    prometheus: Prometheus, share: float, met: bool
 ) -> None:
     observation = await latency_of(prometheus, {1.0: 0.2, 10.0: share, 60.0: 1.0}, 10.0)
     latency = observation.value(SignalName.LATENCY)
     assert latency is not None
-    assert (latency <= 10.0 + 1e-6) is kept
+    assert (latency <= 10.0 + 1e-6) is met
     assert not observation.problems
 
 
 @pytest.mark.parametrize(
     ("target", "value"),
     [
-        (5.0, None),  # all runs may have taken 2 s, or 9 s
-        (0.5, 1 + 9 * (0.95 - 0.1) / 0.9),  # above it for sure
-        (30.0, 1 + 9 * (0.95 - 0.1) / 0.9),  # below it for sure
+        (5.0, None),  # the runs may all have taken 2 s, or 9 s
+        (0.5, 1 + 9 * (0.95 - 0.1) / 0.9),  # certainly above the objective
+        (30.0, 1 + 9 * (0.95 - 0.1) / 0.9),  # certainly below the objective
     ],
 )
-async def test_a_quantile_in_a_wide_bucket_is_interpolated_and_judges_no_objective_inside_it(
+async def test_objective_inside_a_wide_bucket_cannot_be_evaluated(
     prometheus: Prometheus, target: float, value: float | None
 ) -> None:
     observation = await latency_of(prometheus, {0.25: 0.05, 0.5: 0.06, 1.0: 0.1, 10.0: 1.0, 60.0: 1.0}, target)
@@ -115,7 +116,7 @@ async def test_a_quantile_in_a_wide_bucket_is_interpolated_and_judges_no_objecti
     assert ("from 10 to 60 s" in advice) is (target == 30.0)
 
 
-async def test_a_bucket_that_only_doubles_its_bound_judges_an_objective_inside_it(prometheus: Prometheus) -> None:
+async def test_objective_inside_a_narrow_bucket_is_evaluated(prometheus: Prometheus) -> None:
     observation = await latency_of(prometheus, {2.5: 0.1, 5.0: 0.5, 10.0: 1.0, 20.0: 1.0}, 8.0)
     assert observation.value(SignalName.LATENCY) == pytest.approx(5 + 5 * (0.95 - 0.5) / 0.5)
     assert not observation.problems
@@ -140,8 +141,8 @@ async def test_the_share_of_late_runs_is_exact_where_a_bucket_ends_at_the_object
         stage.histogram("agent_queue_wait_seconds", rate, {0.25: 0.1, 5.0: 0.8, 60.0: 1.0}, 2.0, labels)
     prometheus.backfill(stage.text)
     signals = collector(prometheus.url)
-    asked = request(queue_wait_target_seconds=target, latency_quantile=None)
-    observation = (await signals.collect([asked], NOW))["agents/researcher"]
+    wanted = request(queue_wait_target_seconds=target, latency_quantile=None)
+    observation = (await signals.collect([wanted], NOW))["agents/researcher"]
     await signals.close()
     assert observation.value(SignalName.LATE_RATIO) == (late if late is None else pytest.approx(late, abs=1e-9))
     assert observation.value(SignalName.QUEUE_WAIT) is not None
@@ -187,7 +188,7 @@ async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
     configuration = yaml.safe_load(prometheus.config.read_text())
     configuration["global"]["always_scrape_classic_histograms"] = always_classic
     prometheus.config.write_text(yaml.safe_dump(configuration))
-    asked = request(queue_wait_quantile=0.9, queue_wait_target_seconds=2.0, latency_quantile=0.5, window_seconds=60)
+    wanted = request(queue_wait_quantile=0.9, queue_wait_target_seconds=2.0, latency_quantile=0.5, window_seconds=60)
 
     def measured(observation: Observation) -> bool:
         names = (SignalName.QUEUE_WAIT, SignalName.LATENCY, SignalName.SERVICE_TIME)
@@ -197,7 +198,7 @@ async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
 
     await asyncio.to_thread(prometheus.start)
     try:
-        observation = await observed(prometheus.url, asked, measured)
+        observation = await observed(prometheus.url, wanted, measured)
         bucket_series = prometheus.query("agent_queue_wait_seconds_bucket")
     finally:
         await asyncio.to_thread(prometheus.stop)
@@ -216,12 +217,12 @@ async def test_a_native_histogram_above_its_highest_bucket_is_saturated(exporter
     configuration = yaml.safe_load(prometheus.config.read_text())
     configuration["global"]["always_scrape_classic_histograms"] = False
     prometheus.config.write_text(yaml.safe_dump(configuration))
-    asked = request(queue_wait_quantile=None, latency_quantile=0.99, window_seconds=60, required=frozenset())
+    wanted = request(queue_wait_quantile=None, latency_quantile=0.99, window_seconds=60, required=frozenset())
     await asyncio.to_thread(prometheus.start)
     try:
-        # On a busy machine a scrape may fail, which is another problem for a moment.
+        # On a busy machine, a failed scrape can briefly add another problem.
         observation = await observed(
-            prometheus.url, asked, lambda o: [reason for reason, _ in o.problems] == [Reason.HISTOGRAM_SATURATED]
+            prometheus.url, wanted, lambda o: [reason for reason, _ in o.problems] == [Reason.HISTOGRAM_SATURATED]
         )
     finally:
         await asyncio.to_thread(prometheus.stop)
@@ -229,7 +230,7 @@ async def test_a_native_histogram_above_its_highest_bucket_is_saturated(exporter
 
 
 async def test_exponential_native_histograms_are_read(prometheus: Prometheus) -> None:
-    """Prometheus itself exports some; it is scraped as if it were an agent."""
+    """Prometheus exports native histograms itself, so it is scraped as if it were an agent."""
     address = prometheus.url.removeprefix("http://")
     configuration = yaml.safe_load(prometheus.config.read_text())
     configuration["global"]["scrape_native_histograms"] = True
@@ -244,19 +245,19 @@ async def test_exponential_native_histograms_are_read(prometheus: Prometheus) ->
     metric = Metric("prometheus_http_request_duration_seconds", MetricKind.HISTOGRAM, (("handler", "/api/v1/query"),))
     gauge = Metric("prometheus_engine_queries", MetricKind.GAUGE)
     overrides = (Override("duration", metric), Override("in_flight", gauge), Override("queue_wait", metric))
-    asked = request(queue_wait_quantile=0.9, latency_quantile=None, window_seconds=60, overrides=overrides)
+    wanted = request(queue_wait_quantile=0.9, latency_quantile=None, window_seconds=60, overrides=overrides)
     signals = collector(prometheus.url, scrape_interval_seconds=1)
     end = time.monotonic() + PATIENCE_SECONDS
     name, selector = metric.name, '{handler="/api/v1/query",namespace="agents"}'
     while True:
         now = time.time()
-        observation = (await signals.collect([asked], now))[asked.uid]
+        observation = (await signals.collect([wanted], now))[wanted.uid]
         signal = observation.signal(SignalName.QUEUE_WAIT)
         expected = prometheus.query(f"histogram_quantile(0.9, sum(rate({name}{selector}[60s])))", now)
-        # Not the same if a scrape that began before `now` ended between the two questions.
+        # The values differ if a scrape that started before `now` finished between the two queries.
         if signal.health is Health.FRESH and expected and signal.value == pytest.approx(float(expected[0]["value"][1])):
             break
         assert time.monotonic() < end, (observation, expected)
         await asyncio.sleep(0.5)
     await signals.close()
-    assert not prometheus.query(f"{name}_bucket{selector}", now), "it must be native only"
+    assert not prometheus.query(f"{name}_bucket{selector}", now), "the histogram must have no classic series"

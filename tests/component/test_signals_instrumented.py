@@ -1,6 +1,6 @@
-"""Agents that export what OpenTelemetry or LangGraph's server gives them, on a real Prometheus: replicas are decided.
+"""Scaling from OpenTelemetry and LangGraph server metrics, on a real Prometheus.
 
-Names and labels are those that the packages were seen to export.
+The metric names and labels were observed in the output of those packages.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def at(workload: str, number: int = 0, **more: str) -> dict[str, str]:
 
 
 def http(stage: Stage, workload: str, *, old: bool, unit: str, active: str = "http_server_active_requests") -> None:
-    """Two pods of a service of 2 runs a second that take 6 s each, a tenth of them failed; and its probes."""
+    """Add two pods with 2 runs/s in total, 6 s per run and 10 % errors, and their health probes."""
     method, code = (OLD, "http_status_code") if old else (NEW, "http_response_status_code")
     name = f"http_server_duration_{unit}" if old else f"http_server_request_duration_{unit}"
     scale = 1000.0 if unit in {"ms", "milliseconds"} else 1.0
@@ -44,11 +44,11 @@ def http(stage: Stage, workload: str, *, old: bool, unit: str, active: str = "ht
             stage.histogram(name, rate, shares, 6.0 * scale, {**here, method: "POST", code: status})
         stage.histogram(name, 5.0, dict.fromkeys(shares, 1.0), 0.001 * scale, {**here, method: "GET", code: "200"})
         stage.gauge(active, 1, {**here, method: "GET"})
-    stage.gauge(active, 13, {**at(workload), method: "POST"})  # the other pod has served none yet
+    stage.gauge(active, 13, {**at(workload), method: "POST"})  # the other pod has not served a run yet
 
 
 def agents(stage: Stage, workload: str, unit: str, *, workflow: bool) -> None:
-    """A workflow of two agents, or one agent; half a run a second, 40 s each."""
+    """Add a workflow of two agents, or a single agent, with 0.5 runs/s of 40 s each."""
     here = at(workload)
     stage.gauge("up", 1, here)
     names = ("first", "second", "root") if workflow else ("root",)
@@ -71,7 +71,7 @@ def agents(stage: Stage, workload: str, unit: str, *, workflow: bool) -> None:
 
 
 def langgraph(stage: Stage, workload: str, *, internal: bool, pending: bool = True) -> None:
-    """Two pods of 10 workers; both tell the 7 runs that wait for any of them, unless API servers do."""
+    """Add two pods of 10 workers. If `pending`, both report the same shared queue of 7 runs."""
     for number in (0, 1):
         here = at(workload, number, otel_scope_name="lsd_langgraph_api")
         stage.gauge("up", 1, here)
@@ -106,14 +106,14 @@ def instrumented() -> Iterator[Prometheus]:
 
 async def seen(prometheus: Prometheus, workload: str, preset: str, *overrides: Override) -> Observation:
     signals = collector(prometheus.url)
-    asked = request(workload, preset=preset, overrides=overrides)
-    observation = (await signals.collect([asked], NOW))[asked.uid]
+    wanted = request(workload, preset=preset, overrides=overrides)
+    observation = (await signals.collect([wanted], NOW))[wanted.uid]
     await signals.close()
     return observation
 
 
-def size(observation: Observation, framework: str, pods: int) -> int:
-    """Replicas that the first decision orders."""
+def first_replicas(observation: Observation, framework: str, pods: int) -> int:
+    """Return the replica count of the first decision."""
     policy = resolve(parse_spec(owned(framework=framework))).policy
     return decide(
         policy, Target(replicas=pods, ready_replicas=pods), observation, ControllerState(), NOW
@@ -121,70 +121,72 @@ def size(observation: Observation, framework: str, pods: int) -> int:
 
 
 @pytest.mark.parametrize("workload", ["stable", "usual", "short", "shortest"])
-async def test_posts_to_an_http_server_are_runs_under_each_name(instrumented: Prometheus, workload: str) -> None:
-    made = await seen(instrumented, workload, "opentelemetry")
-    assert made.value(SignalName.REQUEST_RATE_60) == pytest.approx(2)
-    assert made.value(SignalName.ERROR_RATIO) == pytest.approx(0.1)
-    assert made.value(SignalName.SERVICE_TIME) == pytest.approx(6)
-    assert made.value(SignalName.IN_FLIGHT) == 13
-    assert not made.signal(SignalName.IN_FLIGHT).derived
-    assert made.value(SignalName.PODS_REPORTING) == 2, "a pod that has served no run is no unknown one"
-    assert SignalName.QUEUE_DEPTH not in made.signals
-    assert size(made, "opentelemetry", pods=1) > 1, "8 runs in a pod"
+async def test_http_posts_are_runs_under_every_metric_name(instrumented: Prometheus, workload: str) -> None:
+    observed = await seen(instrumented, workload, "opentelemetry")
+    assert observed.value(SignalName.REQUEST_RATE_60) == pytest.approx(2)
+    assert observed.value(SignalName.ERROR_RATIO) == pytest.approx(0.1)
+    assert observed.value(SignalName.SERVICE_TIME) == pytest.approx(6)
+    assert observed.value(SignalName.IN_FLIGHT) == 13
+    assert not observed.signal(SignalName.IN_FLIGHT).derived
+    assert observed.value(SignalName.PODS_REPORTING) == 2, "a pod that has not served a run still counts as reporting"
+    assert SignalName.QUEUE_DEPTH not in observed.signals
+    assert first_replicas(observed, "opentelemetry", pods=1) > 1, "a pod is assumed to have 8 workers"
 
 
 @pytest.mark.parametrize("workload", ["flow", "single"])
 async def test_agents_without_http_metrics_get_derived_concurrency(instrumented: Prometheus, workload: str) -> None:
-    made = await seen(instrumented, workload, "opentelemetry")
-    assert made.value(SignalName.REQUEST_RATE_60) == pytest.approx(0.5), "nested agents are no runs of their own"
-    work = made.signal(SignalName.IN_FLIGHT)
+    observed = await seen(instrumented, workload, "opentelemetry")
+    assert observed.value(SignalName.REQUEST_RATE_60) == pytest.approx(0.5), (
+        "nested agents do not count as separate runs"
+    )
+    work = observed.signal(SignalName.IN_FLIGHT)
     assert (work.derived, work.health) == (True, Health.FRESH)
     assert work.value == pytest.approx(20)
-    assert made.value(SignalName.UPSTREAM_CALL_RATE) == pytest.approx(2.006)
-    assert made.value(SignalName.UPSTREAM_429_RATE) == pytest.approx(0.002)
-    assert made.value(SignalName.UPSTREAM_TIMEOUT_RATE) == pytest.approx(0.001)
-    assert made.value(SignalName.UPSTREAM_5XX_RATE) == pytest.approx(0.003)
-    assert size(made, "opentelemetry", pods=1) >= 3
+    assert observed.value(SignalName.UPSTREAM_CALL_RATE) == pytest.approx(2.006)
+    assert observed.value(SignalName.UPSTREAM_429_RATE) == pytest.approx(0.002)
+    assert observed.value(SignalName.UPSTREAM_TIMEOUT_RATE) == pytest.approx(0.001)
+    assert observed.value(SignalName.UPSTREAM_5XX_RATE) == pytest.approx(0.003)
+    assert first_replicas(observed, "opentelemetry", pods=1) >= 3
 
 
 async def test_history_has_derived_concurrency(instrumented: Prometheus) -> None:
     signals = collector(instrumented.url)
-    asked = request("single", preset="opentelemetry")
-    past = (await signals.history([asked], NOW))[asked.uid]
+    wanted = request("single", preset="opentelemetry")
+    past = (await signals.history([wanted], NOW))[wanted.uid]
     await signals.close()
     assert past[-1].value(SignalName.IN_FLIGHT) == pytest.approx(20)
     assert past[-1].signal(SignalName.IN_FLIGHT).derived
 
 
-async def test_errors_of_workflows_are_known(instrumented: Prometheus) -> None:
+async def test_workflow_errors_are_counted(instrumented: Prometheus) -> None:
     assert (await seen(instrumented, "flow", "opentelemetry")).value(SignalName.ERROR_RATIO) == pytest.approx(0.2)
 
 
 @pytest.mark.parametrize("workload", ["graph", "plain"])
 async def test_langgraph_reports_workers_and_one_shared_queue(instrumented: Prometheus, workload: str) -> None:
-    made = await seen(instrumented, workload, "langgraph")
-    assert made.value(SignalName.IN_FLIGHT) == 18
-    assert made.value(SignalName.WORKER_LIMIT) == 10
-    assert made.value(SignalName.QUEUE_DEPTH) == 7, "not 14"
-    assert made.value(SignalName.REQUEST_RATE_60) == pytest.approx(0.9)
-    wait = made.value(SignalName.QUEUE_WAIT)
+    observed = await seen(instrumented, workload, "langgraph")
+    assert observed.value(SignalName.IN_FLIGHT) == 18
+    assert observed.value(SignalName.WORKER_LIMIT) == 10
+    assert observed.value(SignalName.QUEUE_DEPTH) == 7, "the shared queue is counted once"
+    assert observed.value(SignalName.REQUEST_RATE_60) == pytest.approx(0.9)
+    wait = observed.value(SignalName.QUEUE_WAIT)
     assert wait is not None
-    assert 1 < wait < 10, "seconds"
-    took = made.value(SignalName.SERVICE_TIME)
+    assert 1 < wait < 10, "converted to seconds"
+    took = observed.value(SignalName.SERVICE_TIME)
     assert took is None if workload == "plain" else took == pytest.approx(20)
-    assert size(made, "langgraph", pods=1) > 1
+    assert first_replicas(observed, "langgraph", pods=1) > 1
 
 
-async def test_queue_workers_leave_the_queue_to_the_api_servers(instrumented: Prometheus) -> None:
-    made = await seen(instrumented, "queue-workers", "langgraph")
-    assert made.value(SignalName.IN_FLIGHT) == 18
-    assert SignalName.QUEUE_DEPTH not in made.signals, "unknown, it would keep every pod for ever"
+async def test_langgraph_queue_workers_have_no_queue_signal(instrumented: Prometheus) -> None:
+    observed = await seen(instrumented, "queue-workers", "langgraph")
+    assert observed.value(SignalName.IN_FLIGHT) == 18
+    assert SignalName.QUEUE_DEPTH not in observed.signals, "an unknown queue depth would block scale-in forever"
 
 
-async def test_a_histogram_of_ones_own_is_enough(instrumented: Prometheus) -> None:
-    mine = Metric("my_run_seconds", MetricKind.HISTOGRAM)
-    made = await seen(instrumented, "mine", "generic", Override("duration", mine), Override("requests", mine))
-    work = made.signal(SignalName.IN_FLIGHT)
+async def test_custom_duration_histogram_is_sufficient(instrumented: Prometheus) -> None:
+    custom = Metric("my_run_seconds", MetricKind.HISTOGRAM)
+    observed = await seen(instrumented, "mine", "generic", Override("duration", custom), Override("requests", custom))
+    work = observed.signal(SignalName.IN_FLIGHT)
     assert work.derived
     assert work.value == pytest.approx(20)
-    assert size(made, "generic", pods=1) >= 3
+    assert first_replicas(observed, "generic", pods=1) >= 3

@@ -102,12 +102,12 @@ async def detecting(url: str, clock: Clock | None = None, seconds: int | None = 
         await signals.close()
 
 
-def asked(workload: str, **fields: object) -> SignalRequest:
+def request_for(workload: str, **fields: object) -> SignalRequest:
     return request(workload, required=REQUIRED, **fields)
 
 
 async def observe(signals: Collector, workload: str, at: float = AT, **fields: object) -> Observation:
-    return (await signals.collect([asked(workload, **fields)], at))[f"agents/{workload}"]
+    return (await signals.collect([request_for(workload, **fields)], at))[f"agents/{workload}"]
 
 
 def window(observation: Observation) -> int:
@@ -124,7 +124,7 @@ def is_detection(form: Mapping[str, str]) -> bool:
 
 async def test_each_job_gets_the_windows_of_its_own_interval(url: str) -> None:
     async with detecting(url) as signals:
-        seen = await signals.collect([asked(f"every-{seconds}") for seconds in INTERVALS], AT)
+        seen = await signals.collect([request_for(f"every-{seconds}") for seconds in INTERVALS], AT)
     assert [window(each) for each in (seen[f"agents/every-{n}"] for n in INTERVALS)] == [60, 60, 60, 120, 120, 300, 600]
     for uid, observation in seen.items():
         assert observation.problems == (), uid
@@ -155,7 +155,7 @@ async def test_pushed_metrics_without_up_are_measured(url: str) -> None:
 
 async def test_a_slower_kubelet_job_does_not_hide_memory_and_cpu(url: str) -> None:
     async with detecting(url) as signals:
-        seen = await signals.collect([asked("every-15"), asked("every-10")], NOW + 10)
+        seen = await signals.collect([request_for("every-15"), request_for("every-10")], NOW + 10)
     assert window(seen["agents/every-15"]) == 60
     assert seen["agents/every-15"].value(SignalName.CPU_CORES) == pytest.approx(0.5)
     assert seen["agents/every-10"].value(SignalName.MEMORY_MAX_BYTES) == 3e8, "its newest sample is 70 s old"
@@ -163,7 +163,7 @@ async def test_a_slower_kubelet_job_does_not_hide_memory_and_cpu(url: str) -> No
 
 async def test_history_and_pod_load_use_the_detected_interval(url: str) -> None:
     async with detecting(url) as signals:
-        past = (await signals.history([asked("every-60")], AT))["agents/every-60"]
+        past = (await signals.history([request_for("every-60")], AT))["agents/every-60"]
         pods = await signals.pods_in_flight("main", "generic", "agents", "every-60", AT)
     assert {(each.value(SignalName.IN_FLIGHT), each.rate_seconds) for each in past} == {(6, 300)}
     assert all(each.value(SignalName.REQUEST_RATE_60) == pytest.approx(2) for each in past)
@@ -219,14 +219,14 @@ async def test_an_interval_above_the_maximum_is_named(url: str) -> None:
 
 
 @pytest.mark.parametrize("status", [422, 500])
-async def test_failed_detection_keeps_the_known_interval_and_trusts_nothing_more(url: str, status: int) -> None:
+async def test_failed_detection_keeps_the_last_known_interval(url: str, status: int) -> None:
     clock, failing = Clock(), [True]
 
     def rule(_: Mapping[str, str], form: dict[str, str]) -> web.Response | None:
         return web.Response(status=status) if failing and is_detection(form) else None
 
     async with in_front_of(url, rule) as proxy, detecting(proxy.url, clock) as signals:
-        unknown = await signals.collect([asked("every-15"), asked("every-60")], AT)
+        unknown = await signals.collect([request_for("every-15"), request_for("every-60")], AT)
         failing.clear()
         clock.seconds += intervals.RETRY_SECONDS
         detected = await observe(signals, "every-60")
@@ -243,7 +243,11 @@ async def test_failed_detection_keeps_the_known_interval_and_trusts_nothing_more
 
 async def test_detection_costs_two_queries_in_five_minutes_for_any_number_of_objects(url: str) -> None:
     clock = Clock()
-    everyone = [asked("every-15"), asked("every-60"), *(asked(f"no-pods-{number}") for number in range(1000))]
+    everyone = [
+        request_for("every-15"),
+        request_for("every-60"),
+        *(request_for(f"no-pods-{number}") for number in range(1000)),
+    ]
     async with in_front_of(url, lambda _, __: None) as proxy, detecting(proxy.url, clock) as signals:
         sent = []
         for clock.seconds in (0, 15, intervals.REFRESH_SECONDS - 1, intervals.REFRESH_SECONDS):
@@ -256,5 +260,5 @@ async def test_detection_costs_two_queries_in_five_minutes_for_any_number_of_obj
 @pytest.mark.parametrize("preset", sorted(PRESETS))
 async def test_the_query_of_every_preset_fits_the_limits_of_victoriametrics(url: str, preset: str) -> None:
     async with in_front_of(url, VictoriaMetrics()) as proxy, detecting(proxy.url) as signals:
-        await signals.collect([asked("every-60", preset=preset)], AT)
+        await signals.collect([request_for("every-60", preset=preset)], AT)
     assert [status for _, form, status in proxy.seen if is_detection(form)] == [200, 200]

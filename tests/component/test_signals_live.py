@@ -1,4 +1,4 @@
-"""Pods that come and go under a Prometheus that scrapes: no state is ever taken for another, and none for zero."""
+"""Signal health while pods fail, recover and disappear under a scraping Prometheus. Unknown is never read as zero."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ BUSY_RUNS = 3
 
 
 class Agents:
-    """Pods with three runs in flight each; a test takes them down or out of the service discovery."""
+    """Pods with three runs in flight each. The test fails their scrapes or removes them from service discovery."""
 
     def __init__(self) -> None:
         self.listed = set(PODS)
@@ -45,8 +45,8 @@ class Agents:
             ]
         )
 
-    async def metrics(self, asked: web.Request) -> web.Response:
-        if asked.match_info["pod"] not in self.answering:
+    async def metrics(self, received: web.Request) -> web.Response:
+        if received.match_info["pod"] not in self.answering:
             raise web.HTTPServiceUnavailable
         return web.Response(
             text=f'agent_inflight_requests {BUSY_RUNS}\nagent_requests_total{{status="success"}} {time.time():.0f}\n'
@@ -68,7 +68,7 @@ async def agents() -> AsyncIterator[Agents]:
 
 
 async def reaches(signals: Collector, state: Callable[[Observation], bool]) -> Observation:
-    """Tick until the state is reached; whatever is trusted on the way is true of pods that answer."""
+    """Collect until the state is reached. Every trusted value on the way must match the responding pods."""
     end = time.monotonic() + PATIENCE_SECONDS
     while True:
         observation = (await signals.collect([request(required=frozenset({SignalName.IN_FLIGHT}))], time.time()))[UID]
@@ -88,16 +88,16 @@ def targets(observation: Observation) -> tuple[float | None, float | None]:
     return observation.value(SignalName.TARGETS), observation.value(SignalName.TARGETS_UP)
 
 
-async def test_pods_that_come_and_go(agents: Agents) -> None:
+async def test_health_follows_pods_that_fail_recover_and_disappear(agents: Agents) -> None:
     prometheus = Prometheus(scrape_interval_seconds=1, http_sd_urls=[f"http://{agents.address}/sd"])
     await asyncio.to_thread(prometheus.start)
     signals = collector(prometheus.url, scrape_interval_seconds=1)
     try:
-        whole = (Health.FRESH, 2.0 * BUSY_RUNS)
-        await reaches(signals, lambda o: in_flight(o) == whole)
+        complete = (Health.FRESH, 2.0 * BUSY_RUNS)
+        await reaches(signals, lambda o: in_flight(o) == complete)
 
         agents.answering = {PODS[0]}
-        # All in one observation: a scrape may end between two of its queries.
+        # Check both in one observation, because a scrape can finish between two of its queries.
         await reaches(signals, lambda o: (in_flight(o), targets(o)) == ((Health.PARTIAL, float(BUSY_RUNS)), (2.0, 1.0)))
 
         agents.answering = set()
@@ -111,10 +111,10 @@ async def test_pods_that_come_and_go(agents: Agents) -> None:
         )
 
         agents.answering = set(PODS)
-        await reaches(signals, lambda o: in_flight(o) == whole)
+        await reaches(signals, lambda o: in_flight(o) == complete)
 
         agents.listed = set()
-        # the window of a rate still holds samples when the series are gone
+        # The window of a rate still contains samples after the series have ended.
         await reaches(
             signals,
             lambda o: (
@@ -127,8 +127,8 @@ async def test_pods_that_come_and_go(agents: Agents) -> None:
         agents.listed = {PODS[0]}
         await reaches(signals, lambda o: in_flight(o) == (Health.FRESH, BUSY_RUNS))
 
-        # Prometheus dies without a mark on the series, and the pod goes meanwhile: for minutes an instant query
-        # would still answer with its last value.
+        # The pod disappears while Prometheus is down, so its series get no staleness markers. An instant query returns
+        # their last values for minutes.
         await asyncio.to_thread(prometheus.process.kill)
         agents.listed = set()
         await reaches(signals, lambda o: in_flight(o) == (Health.ERROR, None))

@@ -1,4 +1,4 @@
-"""A thousand objects cost as many queries as one, and history comes out of the same server."""
+"""The number of queries does not depend on the number of objects, and history is read from the same server."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ async def test_a_thousand_objects_cost_no_more_queries_than_one(prometheus: Prom
     everything = [request(f"w{number}", f"team-{number % 7}") for number in range(1000)]
     signals = collector(prometheus.url)
     sent: list[int] = []
-    for asked in (everything[:1], everything):
+    for requests in (everything[:1], everything):
         before = signals.queries
-        seen = await signals.collect(asked, NOW)
+        seen = await signals.collect(requests, NOW)
         sent.append(signals.queries - before)
         assert signals.last_tick_queries == {("main", "generic"): sent[-1]}
     await signals.close()
@@ -38,21 +38,21 @@ async def test_a_thousand_objects_cost_no_more_queries_than_one(prometheus: Prom
     assert seen["team-2/w2"].signal(SignalName.IN_FLIGHT).health is Health.EMPTY
 
 
-async def test_queries_beyond_the_budget_are_refused_for_those_who_ask_for_them(prometheus: Prometheus) -> None:
+async def test_queries_over_the_budget_fail_only_for_the_objects_that_need_them(prometheus: Prometheus) -> None:
     stage = Stage()
     stage.agent("usual-5d9c7b-bcdfg")
     await asyncio.to_thread(prometheus.backfill, stage.text)
-    asked = [request("usual", window_seconds=window) for window in (120,)]
-    asked += [
+    requests = [request("usual", window_seconds=window) for window in (120,)]
+    requests += [
         request(f"own-{n}", overrides=(Override("in_flight", Metric(f"busy_{n}", MetricKind.GAUGE)),))
         for n in range(30)
     ]
-    asked += [request(f"fine-{n}", latency_quantile=round(0.9 + n / 100, 2)) for n in range(9)]
+    requests += [request(f"fine-{n}", latency_quantile=round(0.9 + n / 100, 2)) for n in range(9)]
     signals = collector(prometheus.url)
-    seen = await signals.collect(asked, NOW)
+    seen = await signals.collect(requests, NOW)
     assert signals.queries <= MAX_QUERIES
     before = signals.queries
-    again = await signals.collect(list(reversed(asked)), NOW)
+    again = await signals.collect(list(reversed(requests)), NOW)
     assert signals.queries - before <= MAX_QUERIES
     await signals.close()
     assert seen["agents/usual"].problems == ()
@@ -68,11 +68,11 @@ async def test_queries_beyond_the_budget_are_refused_for_those_who_ask_for_them(
         )
 
 
-async def test_history_is_what_ticks_would_have_seen(prometheus: Prometheus) -> None:
+async def test_history_matches_what_live_passes_would_have_observed(prometheus: Prometheus) -> None:
     stage = Stage()
     at = {"namespace": "agents", "pod": "researcher-5d9c7b-bcdfg", "job": "agents", "instance": "a"}
     ok = {**at, "status": "success"}
-    # load rises by 1 each minute; the series are away from 300 to 200 s before now
+    # The load rises by 1 each minute. The series have a gap from 300 s to 200 s before now.
     stage.series("agent_inflight_requests", at, lambda o: None if 900 < o < 1000 else float(o // 60))
     stage.series("agent_requests_total", ok, lambda o: None if 900 < o < 1000 else 2.0 * o)
     stage.gauge("process_resident_memory_bytes", 5e8, at)
@@ -104,12 +104,12 @@ async def test_history_includes_gaps_but_not_the_time_before_the_first_sample(pr
     signals = collector(prometheus.url)
     past = (await signals.history([request("young")], NOW))["agents/young"]
     await signals.close()
-    told = {1200 - (NOW - each.evaluated_at): bool(each.signals) for each in past}
-    assert list(told) == list(range(750, 1201, 15))
-    assert (told[900], told[1020], told[1050]) == (True, False, True)
+    has_signals = {1200 - (NOW - each.evaluated_at): bool(each.signals) for each in past}
+    assert list(has_signals) == list(range(750, 1201, 15))
+    assert (has_signals[900], has_signals[1020], has_signals[1050]) == (True, False, True)
 
 
-async def test_history_of_a_dead_server_is_empty_and_no_error() -> None:
+async def test_history_of_an_unreachable_server_is_empty() -> None:
     signals = collector("http://127.0.0.1:1")
     assert await signals.history([request(), request("x", server="nowhere")], NOW) == {
         "agents/researcher": (),

@@ -1,4 +1,4 @@
-"""Metrics that users name: read where right, refused where wrong, and never more than a selector."""
+"""Metric overrides: valid ones are read, invalid ones are rejected, and none can inject PromQL."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ def prometheus_with_own_metrics() -> Iterator[Prometheus]:
 
 async def test_overrides_replace_single_metrics(prometheus_with_own_metrics: Prometheus) -> None:
     signals = collector(prometheus_with_own_metrics.url)
-    asked = [request("own", overrides=(IN_FLIGHT, LATENCY)), request("usual")]
-    seen = await signals.collect(asked, NOW)
+    wanted = [request("own", overrides=(IN_FLIGHT, LATENCY)), request("usual")]
+    seen = await signals.collect(wanted, NOW)
     await signals.close()
     own = seen["agents/own"]
     assert own.value(SignalName.IN_FLIGHT) == 3
@@ -59,13 +59,13 @@ async def test_overrides_replace_single_metrics(prometheus_with_own_metrics: Pro
     assert seen["agents/usual"].value(SignalName.IN_FLIGHT) == 6
 
 
-async def test_the_distribution_of_an_override_is_in_seconds_whatever_its_unit(
+async def test_override_buckets_are_converted_to_seconds(
     prometheus_with_own_metrics: Prometheus,
 ) -> None:
     signals = collector(prometheus_with_own_metrics.url)
     overrides = (Override("duration", LATENCY.metric), LATENCY)
-    asked = request("own", overrides=overrides, latency_target_seconds=0.5)
-    own = (await signals.collect([asked], NOW))[asked.uid]
+    wanted = request("own", overrides=overrides, latency_target_seconds=0.5)
+    own = (await signals.collect([wanted], NOW))[wanted.uid]
     await signals.close()
     assert [bound for bound, _ in own.service_buckets] == pytest.approx([0.1, 1.0])
     assert "from 0.1 to 1 s" in dict(own.problems)[Reason.HISTOGRAM_COARSE]
@@ -83,21 +83,21 @@ async def test_overriding_requests_disables_the_error_ratio(prometheus_with_own_
 async def test_a_stale_override_is_stale_although_the_pod_is_fresh(prometheus_with_own_metrics: Prometheus) -> None:
     signals = collector(prometheus_with_own_metrics.url)
     metric = Metric("old_milliseconds", MetricKind.HISTOGRAM, (), 0.001)
-    asked = request("old", overrides=(Override("successful_duration", metric),))
-    seen = (await signals.collect([asked], NOW))["agents/old"]
+    wanted = request("old", overrides=(Override("successful_duration", metric),))
+    seen = (await signals.collect([wanted], NOW))["agents/old"]
     await signals.close()
     latency = seen.signal(SignalName.LATENCY)
     assert (latency.health, latency.observed_at) == (Health.STALE, NOW - 60)
     assert seen.value(SignalName.IN_FLIGHT) == 6
 
 
-async def test_an_override_that_prometheus_refuses_only_hits_its_object(
+async def test_rejected_override_affects_only_its_object(
     prometheus_with_own_metrics: Prometheus,
 ) -> None:
     signals = collector(prometheus_with_own_metrics.url)
-    asked = [request("own", overrides=(REFUSED,)), request("usual"), request("old", overrides=(LATENCY,))]
+    wanted = [request("own", overrides=(REFUSED,)), request("usual"), request("old", overrides=(LATENCY,))]
     for _ in range(2):
-        seen = await signals.collect(asked, NOW)
+        seen = await signals.collect(wanted, NOW)
         own = seen["agents/own"]
         assert own.signal(SignalName.IN_FLIGHT).health is Health.ERROR
         assert own.value(SignalName.QUEUE_DEPTH) == 3
@@ -122,9 +122,7 @@ async def test_an_override_that_prometheus_refuses_only_hits_its_object(
         Override("in_flight", Metric("up", MetricKind.GAUGE, (("a", "\ud800"),))),
     ],
 )
-async def test_an_override_that_is_no_selector_is_never_sent(
-    prometheus_with_own_metrics: Prometheus, override: Override
-) -> None:
+async def test_invalid_override_is_never_sent(prometheus_with_own_metrics: Prometheus, override: Override) -> None:
     signals = collector(prometheus_with_own_metrics.url)
     seen = await signals.collect([request("own", overrides=(override,)), request("usual")], NOW)
     assert signals.failures == 0
@@ -140,7 +138,7 @@ async def test_an_override_that_is_no_selector_is_never_sent(
     value=st.text(max_size=40).filter(lambda text: not text.startswith("~")),
     label=st.from_regex(r"[a-zA-Z_][a-zA-Z0-9_]{0,8}", fullmatch=True).filter(lambda name: not name.startswith("__")),
 )
-def test_whatever_a_user_writes_is_one_selector_with_exactly_that_value(
+def test_user_input_always_yields_one_selector_with_that_value(
     prometheus_with_own_metrics: Prometheus, value: str, label: str
 ) -> None:
     dialect = Dialect(server("http://localhost", matchers=(("cluster", "here"),)), ("agents",))
@@ -171,7 +169,7 @@ def test_namespaces_are_matched_literally(prometheus_with_own_metrics: Prometheu
 
 
 def parse(prometheus: Prometheus, selector: str) -> dict[str, Any]:
-    answer = requests.post(f"{prometheus.url}/api/v1/parse_query", data={"query": selector}, timeout=REQUEST_SECONDS)
-    assert answer.ok, answer.text
-    parsed: dict[str, Any] = answer.json()["data"]
+    response = requests.post(f"{prometheus.url}/api/v1/parse_query", data={"query": selector}, timeout=REQUEST_SECONDS)
+    assert response.ok, response.text
+    parsed: dict[str, Any] = response.json()["data"]
     return parsed

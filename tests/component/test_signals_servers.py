@@ -1,4 +1,4 @@
-"""Servers that speak PromQL otherwise than the Prometheus of today, and proxies in front of them."""
+"""PromQL servers that differ from a current Prometheus, and proxies in front of them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def began() -> float:
 
 @pytest.fixture(scope="module")
 def upstream(began: float) -> Iterator[str]:
-    """A Prometheus whose series end when these tests begin: the time that a server looks back counts."""
+    """A Prometheus whose series end at the start of these tests, so that a server's evaluation delay matters."""
     stage = Stage(began)
     stage.agent(PODS[0], rate=2.0, errors=0.1, in_flight=6)
     stage.agent(PODS[1], rate=1.0, errors=0.4, in_flight=4)
@@ -83,8 +83,8 @@ async def test_fifty_namespaces_do_not_make_a_query_too_long(upstream: str) -> N
 
 async def test_capabilities_are_detected_again_within_a_minute(upstream: str) -> None:
     clock = Clock()
-    manners = [VictoriaMetrics()]
-    async with in_front_of(upstream, lambda url, form: manners[0](url, form) if manners else None) as proxy:
+    rules = [VictoriaMetrics()]
+    async with in_front_of(upstream, lambda url, form: rules[0](url, form) if rules else None) as proxy:
         signals = Collector({"main": server(proxy.url, scrape_interval_seconds=60)}, PRESETS, clock=clock)
 
         async def native() -> bool:
@@ -95,9 +95,9 @@ async def test_capabilities_are_detected_again_within_a_minute(upstream: str) ->
             return any("histogram_sum" in form["query"] for _, form, _ in proxy.seen)
 
         assert not await native()
-        manners.clear()
+        rules.clear()
         assert await native()
-        manners.append(VictoriaMetrics())
+        rules.append(VictoriaMetrics())
         assert not await native()
         await signals.close()
 
@@ -120,15 +120,15 @@ async def test_failed_capability_detection_keeps_the_previous_result(upstream: s
     assert seen.value(SignalName.QUEUE_WAIT) is not None
 
 
-async def test_the_port_for_tenants_takes_the_namespace_out_of_the_url(upstream: str) -> None:
+async def test_tenancy_port_gets_the_namespace_in_the_url(upstream: str) -> None:
     async with in_front_of(upstream, tenancy) as proxy:
         for parameters, value in (((("namespace", "agents"),), 10), ((), None)):
             signals = collector(proxy.url, scrape_interval_seconds=60, parameters=parameters)
             seen = (await signals.collect([request()], time.time()))[UID]
             await signals.close()
             assert seen.value(SignalName.IN_FLIGHT) == value
-    told = dict(seen.problems)[Reason.QUERY_REFUSED]
-    assert "HTTP 400: Bad Request. The request or configuration is malformed." in told
+    message = dict(seen.problems)[Reason.QUERY_REFUSED]
+    assert "HTTP 400: Bad Request. The request or configuration is malformed." in message
 
 
 async def test_unsupported_override_name_is_reported_on_its_object(upstream: str) -> None:
@@ -158,7 +158,7 @@ async def test_unsupported_server_label_is_a_configuration_error(upstream: str) 
     assert "k8s.pod.name" in dict(seen.problems)[Reason.SERVER_NOT_CONFIGURED]
 
 
-async def test_names_of_opentelemetry_are_read_as_they_are(prometheus: Prometheus) -> None:
+async def test_dotted_opentelemetry_names_are_read_unchanged(prometheus: Prometheus) -> None:
     now = time.time()
     at = {"k8s.namespace.name": "agents", "k8s.pod.name": PODS[0], "job": "agents", "service.instance.id": "a"}
 

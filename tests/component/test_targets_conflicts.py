@@ -16,7 +16,7 @@ from e2e.harness.process import PATIENCE_SECONDS, wait_until
 from tests.component.targets_stage import TEMPLATE, World, eventually
 
 
-async def test_an_autoscaler_on_the_target_is_a_conflict_until_it_goes(
+async def test_hpa_on_the_target_is_a_conflict_until_it_is_deleted(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agentscaler.kube.read.conflicts.AUTOSCALERS_EVERY_SECONDS", 0.0)
@@ -43,20 +43,20 @@ async def test_an_autoscaler_on_the_target_is_a_conflict_until_it_goes(
     for policy, conflicts in (("Disabled", False), ("Max", True)):
         behavior = {"scaleUp": {"selectPolicy": policy}, "scaleDown": {"selectPolicy": "Disabled"}}
         await world.api.patch(f"{path}/cpu", {"spec": {"behavior": behavior}}, field_manager="test")
-        await eventually(world.live, partial(in_conflict, conflicts), f"what an HPA with {policy} means")
+        await eventually(world.live, partial(in_conflict, conflicts), f"the conflict state of an HPA with {policy}")
     await world.api.delete(f"{path}/cpu")
     await eventually(world.live, lambda seen: seen["one"].conflict is None, "the end of the conflict")
 
     await world.api.create(path, hpa("AgentDeployment", "agentscaler.dev/v1alpha1"), field_manager="test")
-    lives = await eventually(world.live, lambda seen: seen["one"].conflict is not None, "the conflict on ourselves")
+    lives = await eventually(
+        world.live, lambda seen: seen["one"].conflict is not None, "the conflict on the AgentDeployment"
+    )
     assert "tuning.replicas.mode" in str(lives["one"].conflict)
     world.agent("one", template=TEMPLATE, tuning={"replicas": {"mode": "Off"}})
-    assert (await world.live())["one"].conflict is None, "an HPA may drive spec.replicas where the mode is not Auto"
+    assert (await world.live())["one"].conflict is None, "an HPA may set spec.replicas if the mode is not Auto"
 
 
-async def test_a_scaled_object_on_the_target_is_a_conflict_under_its_own_name(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_keda_scaled_object_on_the_target_is_a_conflict(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agentscaler.kube.read.conflicts.AUTOSCALERS_EVERY_SECONDS", 0.0)
     names = {"plural": "scaledobjects", "singular": "scaledobject", "kind": "ScaledObject"}
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -82,7 +82,7 @@ async def test_a_scaled_object_on_the_target_is_a_conflict_under_its_own_name(
             "apiVersion": "keda.sh/v1alpha1",
             "kind": "ScaledObject",
             "metadata": {"name": "queue"},
-            "spec": {"scaleTargetRef": {"name": "one"}},  # apps/v1 Deployment unless it says otherwise
+            "spec": {"scaleTargetRef": {"name": "one"}},  # KEDA defaults to an apps/v1 Deployment
         }
         await world.api.create(path, body, field_manager="test")
         lives = await eventually(world.live, lambda seen: seen["one"].conflict is not None, "the conflict")
@@ -92,20 +92,20 @@ async def test_a_scaled_object_on_the_target_is_a_conflict_under_its_own_name(
         for annotations, status, conflicts in (
             ({"paused": "true"}, {}, False),
             ({"paused": "false"}, {}, True),
-            ({"paused": "true", "paused-replicas": "4"}, {}, True),  # it is still brought to that size
+            ({"paused": "true", "paused-replicas": "4"}, {}, True),  # KEDA has yet to scale to that count
             ({"paused": "false", "paused-replicas": "4"}, {"pausedReplicaCount": 4}, False),
         ):
             metadata = {"annotations": {f"autoscaling.keda.sh/{key}": value for key, value in annotations.items()}}
             await world.api.patch(f"{path}/queue", {"metadata": metadata, "status": status}, field_manager="test")
-            await eventually(world.live, partial(in_conflict, conflicts), f"what {annotations} means")
+            await eventually(world.live, partial(in_conflict, conflicts), f"the conflict state for {annotations}")
     finally:
         world.cluster.request("DELETE", crd)
         wait_until(
-            lambda: world.cluster.request("GET", path).status_code == 404, PATIENCE_SECONDS, "the end of the kind"
+            lambda: world.cluster.request("GET", path).status_code == 404, PATIENCE_SECONDS, "the removal of the kind"
         )
 
 
-async def test_a_kind_that_is_not_installed_is_not_asked_for_again(world: World) -> None:
+async def test_kind_that_is_not_installed_is_not_listed_again(world: World) -> None:
     world.agent("one")
     for _ in range(5):
         await world.live()
@@ -132,35 +132,37 @@ async def test_one_foreign_write_is_accepted_and_two_are_a_conflict(world: World
     await world.scale("one", 2, SCALE_MANAGER)
     world.targets.scaled((await world.records())["one"].uid, 2)
     conflict = (await scaled(4)).conflict
-    if conflict is None:  # the LIST was older than our write: 4 was the size before it, too
+    if conflict is None:  # the list predates our write, when the count was also 4
         lives = await eventually(world.live, lambda seen: seen["one"].conflict is not None, "the conflict")
         conflict = lives["one"].conflict
     assert conflict is not None
     assert conflict.reason is Reason.FOREIGN_WRITER
     assert "kubectl" in conflict.message
-    assert (await world.live(now=time.time() + 700))["one"].conflict is None, "it has stopped"
+    assert (await world.live(now=time.time() + 700))["one"].conflict is None, (
+        "the conflict expires without further writes"
+    )
 
 
 def in_conflict(expected: bool, lives: dict[str, LiveState]) -> bool:
     return (lives["one"].conflict is not None) == expected
 
 
-def has_size(replicas: int, lives: dict[str, LiveState]) -> bool:
+def has_replicas(replicas: int, lives: dict[str, LiveState]) -> bool:
     return lives["one"].target(restart_delivery=False).replicas == replicas
 
 
-async def test_our_own_writes_are_not_foreign(world: World) -> None:
+async def test_writes_of_the_operator_are_not_foreign(world: World) -> None:
     world.agent("one")
     record = await world.make("one")
     await eventually(world.live, lambda seen: seen["one"].deployment is not None, "the Deployment")
     for replicas in (3, 1, 2):
         await world.scale("one", replicas, SCALE_MANAGER)
         world.targets.scaled(record.uid, replicas)
-        lives = await eventually(world.live, partial(has_size, replicas), "our size")
+        lives = await eventually(world.live, partial(has_replicas, replicas), "the written replica count")
         assert lives["one"].conflict is None
 
 
-async def test_of_two_on_one_target_the_newer_yields(world: World) -> None:
+async def test_newer_object_on_a_shared_target_has_the_conflict(world: World) -> None:
     world.agent("old")
     record = await world.make("old")
     wait_until(lambda: time.time() > int(record.created_at) + 2, PATIENCE_SECONDS, "a later creation time")

@@ -21,7 +21,7 @@ UNLIMITED = {"spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
 
 
 def limit(live: LiveState) -> int | None:
-    """In MiB, as a decision gets it."""
+    """Return the memory limit that a decision gets, in MiB."""
     found = live.target(restart_delivery=False).memory_limit_bytes
     return None if found is None else found // MEBIBYTE
 
@@ -32,68 +32,68 @@ def stage_limit_range(world: World, **spec: Any) -> None:
     world.cluster.apply({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": [spec]}})
 
 
-async def at_rest(world: World, targets: Targets) -> LiveState:
-    """One object at rest, as these targets see it."""
+async def steady_state(world: World, targets: Targets) -> LiveState:
+    """Return the live state of the object once it has a ready pod and no rollout."""
     records = await world.records()
 
     async def read() -> LiveState:
         return (await targets.list(tuple(records.values()), now=time.time()))[records["one"].uid]
 
-    def rests(live: LiveState) -> bool:
+    def is_steady(live: LiveState) -> bool:
         return live.deployment is not None and live.deployment.ready > 0 and not live.deployment.changing
 
-    live: LiveState = await eventually(read, rests, "a ready pod")
+    live: LiveState = await eventually(read, is_steady, "a ready pod")
     return live
 
 
 @pytest.fixture
-def now_and_then(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Limits are read again at once."""
+def reread_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Read the pods' limits in every pass."""
     monkeypatch.setattr(pod_limits, "REREAD_SECONDS", 0.0)
 
 
-async def test_a_limit_range_sets_the_limit_on_pods_and_it_is_known_at_the_first_look(world: World) -> None:
+async def test_limit_from_a_limit_range_is_known_at_the_first_read(world: World) -> None:
     stage_limit_range(world)
     world.agent("one", template=UNLIMITED)
     await world.make("one")
     world.ready("one", 1)
-    assert limit(await at_rest(world, world.targets)) == 512
+    assert limit(await steady_state(world, world.targets)) == 512
     restarted = Targets(world.api, [world.namespace])
-    live = await at_rest(world, restarted)
+    live = await steady_state(world, restarted)
     assert (limit(live), live.pods_known) == (512, False)
     assert live.deployment is not None
     assert live.deployment.container_limits["agent"].memory_bytes is None, "the template has none"
     before = world.api.requests["list", "pods"]
-    assert limit(await at_rest(world, restarted)) == 512
-    assert world.api.requests["list", "pods"] == before, "it is remembered"
+    assert limit(await steady_state(world, restarted)) == 512
+    assert world.api.requests["list", "pods"] == before, "the limit is cached"
 
 
-@pytest.mark.usefixtures("now_and_then")
-async def test_a_resize_in_place_is_seen_although_the_deployment_does_not_change(world: World) -> None:
+@pytest.mark.usefixtures("reread_limits")
+async def test_in_place_resize_is_detected_without_a_deployment_change(world: World) -> None:
     world.agent("one")
     await world.make("one")
     world.ready("one", 1)
-    assert limit(await at_rest(world, world.targets)) == 256
+    assert limit(await steady_state(world, world.targets)) == 256
     path = f"/api/v1/namespaces/{world.namespace}/pods"
     (pod,) = world.cluster.get(path)["items"]
-    # The kubelet reports what it has applied; the nodes here have none.
+    # A kubelet would report the applied limits, but the fake nodes have no kubelet.
     statuses = [{**each, "resources": {"limits": {"memory": "768Mi"}}} for each in pod["status"]["containerStatuses"]]
     patch = {"status": {"containerStatuses": statuses}}
     await world.api.patch(f"{path}/{pod['metadata']['name']}/status", patch, field_manager="kubelet")
 
     async def read() -> int | None:
-        return limit(await at_rest(world, world.targets))
+        return limit(await steady_state(world, world.targets))
 
     await eventually(read, lambda found: found == 768, "the new limit")
 
 
-async def test_without_the_pods_limits_nothing_is_concluded(world: World, cluster: ControlPlane) -> None:
+async def test_target_is_unavailable_if_pods_cannot_be_read(world: World, cluster: ControlPlane) -> None:
     world.agent("one")
     await world.make("one")
     world.ready("one", 1)
     cluster.kubectl("-n", world.namespace, "create", "serviceaccount", "weak")
-    rights = ("--verb=list", "--resource=deployments.apps,configmaps,horizontalpodautoscalers.autoscaling")
-    cluster.kubectl("-n", world.namespace, "create", "role", "weak", *rights)
+    rules = ("--verb=list", "--resource=deployments.apps,configmaps,horizontalpodautoscalers.autoscaling")
+    cluster.kubectl("-n", world.namespace, "create", "role", "weak", *rules)
     cluster.kubectl(
         "-n",
         world.namespace,
@@ -111,7 +111,7 @@ async def test_without_the_pods_limits_nothing_is_concluded(world: World, cluste
         return (await targets.list(tuple(records.values()), now=time.time()))[records["one"].uid]
 
     try:
-        live = await eventually(read, lambda seen: "pods of" in str(seen.problems), "the pods to be missed")
+        live = await eventually(read, lambda seen: "pods of" in str(seen.problems), "the failed pod read")
     finally:
         weak.close()
     (problem,) = live.problems
@@ -133,10 +133,10 @@ async def test_a_mesh_proxy_that_comes_first_is_not_the_agent(world: World, name
     world.deployment("theirs", template, replicas=2)
     reference = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"}
     world.agent("one", scaleTargetRef=reference)
-    live = await at_rest(world, world.targets)
+    live = await steady_state(world, world.targets)
     assert (live.container, limit(live), live.problems) == ("agent", 4096, ())
     world.agent("one", scaleTargetRef=reference, container="istio-proxy")
-    live = await at_rest(world, world.targets)
+    live = await steady_state(world, world.targets)
     assert (live.container, limit(live)) == ("istio-proxy", 256)
 
 
@@ -146,5 +146,5 @@ async def test_the_container_that_mounts_the_settings_is_the_agent(world: World)
     containers = [{"name": "web", "image": "web:1"}, mounted]
     world.deployment("theirs", {"spec": {"containers": containers, "volumes": [volume]}})
     world.agent("one", scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"})
-    live = await at_rest(world, world.targets)
+    live = await steady_state(world, world.targets)
     assert (live.container, live.settings_mounted) == ("agent", True)

@@ -35,24 +35,24 @@ async def made(world: World) -> AgentDeploymentRecord:
     return record
 
 
-async def sizes(
-    targets: Targets, asked: list[AgentDeploymentRecord], among: list[AgentDeploymentRecord]
+async def replica_counts(
+    targets: Targets, requested: list[AgentDeploymentRecord], among: list[AgentDeploymentRecord]
 ) -> dict[str, int | None]:
-    """Replicas by namespace."""
-    lives = await targets.list(asked, now=time.time(), among=among)
+    """Return the replica counts by namespace."""
+    lives = await targets.list(requested, now=time.time(), among=among)
     return {
         record.namespace: deployment.replicas if (deployment := lives[record.uid].deployment) else None
-        for record in asked
+        for record in requested
     }
 
 
 def elsewhere(record: AgentDeploymentRecord, count: int) -> list[AgentDeploymentRecord]:
-    """Objects in namespaces about which nobody asks."""
+    """Return objects of another namespace, which the tests do not request."""
     return [replace(record, uid=f"other-{n}", namespace="elsewhere", name=f"other-{n}") for n in range(count)]
 
 
 @pytest.mark.parametrize(("others", "lists"), [(0, 1), (49, 1), (50, 2)])
-async def test_namespaces_are_listed_one_by_one_where_that_spares_enough(
+async def test_namespaces_are_listed_separately_if_that_skips_enough_objects(
     world: World, second: str, others: int, lists: int
 ) -> None:
     here, there = await made(world), await made(World(world.cluster, world.api, second))
@@ -60,30 +60,32 @@ async def test_namespaces_are_listed_one_by_one_where_that_spares_enough(
 
     async def read() -> tuple[dict[str, int | None], int]:
         before = world.api.requests[LISTS]
-        seen = await sizes(targets, [here, there], [here, there, *elsewhere(here, others)])
+        seen = await replica_counts(targets, [here, there], [here, there, *elsewhere(here, others)])
         return seen, world.api.requests[LISTS] - before
 
     await eventually(read, lambda seen: seen == ({world.namespace: 1, second: 1}, lists), "both")
 
 
-async def test_a_namespace_that_was_left_out_is_seen_as_it_is_now(world: World, second: str) -> None:
+async def test_skipped_namespace_is_current_when_it_is_read_again(world: World, second: str) -> None:
     other = World(world.cluster, world.api, second)
     here, there = await made(world), await made(other)
     targets = Targets(world.api)
 
-    async def sees(asked: list[AgentDeploymentRecord], expected: dict[str, int | None]) -> None:
+    async def expect(requested: list[AgentDeploymentRecord], expected: dict[str, int | None]) -> None:
         await eventually(
-            partial(sizes, targets, asked, [here, there]), lambda seen: seen == expected, f"{expected} of {asked}"
+            partial(replica_counts, targets, requested, [here, there]),
+            lambda seen: seen == expected,
+            f"{expected} of {requested}",
         )
 
-    await sees([here, there], {world.namespace: 1, second: 1})
+    await expect([here, there], {world.namespace: 1, second: 1})
     await other.scale("one", 2, SCALE_MANAGER)
     other.ready("one", 2)
-    await sees([here], {world.namespace: 1})
-    await sees([there], {second: 2})
+    await expect([here], {world.namespace: 1})
+    await expect([there], {second: 2})
     world.cluster.request("DELETE", DEPLOYMENTS.path(world.namespace, "one")).raise_for_status()
-    await sees([there], {second: 2})
-    await sees([here], {world.namespace: None})
+    await expect([there], {second: 2})
+    await expect([here], {world.namespace: None})
 
 
 async def test_large_labeled_config_maps_of_one_namespace_are_not_loaded(world: World, second: str) -> None:

@@ -1,4 +1,4 @@
-"""kopf as a watcher on a real API server, its gap, and the resync that closes it."""
+"""The kopf watch on a real API server, and the resync that repairs gaps in it."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ from e2e.harness.process import PATIENCE_SECONDS, free_port
 TEMPLATE = {"spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
 
 
-class Line:
-    """A TCP line to the API server that can be cut."""
+class Link:
+    """A TCP proxy for the API server whose connections can be cut."""
 
     def __init__(self, port: int) -> None:
         self._target = port
         self._writers: set[asyncio.StreamWriter] = set()
         self._server: asyncio.Server | None = None
-        self.port = free_port()  # below those of outgoing connections: it is still free after a cut
+        self.port = free_port()  # below the ephemeral range, so it is still free after a cut
 
     async def join(self) -> None:
-        self._server = await asyncio.start_server(self._carry, "127.0.0.1", self.port)
+        self._server = await asyncio.start_server(self._forward, "127.0.0.1", self.port)
 
     async def cut(self) -> None:
         assert self._server is not None
@@ -49,7 +49,7 @@ class Line:
         for writer in self._writers:
             writer.transport.abort()
 
-    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self._target)
         self._writers |= {writer, far_writer}
 
@@ -64,9 +64,9 @@ class Line:
         self._writers -= {writer, far_writer}
 
 
-def through(line: Line, cluster: ControlPlane, directory: Path) -> str:
+def through(link: Link, cluster: ControlPlane, directory: Path) -> str:
     config = yaml.safe_load(cluster.kubeconfig.read_text())
-    config["clusters"][0]["cluster"]["server"] = f"https://127.0.0.1:{line.port}"
+    config["clusters"][0]["cluster"]["server"] = f"https://127.0.0.1:{link.port}"
     path = directory / "kubeconfig"
     path.write_text(yaml.safe_dump(config))
     return str(path)
@@ -120,7 +120,7 @@ async def api(cluster: ControlPlane) -> AsyncIterator[KubeApi]:
     api.close()
 
 
-async def test_what_happens_to_objects_reaches_the_store_and_nothing_is_written(
+async def test_changes_reach_the_store_and_the_watch_writes_nothing(
     cluster: ControlPlane, api: KubeApi, namespace: str
 ) -> None:
     store = Store()
@@ -141,13 +141,13 @@ async def test_what_happens_to_objects_reaches_the_store_and_nothing_is_written(
     assert {entry["manager"] for entry in live["metadata"]["managedFields"]} == {"test"}
 
 
-async def test_a_numeric_user_that_has_no_name_can_watch(
+async def test_watch_works_for_a_uid_without_a_passwd_entry(
     api: KubeApi, namespace: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def nobody(uid: int) -> None:
+    def no_entry(uid: int) -> None:
         raise KeyError(f"getpwuid(): uid not found: {uid}")
 
-    monkeypatch.setattr(pwd, "getpwuid", nobody)  # to be such a user in truth takes root
+    monkeypatch.setattr(pwd, "getpwuid", no_entry)  # switching to such a user would need root
     for variable in ("POD_ID", "LOGNAME", "USER", "LNAME", "USERNAME"):
         monkeypatch.delenv(variable, raising=False)
     store = Store()
@@ -159,9 +159,9 @@ async def test_a_numeric_user_that_has_no_name_can_watch(
 async def test_objects_deleted_in_a_watch_gap_are_gone_after_one_resync(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
-    line = Line(urlsplit(cluster.url).port or 443)
-    await line.join()
-    api = KubeApi(load_configuration(through(line, cluster, tmp_path)))
+    link = Link(urlsplit(cluster.url).port or 443)
+    await link.join()
+    api = KubeApi(load_configuration(through(link, cluster, tmp_path)))
     store = Store()
     dropped: list[int] = []
     resync = Resync(api, store, [namespace], done=dropped.append)
@@ -175,25 +175,25 @@ async def test_objects_deleted_in_a_watch_gap_are_gone_after_one_resync(
         async with watching(store, api, namespace):
             await in_thread(lambda: cluster.apply(agent(namespace, "seen")))
             await until(lambda: "seen" in names(store), "that the watch works")
-            await line.cut()
+            await link.cut()
             for name in doomed:
                 cluster.request("DELETE", f"{path}/{name}").raise_for_status()
             cluster.apply(agent(namespace, "born"))
             await in_thread(lambda: forget_history(cluster))
-            await line.join()
+            await link.join()
             await until(lambda: "born" in names(store), "the watch after the gap")
-            ghosts = names(store) & set(doomed)
+            stale = names(store) & set(doomed)
             await resync.once()
             assert names(store) == {"kept", "seen", "born"}
     finally:
-        await line.cut()
+        await link.cut()
         api.close()
-    assert ghosts == set(doomed), "without a gap this test would prove nothing"
+    assert stale == set(doomed), "without a gap this test would prove nothing"
     assert dropped == [0, len(doomed)]
 
 
 def forget_history(cluster: ControlPlane) -> None:
-    """Compact etcd and restart the API server: a watch from before is answered by 410."""
+    """Compact etcd and restart the API server, so that resuming an earlier watch fails with 410."""
     etcd = next(argument for argument in cluster.etcd.argv if argument.startswith("--listen-client-urls="))
     url = etcd.partition("=")[2]
     key = base64.b64encode(b"x").decode()
