@@ -1,6 +1,6 @@
-"""What holds for all tests: a property may take as long as a busy machine needs, and draws the same examples each time.
+"""Settings for all tests. Hypothesis has no deadline, and draws the same examples in every run.
 
-`make search` draws new ones, many more of them: what it finds becomes a test of its own.
+`make search` draws many new examples. Turn each failure that it finds into a regular test.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ settings.register_profile("search", settings.get_profile("same"), derandomize=Fa
 settings.load_profile("same")
 
 COMPILED = re.compile("test_(cli_)?simulate")
-"""Files that compile the simulator where that was never done: one worker does, in half a minute, not each of them."""
+"""Files that compile the simulator on first use, which takes half a minute. They share a worker to do it once."""
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -1,4 +1,4 @@
-"""How hard properties are searched: `make search EFFORT=20` draws twenty times as many examples, and new ones."""
+"""The effort of property tests: `make search EFFORT=20` draws twenty times as many examples, and new ones."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ EFFORT = int(os.environ.get("EFFORT", "1"))
 
 
 def examples(count: int) -> settings:
-    """So many examples, times the effort."""
+    """Return Hypothesis settings for `count` examples, multiplied by the effort."""
     return settings(max_examples=count * EFFORT)

@@ -1,4 +1,4 @@
-"""Ways to show that a field of the spec has an effect: on a decision, a query, the Deployment, a restart."""
+"""Checks that a field of the spec affects a decision, a query, the Deployment or a restart."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.api_corpus import owned
 from tests.worlds import LEARNED, MEBIBYTE, TARGET, Loop
 
 Ticks = tuple[tuple[int, dict[str, Any]], ...]
-"""(how many ticks of 5 s, the signals that differ from an easy load)."""
+"""Pairs of a number of 5 s passes and the signals that differ from a light load."""
 
 
 SERVER = Server(
@@ -42,7 +42,7 @@ SERVER = Server(
 
 
 def changed(spec: dict[str, Any], path: str, value: Any) -> dict[str, Any]:
-    """The spec with the value at a path such as `spec.tuning.policies[].type`."""
+    """Return the spec with a new value at a path such as `spec.tuning.policies[].type`."""
     spec = copy.deepcopy(spec)
     at: Any = spec
     *parts, last = path.removeprefix("spec.").replace("[]", ".0").split(".")
@@ -79,7 +79,7 @@ def watched(spec: dict[str, Any]) -> WatchedObject:
 
 
 def asked(spec: dict[str, Any]) -> tuple[Any, ...]:
-    """Where the signals of an object are read, and by which queries."""
+    """Return the server, preset, workload and queries from which an object's signals are read."""
     request = watched(spec).request
     assert request is not None
     made = plan(SERVER, CONTRACT, [request])
@@ -88,7 +88,7 @@ def asked(spec: dict[str, Any]) -> tuple[Any, ...]:
 
 
 def decided(spec: dict[str, Any], ticks: Ticks, limit_bytes: int | None, memory: ControllerState) -> list[Any]:
-    """What the core makes of a spec, tick by tick."""
+    """Return the settings and conditions that the core decides in each pass."""
     policy = watched(spec).policy
     assert policy is not None
     target = replace(TARGET, memory_limit_bytes=limit_bytes)
@@ -103,13 +103,13 @@ def waits_for_restart(spec: dict[str, Any]) -> bool:
     body = deployment(one, replicas=1, restart_generation=1, restarted_at=1000)
     body["metadata"] |= {"uid": "d-1", "resourceVersion": "1", "generation": 1}
     inputs = case_of(one, LiveState(deployment=deployment_facts(body | {"status": {}})), 1100.0)
-    return SettingsDelivery(None)._restart_pending(inputs)  # type: ignore[arg-type]  # it asks the API server nothing
+    return SettingsDelivery(None)._restart_pending(inputs)  # type: ignore[arg-type]  # no request is sent
 
 
 def case_of(
     one: AgentDeploymentRecord, live: LiveState, now: float = 0.0, observation: Observation | None = None
 ) -> Inputs:
-    """An object of which nothing was decided."""
+    """Return the inputs of a pass without a decision."""
     return Inputs(
         record=one,
         live=live,
@@ -130,7 +130,7 @@ async def _nothing() -> dict[str, float]:
 
 @dataclass(frozen=True)
 class Decides:
-    """With the one value the core decides otherwise than with the other."""
+    """The two values lead to different decisions."""
 
     one: Any
     other: Any
@@ -150,7 +150,7 @@ class Decides:
 
 @dataclass(frozen=True)
 class Paces:
-    """With the one value the object is decided at another pace than with the other."""
+    """The two values lead to different reconcile intervals."""
 
     one: Any
     other: Any
@@ -163,7 +163,7 @@ class Paces:
 
 @dataclass(frozen=True)
 class Asks:
-    """With the one value Prometheus is asked otherwise than with the other."""
+    """The two values lead to different Prometheus queries."""
 
     one: Any
     other: Any
@@ -171,13 +171,13 @@ class Asks:
 
     def check(self, path: str) -> None:
         first, second = changed(self.base, path, self.one), changed(self.base, path, self.other)
-        assert asked(first) == asked(first)
-        assert asked(first) != asked(second)
+        assert asked(first) == queries_of(first)
+        assert asked(first) != queries_of(second)
 
 
 @dataclass(frozen=True)
 class Builds:
-    """With the one value the operator makes another Deployment than with the other."""
+    """The two values lead to different Deployments."""
 
     one: Any
     other: Any
@@ -190,7 +190,7 @@ class Builds:
 
 @dataclass(frozen=True)
 class Restarts:
-    """With the one value settings wait for the next restart, with the other they do not; the last one is 100 s old."""
+    """100 s after a restart, settings wait for the next one with the first value but not with the second."""
 
     one: Any
     other: Any
@@ -203,7 +203,7 @@ class Restarts:
 
 @dataclass(frozen=True)
 class Divides:
-    """With the one value a pod may make other numbers of calls at a time than with the other."""
+    """The two values lead to different limits on the provider calls of a pod."""
 
     one: Any
     other: Any
@@ -216,7 +216,7 @@ class Divides:
 
 @dataclass(frozen=True)
 class Names:
-    """There is one value in this version; it says what the object is about, and any other is refused."""
+    """The field accepts only one value in this version, and rejects any other."""
 
     only: str
     other: str
@@ -230,7 +230,7 @@ class Names:
 
 @dataclass(frozen=True)
 class Bases:
-    """With the one value the framework's file starts from another file than with the other."""
+    """The two values select different base files for the framework's settings."""
 
     one: Any
     other: Any
@@ -244,7 +244,7 @@ class Bases:
 
 def read_base(spec: dict[str, Any]) -> BaseFacts:
     only = record(spec)
-    known = base_files.BaseFiles(None)  # type: ignore[arg-type]  # it asks the API server nothing
+    known = base_files.BaseFiles(None)  # type: ignore[arg-type]  # no request is sent
     contents = {name: {key: f"{name} {key}" for key in ("aiecs.env", "a", "b")} for name in ("mine", "yours")}
     known._known = {("default", name): data for name, data in contents.items()}
     found = known.of(only)

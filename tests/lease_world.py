@@ -1,4 +1,4 @@
-"""An API server that holds one Lease, an election on it, and a gate, by a clock that the test moves."""
+"""A fake API server with one Lease, an election on it and the leadership check, with a fake clock."""
 
 from __future__ import annotations
 
@@ -37,23 +37,23 @@ class Clock:
 
 @dataclass
 class Server:
-    """One Lease with optimistic locking, and whatever else is written."""
+    """Stores one Lease with optimistic locking, and records all other requests."""
 
     spec: dict[str, Any] | None = None
     version: int = 1
     broken: bool = False
     refused: int = 0
-    """Requests that came while it was broken."""
+    """The number of requests received while `broken` was set."""
     written: list[tuple[str, dict[str, str]]] = field(default_factory=list)
     gate: asyncio.Event = field(default_factory=asyncio.Event)
-    """Answers wait for it."""
+    """Responses wait until this event is set."""
 
     def renewed_by_other(self, **changes: Any) -> None:
         self.spec = {**(self.spec or OTHER), **changes}
         self.version += 1
 
     async def handle(self, request: web.Request) -> web.Response:
-        text = await request.text()  # a request whose body does not come is none
+        text = await request.text()  # a request without its body does not count
         if self.broken:
             self.refused += 1
             return web.json_response({}, status=500)
@@ -62,7 +62,7 @@ class Server:
             await self.gate.wait()
             return web.json_response({})
         if request.method == "GET":
-            return self._answer() if self.spec is not None else web.json_response({}, status=404)
+            return self._response() if self.spec is not None else web.json_response({}, status=404)
         body = json.loads(text)
         if request.method == "PUT" and body["metadata"]["resourceVersion"] != str(self.version):
             return web.json_response({"reason": "Conflict"}, status=409)
@@ -70,9 +70,9 @@ class Server:
             return web.json_response({"reason": "AlreadyExists"}, status=409)
         self.spec = body["spec"]
         self.version += 1
-        return self._answer()
+        return self._response()
 
-    def _answer(self) -> web.Response:
+    def _response(self) -> web.Response:
         return web.json_response({"metadata": {"resourceVersion": str(self.version)}, "spec": self.spec})
 
 
@@ -101,10 +101,10 @@ class World:
         await until(lambda: self.terms >= terms and self.leadership.is_held, f"term {terms}")
 
     async def until_standby(self) -> None:
-        await until(lambda: not self.leadership.is_held, "that it stands by")
+        await until(lambda: not self.leadership.is_held, "standby mode")
 
     async def reads(self, count: int = 2) -> None:
-        """Wait until the Lease was read so many times more; the last but one has then been judged."""
+        """Wait for this many more reads of the Lease. The election has then evaluated all but the last."""
         key = ("get", "leases.coordination.k8s.io")
         wanted = self.api.requests[key] + count
         await until(lambda: self.api.requests[key] >= wanted, "reads of the Lease")

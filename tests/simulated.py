@@ -1,4 +1,4 @@
-"""Small worlds for tests of the simulator: every draw is given by hand."""
+"""Small worlds for the simulator's tests, in which every random draw is given explicitly."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def workload(
     phase: float = 0.0,
     **draws: Sequence[float] | float,
 ) -> Workload:
-    """Requests that take little memory and CPU, unless `draws` say otherwise (fields of the kernel's state)."""
+    """Return requests that use little memory and CPU. `draws` overrides fields of the kernel's state."""
     n = len(arrivals)
     arrival = np.array(arrivals, dtype=np.float64)
     begin, end, share = (
@@ -71,5 +71,5 @@ def poisson_workload(requests: int, *, rate: float, mean: float, **draws: float)
 
 
 def world(given: Workload, replicas: int, variant: Variant = ROOMY, **options: Any) -> World:
-    """A world with so many ready pods."""
+    """Return a world with this many ready pods."""
     return World(given, variant, replicas=replicas, **options)

@@ -37,7 +37,7 @@ class Bar:
     late_traces: int = 0
     """How many traces may have more than 1 % of violations."""
     rivals: tuple[str, ...] = ()
-    """Labels of policies. The operator must cost less than the cheapest of them that is as punctual."""
+    """Labels of policies. The operator must cost less than the cheapest of them that is late on no more traces."""
 
 
 def judge(results: Results, bar: Bar) -> list[Line]:
@@ -81,7 +81,7 @@ def judge(results: Results, bar: Bar) -> list[Line]:
 
 
 def _against_rivals(results: Results, rivals: tuple[str, ...]) -> Line:
-    """Compare with the cheapest rival that misses 1 % on no more traces, or else with the most punctual one."""
+    """Compare with the cheapest rival that misses 1 % on no more traces, or else with the one that misses it least."""
     late, cost = results.late_traces(OURS), results.geometric(OURS).value
     rival = min(rivals, key=lambda name: (max(results.late_traces(name), late), results.geometric(name).value))
     theirs = results.geometric(rival).value

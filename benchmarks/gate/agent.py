@@ -1,7 +1,7 @@
-"""An agent that costs next to nothing: `python -m benchmarks.gate.agent PORT`.
+"""A minimal agent with almost no overhead: `python -m benchmarks.gate.agent PORT`.
 
-It reads just enough of HTTP for the clients of this benchmark. A POST is answered with 2 kB, a GET with a stream of ten
-events a second, each of which holds the time at which it was sent.
+It parses only as much HTTP as this benchmark's clients need. A POST gets a 2 kB response. A GET gets a stream of ten
+events per second, each of which contains the time at which it was sent.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-// Go's own reverse proxy and nothing else: reverse_proxy LISTEN TARGET.
+// Go's standard reverse proxy, as a baseline: reverse_proxy LISTEN TARGET.
 package main
 
 import (
@@ -15,6 +15,6 @@ func main() {
 		log.Fatal(err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(target)
-	proxy.FlushInterval = -1 // each token at once
+	proxy.FlushInterval = -1 // flush each token immediately
 	log.Fatal(http.ListenAndServe(os.Args[1], proxy))
 }

@@ -1,6 +1,6 @@
 """Runs of an agent on the OpenAI SDK with its defaults: `python runs.py URL COUNT CALLS SEED`.
 
-It is run by a Python of its own, which has the SDK. Prints the seconds of each run as JSON; null is a lost one.
+It runs in a separate environment that has the SDK. It prints each run's duration as JSON, with null for a failed run.
 """
 
 import asyncio

@@ -35,8 +35,8 @@ class Exporter:
     """All services and their pods.
 
     Args:
-        runs: Work of each service, by `namespace/name`.
-        ports: Where scrapes arrive.
+        runs: The load of each service, by `namespace/name`.
+        ports: The ports that Prometheus scrapes.
     """
 
     def __init__(self, runs: Mapping[str, float], ports: Sequence[int]) -> None:

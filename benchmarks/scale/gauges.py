@@ -18,8 +18,8 @@ WRITES = {"create", "patch", "update", "delete"}
 _SEEN = re.compile(r"^apiserver_request_total\{(?P<labels>.*)\} (?P<count>\S+)$", re.MULTILINE)
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
 
-# What nobody but the operator writes here once all objects are posted: (verb, resource, subresource) of the API
-# server's own counter. Controllers write pods, bindings, events and the status of Deployments themselves.
+# Writes that only the operator makes once all objects exist, as (verb, resource, subresource) of the API server's
+# counter. Kubernetes controllers write pods, bindings, events and the status of Deployments.
 _ITS_OWN = {
     ("PATCH", "agentdeployments", "status"),
     ("APPLY", "agentdeployments", "status"),

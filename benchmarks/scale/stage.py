@@ -33,7 +33,7 @@ PODS_A_NODE = 800
 START_SECONDS = 60.0
 POSTERS = 8
 
-# Work of a service in runs: it fits into one pod of 8 workers, noise included.
+# The load of a service, in runs. Including noise, it fits into one pod of 8 workers.
 WORKERS = 8
 LEAST_RUNS, MOST_RUNS = 1.0, 4.0
 FAST_RUNS = 4.0
@@ -149,7 +149,7 @@ class Stage:
         return Watch(self.cluster, f"{AGENT_DEPLOYMENTS}/agentdeployments", lambda body: is_true(body, "Ready"))
 
     def watch_scaled_out(self) -> Watch:
-        """Follow which Deployments ask for more than one replica."""
+        """Watch which Deployments request more than one replica."""
         return Watch(self.cluster, f"{APPS}/deployments", lambda body: bool(body["spec"]["replicas"] > 1))
 
     def operator_metrics(self) -> str:

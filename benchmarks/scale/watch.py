@@ -16,12 +16,12 @@ START_SECONDS = 5.0
 
 
 class Watch:
-    """Follows a collection from now on; a context manager.
+    """A context manager that watches a collection.
 
     Args:
-        cluster: Whose API server.
-        path: Of the collection, over all namespaces.
-        holds: What is hoped for of an object.
+        cluster: The control plane.
+        path: The API path of the collection, across all namespaces.
+        holds: The condition that each object is expected to meet.
     """
 
     def __init__(self, cluster: ControlPlane, path: str, holds: Callable[[dict[str, Any]], bool]) -> None:

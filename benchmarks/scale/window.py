@@ -13,7 +13,7 @@ from benchmarks.scale.gauges import Reading, cpu_seconds, machine_seconds, read,
 from benchmarks.scale.stage import Stage
 
 SAMPLE_SECONDS = 2.0
-"""Less than half a tick, so that ticks can be told apart."""
+"""Less than half a tick, so that each tick is observed separately."""
 MEBIBYTE = 2**20
 
 
@@ -40,10 +40,10 @@ class Row:
 
 
 class Window:
-    """Observes the operator from its beginning to its end; a context manager.
+    """A context manager that observes the operator until it exits.
 
     Args:
-        stage: What runs.
+        stage: The running components.
     """
 
     def __init__(self, stage: Stage) -> None:

@@ -5,8 +5,8 @@ using System.Globalization;
 
 namespace Agentscaler
 {
-    /// <summary>An appsettings.json as .NET's configuration has it: texts by paths, "Performance:MaxConcurrentAgents", in
-    /// any case.</summary>
+    /// <summary>An appsettings.json read as .NET configuration: string values by case-insensitive paths such as
+    /// "Performance:MaxConcurrentAgents".</summary>
     public sealed class AppSettings
     {
         private static readonly string[] Forms = { "c", @"hh\:mm" };

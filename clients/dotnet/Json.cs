@@ -5,8 +5,8 @@ using System.Text.RegularExpressions;
 
 namespace Agentscaler
 {
-    /// <summary>Strict JSON. What netstandard2.0 brings (JsonReaderWriterFactory) lets trailing commas, 01 and a second
-    /// document pass, which the contract refuses; the better ones are packages.</summary>
+    /// <summary>A strict JSON parser. The one in netstandard2.0 (JsonReaderWriterFactory) accepts trailing commas, 01
+    /// and a second document, which the contract rejects. Stricter parsers would add a package dependency.</summary>
     internal static class Json
     {
         private const int DepthMax = 64;

@@ -9,7 +9,7 @@ namespace Agentscaler
     {
         internal readonly long[] Values; // in the order of Tuning.Keys
 
-        /// <summary>An agent's own defaults; leave out what it does not have.</summary>
+        /// <summary>The agent's defaults. Omit the settings that it does not have.</summary>
         public Settings(
             long maxConcurrent = 1, long cacheMaxBytes = 0, long cacheTtlSeconds = 1, long failureRateThresholdPercent = 50,
             long waitDurationInOpenStateSeconds = 30, long slidingWindowSeconds = 60, long minimumNumberOfCalls = 10,
@@ -81,7 +81,7 @@ namespace Agentscaler
         public IReadOnlyList<string> Unknown { get; }
 
         /// <summary>Reads a tuning.json. Absent keys keep their defaults.</summary>
-        /// <exception cref="FormatException">It is not JSON, or breaks the schema.</exception>
+        /// <exception cref="FormatException">The text is not JSON, or violates the schema.</exception>
         public static Tuning Parse(string text, Settings defaults)
         {
             var root = Members("tuning.json", Json.Parse(text.Length <= LengthMax ? text : ""));

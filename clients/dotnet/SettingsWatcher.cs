@@ -7,8 +7,8 @@ using System.Threading.Tasks;
 
 namespace Agentscaler
 {
-    /// <summary>Applies the settings of a directory whenever they change: tuning.json, and the framework's own file beside
-    /// it. It opens the files by path four times a second and compares contents. This is cheap and detects the swap of
+    /// <summary>Applies the settings of a directory whenever they change: tuning.json and the framework's own
+    /// file. It opens the files by path four times a second and compares contents. This is cheap and detects the swap of
     /// the symlink ..data in a ConfigMap volume, which FileSystemWatcher misses.</summary>
     /// <typeparam name="T">The agent's settings type, bound from both files.</typeparam>
     public sealed class SettingsWatcher<T>
@@ -23,7 +23,7 @@ namespace Agentscaler
         private string[] seen = { null, null };
         private long generation, errors;
 
-        /// <param name="directory">Null: AGENTSCALER_SETTINGS_DIR, else /etc/agentscaler.</param>
+        /// <param name="directory">The settings directory. Null means AGENTSCALER_SETTINGS_DIR, or else /etc/agentscaler.</param>
         /// <param name="defaults">The agent's default settings.</param>
         /// <param name="native">Name of the framework's own file, or null if there is none.</param>
         /// <param name="bind">Builds the agent's settings from both files. It throws FormatException for an invalid value.</param>

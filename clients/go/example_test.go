@@ -12,11 +12,11 @@ func Example() {
 	defaults := tuning.Settings{
 		Workers: tuning.Workers{MaxConcurrent: 8},
 		Cache:   tuning.Cache{MaxBytes: 64 << 20, TTLSeconds: 900},
-		// CircuitBreaker: leave out what your agent does not have
+		// CircuitBreaker: omit settings that your agent does not have
 	}
-	native := tuning.Native[string]{} // or the file of your framework: its name, and how to read it
+	native := tuning.Native[string]{} // or the name and the parser of your framework's file
 	apply := func(settings tuning.Settings, _ string) {
-		fmt.Println("workers:", settings.Workers.MaxConcurrent) // here: resize your pool
+		fmt.Println("workers:", settings.Workers.MaxConcurrent) // resize your pool here
 	}
 	apply(defaults, "")
 	watcher := tuning.New("testdata", defaults, native, prometheus.DefaultRegisterer, apply)

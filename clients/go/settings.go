@@ -37,7 +37,7 @@ type Cache struct {
 	TTLSeconds int64 // time to live of an entry
 }
 
-// CircuitBreaker says when upstream calls stop and resume. The names follow resilience4j.
+// CircuitBreaker determines when upstream calls stop and resume. The names follow resilience4j.
 type CircuitBreaker struct {
 	FailureRateThresholdPercent    int64 // share of failed calls in the window at which the breaker opens
 	WaitDurationInOpenStateSeconds int64 // how long the breaker stays open before it allows trial calls

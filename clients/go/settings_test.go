@@ -32,7 +32,7 @@ func schema(t *testing.T) (leaves []leafOfSchema) {
 	if err := json.Unmarshal(content, &root); err != nil {
 		t.Fatal(err)
 	}
-	delete(root.Properties, "providers") // for gates and agents that bound their calls; this library passes it over
+	delete(root.Properties, "providers") // for gates and agents that limit their calls, so this library ignores it
 	for section, below := range root.Properties {
 		if below.Properties == nil {
 			leaves = append(leaves, leafOfSchema{"", section, below.Minimum, below.Maximum})
@@ -51,7 +51,7 @@ func with(section, key string, value any) string {
 	return fmt.Sprintf(`{"generation": 7, "%s": {"%s": %v}}`, section, key, value)
 }
 
-func TestEveryKeyOfTheSchemaIsReadWithinItsBoundsAndNoOther(t *testing.T) {
+func TestEverySchemaKeyIsAcceptedOnlyWithinItsBounds(t *testing.T) {
 	var tuning Tuning
 	known := tuning.leaves()
 	leaves := schema(t)
@@ -62,7 +62,7 @@ func TestEveryKeyOfTheSchemaIsReadWithinItsBoundsAndNoOther(t *testing.T) {
 		for _, value := range []int64{each.minimum, each.maximum} {
 			tuning, err := Parse([]byte(with(each.section, each.key, value)), defaults)
 			if err != nil {
-				t.Errorf("%v: %d is refused: %v", each, value, err)
+				t.Errorf("%v: %d is rejected: %v", each, value, err)
 				continue
 			}
 			if read := *tuning.leaves()[[2]string{each.section, each.key}].value; read != value {
@@ -77,7 +77,7 @@ func TestEveryKeyOfTheSchemaIsReadWithinItsBoundsAndNoOther(t *testing.T) {
 	}
 }
 
-func TestAnAbsentKeyMeansTheAgentsOwnDefault(t *testing.T) {
+func TestAbsentKeyKeepsTheDefault(t *testing.T) {
 	tuning, err := Parse([]byte(`{"generation": 2, "cache": {"ttlSeconds": 5.0}}`), defaults)
 	expected := defaults
 	expected.Cache.TTLSeconds = 5
@@ -86,7 +86,7 @@ func TestAnAbsentKeyMeansTheAgentsOwnDefault(t *testing.T) {
 	}
 }
 
-func TestUnknownKeysAreToldAndHaveNoEffect(t *testing.T) {
+func TestUnknownKeysAreReportedAndIgnored(t *testing.T) {
 	content := `{"generation": 1, "colour": null, "cache": {"MaxBytes": 1, "weight": []}, "workers.maxConcurrent": 9, "Workers": 1, "providers": {"maxConcurrentCalls": 2}}`
 	tuning, err := Parse([]byte(content), defaults)
 	slices.Sort(tuning.Unknown)
@@ -96,7 +96,7 @@ func TestUnknownKeysAreToldAndHaveNoEffect(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotOneObjectOfJSONIsRefused(t *testing.T) {
+func TestAnythingButOneJSONObjectIsRejected(t *testing.T) {
 	for _, content := range []string{
 		"", "{", "null", "[]", "7", "{}", `{"generation": 1} {}`, `{"generation": 1,}`, `{"generation": NaN}`,
 		`{"generation": 1, "workers": null}`, `{"generation": 1, "cache": [1]}`, "{\"generation\": 1, \"\xff\": 1}",

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-// applied is what the agent of a test was given.
+// applied holds the settings that the test's agent received.
 type applied struct {
 	workers int64
 	native  string
@@ -35,20 +35,20 @@ func newStage(t *testing.T) *stage {
 	s := &stage{t: t, directory: t.TempDir(), registry: prometheus.NewRegistry(), applied: make(chan applied, 100)}
 	native := Native[string]{Name: "native.txt", Parse: func(content []byte) (string, error) {
 		if strings.Contains(string(content), "broken") {
-			return "", errors.New("it says so")
+			return "", errors.New("invalid content")
 		}
 		return string(content), nil
 	}}
 	s.watcher = New(s.directory, defaults, native, s.registry, func(settings Settings, native string) {
 		if before := s.watcher.generation.Load(); before != s.generation {
-			t.Errorf("generation %d is reported before its settings are in force", before)
+			t.Errorf("generation %d is reported before its settings are applied", before)
 		}
 		s.applied <- applied{settings.Workers.MaxConcurrent, native}
 	})
 	return s
 }
 
-// swap writes a ConfigMap volume as the kubelet does: a new directory, and ..data swapped over to it.
+// swap writes a ConfigMap volume as the kubelet does: it creates a directory and points ..data to it.
 func (s *stage) swap(files map[string]string) {
 	s.version++
 	name := fmt.Sprintf("..version_%d", s.version)
@@ -72,7 +72,7 @@ func (s *stage) must(err error) {
 	}
 }
 
-// expect polls once and compares what was applied (nil: nothing), the generation reported and the errors counted.
+// expect polls once and checks the applied settings (nil for none), the reported generation and the error count.
 func (s *stage) expect(want *applied, generation, failures float64) {
 	s.t.Helper()
 	s.watcher.Poll()
@@ -103,7 +103,7 @@ func tuningFile(generation, workers int) string {
 	return fmt.Sprintf(`{"generation": %d, "workers": {"maxConcurrent": %d}}`, generation, workers)
 }
 
-func TestEachSwapOfAConfigMapVolumeIsAppliedOnceAndWhole(t *testing.T) {
+func TestEachVolumeSwapIsAppliedOnceAndAtomically(t *testing.T) {
 	s := newStage(t)
 	s.expect(nil, 0, 0)
 	for generation := 1; generation <= 3; generation++ {
@@ -113,7 +113,7 @@ func TestEachSwapOfAConfigMapVolumeIsAppliedOnceAndWhole(t *testing.T) {
 	}
 }
 
-func TestABrokenFileOfTheTwoChangesNothingAndCountsOnce(t *testing.T) {
+func TestOneInvalidFileBlocksBothAndCountsOnce(t *testing.T) {
 	s := newStage(t)
 	s.swap(map[string]string{"tuning.json": tuningFile(1, 5), "native.txt": "good"})
 	s.expect(&applied{5, "good"}, 1, 0)
@@ -126,7 +126,7 @@ func TestABrokenFileOfTheTwoChangesNothingAndCountsOnce(t *testing.T) {
 	s.expect(&applied{7, "better"}, 3, 2)
 }
 
-func TestAFileThatGoesAwayChangesNothing(t *testing.T) {
+func TestRemovedFileKeepsItsLastContent(t *testing.T) {
 	s := newStage(t)
 	s.swap(map[string]string{"tuning.json": tuningFile(1, 5), "native.txt": "good"})
 	s.expect(&applied{5, "good"}, 1, 0)
@@ -136,7 +136,7 @@ func TestAFileThatGoesAwayChangesNothing(t *testing.T) {
 	s.expect(nil, 2, 0)
 }
 
-func TestAFileThatCannotBeReadIsToldOnceAndRecovers(t *testing.T) {
+func TestUnreadableFileIsReportedOnceAndRecovers(t *testing.T) {
 	s := newStage(t)
 	path := filepath.Join(s.directory, "tuning.json")
 	s.must(os.Mkdir(path, 0o755))
@@ -144,7 +144,7 @@ func TestAFileThatCannotBeReadIsToldOnceAndRecovers(t *testing.T) {
 	s.expect(nil, 0, 1)
 	s.must(os.Remove(path))
 	s.must(os.WriteFile(path, nil, 0o600))
-	s.expect(nil, 0, 2) // empty is broken, and not missing
+	s.expect(nil, 0, 2) // an empty file is invalid, not missing
 	s.must(os.WriteFile(path, []byte(tuningFile(4, 9)), 0o600))
 	s.expect(&applied{9, ""}, 4, 2)
 }

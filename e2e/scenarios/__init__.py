@@ -1,1 +1,1 @@
-"""What users do and what goes wrong, on a real cluster: ``make e2e``."""
+"""End-to-end scenarios on a real cluster. Run them with ``make e2e``."""

@@ -1,4 +1,4 @@
-"""One cluster for all scenarios, a namespace for each, and what is kept of those that fail."""
+"""Fixtures: one cluster for all scenarios, a namespace for each, and the artefacts of failed scenarios."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
 FAILED = pytest.StashKey[bool]()
-pytest.register_assert_rewrite("e2e.scenarios.gated")  # or its asserts tell no values
+pytest.register_assert_rewrite("e2e.scenarios.gated")  # for detailed assertion failures
 
 
 @pytest.fixture(scope="session")
@@ -29,14 +29,14 @@ def cluster() -> Iterator[KindCluster]:
 
 @pytest.fixture(scope="session")
 def installed(cluster: KindCluster) -> KindCluster:
-    """The cluster with the operator, as the chart installs it; a scenario that changes the release puts it back."""
+    """The cluster with the operator installed by the chart. A scenario that changes the release must restore it."""
     operator.install(cluster)
     return cluster
 
 
 @pytest.fixture
 def namespace(request: pytest.FixtureRequest, cluster: KindCluster) -> Iterator[str]:
-    """A namespace of the scenario's own."""
+    """A new namespace for the scenario."""
     with cluster.namespace() as name:
         yield name
         if request.node.stash.get(FAILED, False):
@@ -45,7 +45,7 @@ def namespace(request: pytest.FixtureRequest, cluster: KindCluster) -> Iterator[
 
 
 def pytest_configure() -> None:
-    # Leave through the fixtures, whoever ends us. A shell starts background jobs with SIGINT ignored.
+    # Run the fixtures' teardown on either signal. A shell starts background jobs with SIGINT ignored.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
 

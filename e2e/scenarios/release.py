@@ -1,4 +1,4 @@
-"""Releases of the chart in the cluster."""
+"""Helpers for Helm releases of the chart."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ def releases(cluster: KindCluster) -> list[dict[str, Any]]:
 
 
 def left_of_the_release(cluster: KindCluster) -> list[str]:
-    """What the chart made and is there still, beside the CRD; the Lease is the operator's own."""
-    rights = "roles,rolebindings,clusterroles,clusterrolebindings"
-    kinds = f"serviceaccounts,configmaps,services,deployments,pods,secrets,{rights}"
-    answer = cluster.kubectl("get", kinds, "-A", f"--selector={PART_OF}", "--output=name")
-    return answer.stdout.split()
+    """List the chart's remaining objects, except the CRD. The Lease is created by the operator, not by the chart."""
+    rbac = "roles,rolebindings,clusterroles,clusterrolebindings"
+    kinds = f"serviceaccounts,configmaps,services,deployments,pods,secrets,{rbac}"
+    result = cluster.kubectl("get", kinds, "-A", f"--selector={PART_OF}", "--output=name")
+    return result.stdout.split()
 
 
 @contextmanager
 def alone(cluster: KindCluster) -> Iterator[None]:
-    """A cluster without a release; at the end the usual one is there again, alone."""
+    """Uninstall all releases. On exit, leave only the default release installed."""
     _clear(cluster)
     try:
         yield
@@ -46,11 +46,11 @@ def alone(cluster: KindCluster) -> Iterator[None]:
 def _clear(cluster: KindCluster) -> None:
     for release in releases(cluster):
         operator.uninstall(cluster, release=release["name"], namespace=release["namespace"])
-    wait(lambda: left_of_the_release(cluster) == [], "the end of the releases")
+    wait(lambda: left_of_the_release(cluster) == [], "the removal of the releases")
 
 
 def refused(cluster: KindCluster, *args: str | Path, values: dict[str, Any] | None = None) -> str:
-    """What Helm says when it refuses."""
+    """Run Helm, assert that it fails, and return its stderr."""
     given = () if values is None else ("--values", "-")
     done = operator.helm(cluster, *args, *given, input=None if values is None else json.dumps(values), check=False)
     assert done.returncode != 0, done.stdout

@@ -1,4 +1,4 @@
-"""What many scenarios do or ask."""
+"""Steps and queries that many scenarios share."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 POLL_SECONDS = 0.3
 READY_SECONDS = 300.0
-"""Of whoever waits: only a failure has to wait for so long."""
+"""The timeout of waits. Only a failing scenario takes this long."""
 
 
 def wait_ready(cluster: KindCluster, namespace: str, name: str, pods: int) -> list[str]:
-    """Wait until an AgentDeployment is Ready with so many pods, ready as well; their names."""
+    """Wait until an AgentDeployment is Ready and has this many ready pods, and return their names."""
 
     def ready() -> list[str]:
         found = [pod["metadata"]["name"] for pod in cluster.ready_pods_of(namespace, name)]
@@ -27,7 +27,7 @@ def wait_ready(cluster: KindCluster, namespace: str, name: str, pods: int) -> li
 
 
 def wait_pods(cluster: KindCluster, namespace: str, selector: str, pods: int) -> None:
-    """Wait until so many pods of a selector are ready."""
+    """Wait until this many pods that match a selector are ready."""
     wait_until(
         lambda: sum(is_true(pod, "Ready") for pod in cluster.pods(namespace, selector)) == pods,
         READY_SECONDS,
@@ -37,28 +37,28 @@ def wait_pods(cluster: KindCluster, namespace: str, selector: str, pods: int) ->
 
 
 def change(cluster: KindCluster, namespace: str, name: str, spec: dict[str, Any]) -> None:
-    """Merge into the spec of an AgentDeployment."""
+    """Apply a merge patch to the spec of an AgentDeployment."""
     path = f"/apis/agentscaler.dev/v1alpha1/namespaces/{namespace}/agentdeployments/{name}"
     checked(cluster.request("PATCH", path, {"spec": spec}, "application/merge-patch+json"))
 
 
 def condition(cluster: KindCluster, namespace: str, name: str, kind: str) -> dict[str, Any]:
-    """A condition of an AgentDeployment; empty while it has none of that type."""
+    """Return a condition of an AgentDeployment, or an empty dict if it is absent."""
     status = cluster.agent_deployment(namespace, name).get("status") or {}
     found: list[dict[str, Any]] = status.get("conditions") or []
     return next((each for each in found if each["type"] == kind), {})
 
 
 def restarts(cluster: KindCluster, namespace: str, name: str) -> int:
-    """How often containers of the pods of an AgentDeployment were started again."""
+    """Count the container restarts in the pods of an AgentDeployment."""
     pods = cluster.pods_of(namespace, name)
     return sum(status["restartCount"] for pod in pods for status in pod["status"].get("containerStatuses") or ())
 
 
 def other_than_ok(load: PodLoad, since: float = 0.0) -> dict[str, int]:
-    """Wait until every request has its answer; what was not well, by status."""
+    """Stop the load, wait for all responses, and count the failed requests by status."""
     load.set_rate(0)
-    answered = "an answer to every request"
+    answered = "a response to every request"
     wait_until(lambda: load.stats()["in_flight"] == 0, READY_SECONDS, answered, every_seconds=POLL_SECONDS)
     stats = load.stats(since=since)
     assert stats["finished"] > 0

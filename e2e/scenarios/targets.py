@@ -1,4 +1,4 @@
-"""Deployments that are not ours, pods that only stand there, and what tells whether any of them was touched."""
+"""Helpers for adopted Deployments and idle pods, and for detecting rollouts and replaced pods."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ T = TypeVar("T")
 
 
 def wait(condition: Callable[[], T | Literal[False] | None], what: str) -> T:
-    """Wait until a condition is true and return its value; the API server is spared, several wait at a time."""
+    """Wait until a condition is true and return its value. Polling is slow, because scenarios share the API server."""
     return wait_until(condition, READY_SECONDS, what, every_seconds=POLL_SECONDS)
 
 
 def wait_decided(cluster: KindCluster, namespace: str, name: str, times: int = 3) -> None:
-    """Wait until the operator has decided so many times more on an AgentDeployment, whatever came of it."""
+    """Wait for this many more decisions on an AgentDeployment, whether or not they change anything."""
     for _ in range(times):
         since = time.time()
 
@@ -37,7 +37,7 @@ def wait_decided(cluster: KindCluster, namespace: str, name: str, times: int = 3
 
 
 def standing() -> dict[str, Any]:
-    """A pod template without metrics: nothing is known of such pods, so their number changes by order only."""
+    """Return a pod template without metrics, so that only explicit requests change the replica count."""
     container = {
         "name": "agent",
         "image": AGENT,
@@ -49,11 +49,11 @@ def standing() -> dict[str, Any]:
 
 
 def foreign(name: str, *, settings_of: str | None = None) -> dict[str, Any]:
-    """A Deployment of one reference agent that somebody else made.
+    """Return a user's Deployment of one reference agent.
 
     Args:
-        name: Of it, and the value of the label ``app`` of its pods.
-        settings_of: AgentDeployment whose settings it mounts, if they are there; None: it mounts nothing.
+        name: Its name, which is also the ``app`` label of its pods.
+        settings_of: The AgentDeployment whose settings it mounts as an optional volume, if any.
     """
     pod = workload.agent_pod()
     pod["metadata"] = {"labels": {"app": name}, "annotations": {"prometheus.io/scrape": "true"}}
@@ -71,7 +71,7 @@ def foreign(name: str, *, settings_of: str | None = None) -> dict[str, Any]:
 
 
 def adopting(name: str, target: str, **spec: Any) -> dict[str, Any]:
-    """An AgentDeployment that adopts the Deployment ``target``."""
+    """Return an AgentDeployment that adopts the Deployment ``target``."""
     manifest = workload.agent_deployment(name, {}, **spec)
     del manifest["spec"]["template"]
     manifest["spec"]["scaleTargetRef"] = {"apiVersion": API_VERSION, "kind": "Deployment", "name": target}
@@ -79,15 +79,15 @@ def adopting(name: str, target: str, **spec: Any) -> dict[str, Any]:
 
 
 def settings_path(namespace: str, name: str) -> str:
-    """API path of the ConfigMap with the settings of an AgentDeployment."""
+    """Return the API path of the settings ConfigMap of an AgentDeployment."""
     return f"/api/v1/namespaces/{namespace}/configmaps/{name}-settings"
 
 
 def pods_in(cluster: KindCluster, namespace: str) -> set[str]:
-    """Unique ids of all pods that are not ending: another id means that one was replaced."""
+    """Return the UIDs of all pods that are not terminating. A new UID means that a pod was replaced."""
     return {pod["metadata"]["uid"] for pod in cluster.pods(namespace, "")}
 
 
 def revision(cluster: KindCluster, namespace: str, name: str) -> int:
-    """How many different templates a Deployment has had: each is a rollout."""
+    """Return the revision of a Deployment, which each rollout increments."""
     return int(cluster.deployment(namespace, name)["metadata"]["annotations"]["deployment.kubernetes.io/revision"])

@@ -1,4 +1,4 @@
-"""The operator at rest, and an API server that goes away under it."""
+"""The resource usage of an idle operator, and a restart of the API server."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 
 NAME = "researcher"
 REST_SECONDS = 40.0
-MOST_MEBIBYTES, MOST_CORES = 192.0, 0.2
-"""The memory that the chart requests, and twice the CPU: ticks are shorter here than a user's."""
+MAX_MEBIBYTES, MAX_CORES = 192.0, 0.2
+"""The chart's memory request, and twice its CPU request, because passes are more frequent here than by default."""
 
 
 @pytest.fixture(scope="module")
 def running(installed: KindCluster) -> Iterator[tuple[KindCluster, str]]:
-    """Two agents that nobody asks anything, and a while for the operator to come to rest."""
+    """Two idle agents under the operator."""
     with installed.namespace() as namespace:
         agd = workload.agent_deployment(NAME, workload.agent_pod(), tuning={"replicas": {"min": 2, "max": 3}})
         installed.apply(workload.in_namespace(namespace, agd))
@@ -36,33 +36,33 @@ def running(installed: KindCluster) -> Iterator[tuple[KindCluster, str]]:
         yield installed, namespace
 
 
-def test_at_rest_it_needs_little(running: tuple[KindCluster, str]) -> None:
+def test_idle_operator_uses_little_cpu_and_memory(running: tuple[KindCluster, str]) -> None:
     cluster, _ = running
     (pod,) = operator.operator_pods(cluster)
     rested = time.monotonic() + REST_SECONDS
-    wait(lambda: time.monotonic() >= rested, "some rest")
+    wait(lambda: time.monotonic() >= rested, "the idle period")
     which = f'namespace="{operator.NAMESPACE}", pod="{pod}", container="operator"'
 
-    def needs() -> tuple[float, float] | None:
+    def usage() -> tuple[float, float] | None:
         cores = cluster.value(f"sum(rate(container_cpu_usage_seconds_total{{{which}}}[30s]))")
         memory = cluster.value(f"sum(container_memory_rss{{{which}}})")
         if not cores or not memory:
-            return None  # cAdvisor has not looked often enough yet
+            return None  # cAdvisor has too few samples so far
         say(f"operator at rest: {cores:.3f} cores, rss {memory / 2**20:.0f} MiB")
-        return (cores, memory / 2**20) if cores < MOST_CORES else None
+        return (cores, memory / 2**20) if cores < MAX_CORES else None
 
-    cores, mebibytes = wait(needs, f"less than {MOST_CORES} cores, as cAdvisor tells")
-    assert 0 < cores < MOST_CORES
-    assert 0 < mebibytes < MOST_MEBIBYTES
+    cores, mebibytes = wait(usage, f"less than {MAX_CORES} cores in cAdvisor's metrics")
+    assert 0 < cores < MAX_CORES
+    assert 0 < mebibytes < MAX_MEBIBYTES
 
 
-def test_when_the_api_server_restarts_nothing_shrinks_and_the_operator_goes_on(
+def test_api_server_restart_keeps_capacity_and_the_operator_continues(
     running: tuple[KindCluster, str],
 ) -> None:
     cluster, namespace = running
     before = {pod["metadata"]["uid"] for pod in cluster.ready_pods_of(namespace, NAME)}
     with Timeline(cluster, namespace, NAME) as seen:
-        wait(lambda: seen.sizes, "the size")
+        wait(lambda: seen.sizes, "the replica count")
         since = time.time()
         (process,) = api_servers(cluster)
         cluster.node_exec("kill", "-9", process)
@@ -78,8 +78,8 @@ def test_when_the_api_server_restarts_nothing_shrinks_and_the_operator_goes_on(
         change(cluster, namespace, NAME, {"tuning": {"replicas": {"min": 3}}})
         wait_ready(cluster, namespace, NAME, 3)
         print(f"a change was applied after {time.time() - since:.1f} s")
-        # Its watch broke as well, and may notice late.
-        wait(lambda: seen.replicas == 3, "the size seen")
+        # The timeline's own watch was interrupted too, and can lag.
+        wait(lambda: seen.replicas == 3, "the new replica count")
         assert seen.replicas_between(0, time.time()) == [2, 3]
         assert min(size.available for size in seen.sizes) >= 2
     assert before <= {pod["metadata"]["uid"] for pod in cluster.ready_pods_of(namespace, NAME)}
@@ -87,7 +87,7 @@ def test_when_the_api_server_restarts_nothing_shrinks_and_the_operator_goes_on(
 
 
 def api_servers(cluster: KindCluster) -> list[str]:
-    """Process ids on the node; none for a moment after it was killed."""
+    """Return the API server's process IDs on the node. There are none for a moment after a kill."""
     return cluster.node_exec("sh", "-c", "pgrep --exact kube-apiserver || true").split()
 
 

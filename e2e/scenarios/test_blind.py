@@ -1,4 +1,4 @@
-"""The operator sees nothing: the agents' series are gone, then Prometheus itself."""
+"""The operator holds capacity while the agents' series are missing, and then while Prometheus is down."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from e2e.kind.cluster import KindCluster
 
 PEAK, QUIET = 10.0, 0.5
-"""Runs a second: more than three pods are made for, and what one can do. Chance does not bridge that."""
+"""Runs per second: more than three pods are sized for, and a load for one pod. Noise cannot span that gap."""
 WINDOW_SECONDS = 60
 BLIND_SECONDS = 25.0
-AWAY_SECONDS = 120.0
-BACK_SECONDS = 600.0
-"""Longer than any window, also when the operator begins anew meanwhile."""
+OUTAGE_SECONDS = 120.0
+SCALE_IN_SECONDS = 600.0
+"""Longer than any window, even if the operator restarts meanwhile."""
 TUNING = {
     "replicas": {"min": 1, "max": 3, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
     "workers": {"min": 2, "max": 4, "initial": 3},
@@ -39,10 +39,10 @@ TUNING = {
 
 
 class FragilePrometheus:
-    """A Prometheus of one namespace alone, so that nobody else is blind when it is.
+    """A separate Prometheus for one namespace, so that its failures do not affect other scenarios.
 
     Args:
-        cluster: Where.
+        cluster: The cluster to run it in.
         watched: The namespace that it scrapes.
     """
 
@@ -55,27 +55,27 @@ class FragilePrometheus:
         )
 
     def start(self) -> None:
-        """Make it and wait until it is ready."""
+        """Create it and wait until it is ready."""
         self._configure(self._watched)
         self._cluster.apply(self._manifests)
         wait_pods(self._cluster, FRAGILE, "app=prometheus", 1)
 
     def remove(self) -> None:
-        """Remove all of it."""
+        """Delete all of its objects."""
         for manifest in self._manifests:
             if "namespace" not in manifest["metadata"]:
                 name = f"{manifest['kind']}/{manifest['metadata']['name']}"
                 self._cluster.kubectl("delete", "--ignore-not-found", "--wait=false", name)
 
     def lose_series(self) -> None:
-        """Scrape nothing from now on; returns when the series are gone."""
+        """Stop all scrapes, and wait until the series have ended."""
         self._configure("nothing")
         self._cluster.apply(self._manifests)
         (pod,) = self._cluster.pods(FRAGILE, "app=prometheus")
         path = f"/api/v1/namespaces/{FRAGILE}/pods/{pod['metadata']['name']}"
 
         def gone() -> bool:
-            # The kubelet looks at what it has mounted when the pod changes.
+            # A change to the pod makes the kubelet refresh its volumes.
             touch = {"metadata": {"annotations": {"touched": str(time.time())}}}
             checked(self._cluster.request("PATCH", path, touch, "application/merge-patch+json"))
             with suppress(requests.RequestException):
@@ -86,23 +86,23 @@ class FragilePrometheus:
         wait(gone, "the end of the series")
 
     def heal(self) -> None:
-        """Scrape again, from the next start on."""
+        """Restore the scrape configuration, which applies at the next start."""
         self._configure(self._watched)
         self._cluster.apply(self._manifests)
 
     def scale(self, replicas: int) -> None:
-        """Let it go away, or come back without what it knew."""
+        """Stop it, or start it again without its data."""
         self._cluster.kubectl("scale", f"--namespace={FRAGILE}", "deployment/prometheus", f"--replicas={replicas}")
         wait_pods(self._cluster, FRAGILE, "app=prometheus", replicas)
 
     def _series(self) -> int:
-        answer = self._http("api/v1/query", params={"query": f'{{namespace="{self._watched}"}}'})
-        return len(answer["data"]["result"])
+        response = self._http("api/v1/query", params={"query": f'{{namespace="{self._watched}"}}'})
+        return len(response["data"]["result"])
 
     def _http(self, path: str, method: str = "GET", params: dict[str, str] | None = None) -> Any:
-        answer = self._cluster.http(FRAGILE, "services/prometheus:http", path, method=method, params=params)
-        answer.raise_for_status()
-        return answer.json() if answer.content else {}
+        response = self._cluster.http(FRAGILE, "services/prometheus:http", path, method=method, params=params)
+        response.raise_for_status()
+        return response.json() if response.content else {}
 
     def _configure(self, scraped: str) -> None:
         keep = {"source_labels": ["__meta_kubernetes_namespace"], "regex": scraped, "action": "keep"}
@@ -140,7 +140,7 @@ def passed(since: float, seconds: float) -> bool:
 
 
 @slow_side_by_side
-def test_nothing_shrinks_while_series_or_prometheus_are_away(cluster: KindCluster, namespace: str) -> None:
+def test_capacity_is_held_while_series_or_prometheus_are_unavailable(cluster: KindCluster, namespace: str) -> None:
     name = "blind"
     objectives = {"queueWait": {"quantile": "0.95", "targetMilliseconds": 3000}}
     template = workload.agent_pod(arguments=("--seed=13",))
@@ -151,30 +151,30 @@ def test_nothing_shrinks_while_series_or_prometheus_are_away(cluster: KindCluste
         known = time.time()
         with (
             Timeline(cluster, namespace, name) as seen,
-            # The first pod has the whole peak until the others have started, and needs minutes for such a queue.
+            # The first pod gets the whole peak until the others have started, and needs minutes to drain that queue.
             PodLoad(
                 cluster, namespace, name, rate_per_second=PEAK, max_duration_seconds=3600, timeout_seconds=READY_SECONDS
             ) as load,
         ):
             wait_until(lambda: seen.replicas > 1, READY_SECONDS, "more replicas")
             wait(lambda: len(cluster.ready_pods_of(namespace, name)) == seen.replicas, "its pods")
-            # Nothing but blindness may be what keeps it from shrinking.
+            # Wait for a full window, so that only the missing metrics can prevent a scale-in.
             wait_until(lambda: passed(known, WINDOW_SECONDS + 15), 120, "a full window of signals")
             prometheus.lose_series()
-            blind, most = time.time(), seen.replicas
+            blind, peak = time.time(), seen.replicas
             load.set_rate(QUIET)
             wait_until(lambda: passed(blind, BLIND_SECONDS), 60, "a while without series")
             prometheus.heal()
             prometheus.scale(0)
-            away = time.time()
-            wait_until(lambda: passed(away, AWAY_SECONDS), 180, "two minutes without Prometheus")
-            asked = time.time()
+            stopped = time.time()
+            wait_until(lambda: passed(stopped, OUTAGE_SECONDS), 180, "two minutes without Prometheus")
+            restarted = time.time()
             prometheus.scale(1)
             back = time.time()
             for steps in (seen.replicas_between(blind, back), seen.workers_between(blind, back)):
                 assert all(after >= before for before, after in pairwise(steps)), steps
-            wait_until(lambda: seen.replicas < most, BACK_SECONDS, "fewer replicas, now that it sees again")
-            print(f"{most} replicas, fewer {time.time() - back:.1f} s after Prometheus came back")
-            # It may have scraped for a while before anybody heard that it was ready.
-            assert passed(asked, WINDOW_SECONDS)
+            wait_until(lambda: seen.replicas < peak, SCALE_IN_SECONDS, "scale-in after the metrics are back")
+            print(f"{peak} replicas, fewer {time.time() - back:.1f} s after Prometheus came back")
+            # Prometheus may have scraped for a while before its pod was reported as ready.
+            assert passed(restarted, WINDOW_SECONDS)
             assert other_than_ok(load) == {}

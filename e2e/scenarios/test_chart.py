@@ -1,4 +1,4 @@
-"""The release: it comes as the README says, is refused, is upgraded and goes."""
+"""The Helm release: installation as in the README, rejected values, upgrade and uninstallation."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/agentdeployments.agentscaler.dev"
 PLACEHOLDERS = {"http://PROMETHEUS:9090": PROMETHEUS_URL, "--set image.repository=REGISTRY/agentscaler ": ""}
-"""What stands in the README for the reader's own, and what stands here: the node has the image already."""
+"""The README's placeholders and their replacements. The node already has the image."""
 FIRST = "assistant"
-"""The first object of the README."""
+"""The name of the README's first AgentDeployment."""
 SMALL = {"template": workload.agent_pod(), "tuning": {"replicas": {"min": 2, "max": 3}}}
 
 
 def commands() -> list[str]:
-    """The commands of the README that install it and make the first object."""
+    """Return the README's commands that install the chart and create the first object."""
     install, first, *_ = blocks("README.md", "console")
     text = (install + first).replace("\\\n", "")
     for placeholder, here in PLACEHOLDERS.items():
@@ -48,25 +48,25 @@ def commands() -> list[str]:
 
 @pytest.fixture(scope="module")
 def bare(cluster: KindCluster) -> Iterator[KindCluster]:
-    """A cluster that scenarios install on."""
+    """A cluster without a release."""
     with alone(cluster):
         yield cluster
 
 
-# The scenarios of this module follow one another: each begins with the release that the one before left.
+# The scenarios of this module run in order, and each starts with the release that the previous one left.
 
 
-def test_the_commands_of_the_readme_install_it_and_make_the_first_object_ready(bare: KindCluster) -> None:
+def test_readme_commands_install_the_chart_and_make_the_first_object_ready(bare: KindCluster) -> None:
     try:
-        said = "".join(type_in(bare, line) for line in commands())
-        assert re.search(r"Phase:\s+Succeeded", said)
+        output = "".join(type_in(bare, line) for line in commands())
+        assert re.search(r"Phase:\s+Succeeded", output)
         assert len(operator.operator_pods(bare)) == 1
         wait_ready(bare, "default", FIRST, 1)
 
-        # Gone is the operator, not what it works on.
+        # Uninstalling removes the operator, but not the workloads.
         before = bare.deployment("default", FIRST)["spec"], pods_in(bare, "default")
         operator.uninstall(bare)
-        wait(lambda: left_of_the_release(bare) == [], "the end of the release")
+        wait(lambda: left_of_the_release(bare) == [], "the removal of the release")
         assert bare.agent_deployment("default", FIRST)["spec"]
         assert bare.get(CRD)["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
         assert (bare.deployment("default", FIRST)["spec"], pods_in(bare, "default")) == before
@@ -75,7 +75,7 @@ def test_the_commands_of_the_readme_install_it_and_make_the_first_object_ready(b
         bare.kubectl("delete", "agd", FIRST, "--namespace=default", "--ignore-not-found", "--wait=false")
 
 
-def test_wrong_values_are_refused_by_name_before_anything_is_made(bare: KindCluster) -> None:
+def test_invalid_values_are_rejected_by_name_before_anything_is_created(bare: KindCluster) -> None:
     install = ("install", operator.RELEASE, operator.CHART, "--namespace", operator.NAMESPACE)
     assert "tickSeconds" in refused(bare, *install, values={"settings": {"tickSeconds": "fast"}})
     assert "promtheus" in refused(bare, *install, values={"promtheus": {}})
@@ -86,9 +86,9 @@ def test_wrong_values_are_refused_by_name_before_anything_is_made(bare: KindClus
 
 @contextmanager
 def previous() -> Iterator[Path]:
-    """The files of the version before: the last tag's, else as they were before the last change to what is shipped.
+    """Yield the source tree of the previous version: the last tag, or else the last but one change to shipped files.
 
-    A clone without that history has the present ones instead.
+    In a clone without that history, yield the current tree.
     """
 
     def git(*args: str) -> bytes:
@@ -114,13 +114,13 @@ def previous() -> Iterator[Path]:
             yield ROOT
 
 
-def test_an_upgrade_from_the_version_before_rolls_no_workload(bare: KindCluster) -> None:
+def test_upgrade_from_the_previous_version_causes_no_rollout(bare: KindCluster) -> None:
     cluster = bare
     with cluster.namespace("upgrade") as namespace, previous() as tree:
         made, theirs, adopter = "researcher", "theirs", "adopter"
-        with stage("image of the version before"):
+        with stage("image of the previous version"):
             image = images.build_operator(cluster.engine, tree)
-        before = f"{images.OPERATOR}:previous"  # another name even when the content is the same
+        before = f"{images.OPERATOR}:previous"  # a different tag, even if the content is the same
         cluster.engine.docker("tag", image, before)
         cluster.load_images(before)
         chart = tree / "charts" / "agentscaler"
@@ -136,7 +136,7 @@ def test_an_upgrade_from_the_version_before_rolls_no_workload(bare: KindCluster)
         )
         wait_ready(cluster, namespace, made, 2)
         wait(lambda: is_true(cluster.agent_deployment(namespace, adopter), "Ready"), adopter)
-        wait_pods(cluster, namespace, f"app={theirs}", 2)  # Ready with one of them as well
+        wait_pods(cluster, namespace, f"app={theirs}", 2)  # The object is also Ready with only one of them.
         pods = pods_in(cluster, namespace)
         revisions = {name: revision(cluster, namespace, name) for name in (made, theirs)}
         assert len(pods) == 4
@@ -144,7 +144,7 @@ def test_an_upgrade_from_the_version_before_rolls_no_workload(bare: KindCluster)
         operator.install(cluster)
         (new,) = operator.operator_pods(cluster)
         assert new != old
-        # What was asked of the new operator is done, and so it has looked at both.
+        # A change that the new operator applies proves that it has reconciled both objects.
         for name in (made, adopter):
             change(cluster, namespace, name, {"tuning": {"replicas": {"min": 3}}})
         wait_ready(cluster, namespace, made, 3)

@@ -1,4 +1,4 @@
-"""An operator for one namespace, beside others that it must not touch."""
+"""An operator that is restricted to one namespace does not affect the others."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ SMALL = {"template": workload.agent_pod(), "tuning": {"replicas": {"min": 2, "ma
 
 @pytest.fixture(scope="module")
 def bare(cluster: KindCluster) -> Iterator[KindCluster]:
-    """A cluster that scenarios install on."""
+    """A cluster without a release."""
     with alone(cluster):
         yield cluster
 
 
 class Limited:
-    """An operator for one namespace beside another one, asked for a token that nobody made."""
+    """An operator for one of two namespaces, configured with a token Secret that does not exist."""
 
     RELEASE = "limited"
 
@@ -49,9 +49,10 @@ class Limited:
         return self.cluster.http(self.home, f"pods/{self.pod()['metadata']['name']}:8080", "readyz")
 
     def may(self, verb: str, resource: str, namespace: str) -> bool:
-        who = f"--as=system:serviceaccount:{self.home}:{self.RELEASE}-agentscaler"
+        as_user = f"--as=system:serviceaccount:{self.home}:{self.RELEASE}-agentscaler"
         return (
-            self.cluster.kubectl("auth", "can-i", verb, resource, f"-n={namespace}", who, check=False).returncode == 0
+            self.cluster.kubectl("auth", "can-i", verb, resource, f"-n={namespace}", as_user, check=False).returncode
+            == 0
         )
 
 
@@ -69,38 +70,38 @@ def limited(bare: KindCluster) -> Iterator[Limited]:
         operator.uninstall(bare, release=Limited.RELEASE, namespace=home)
 
 
-def test_a_missing_secret_leaves_the_operator_up_and_not_ready_until_it_comes(limited: Limited) -> None:
+def test_missing_secret_keeps_the_operator_running_but_unready_until_it_is_created(limited: Limited) -> None:
     cluster, home = limited.cluster, limited.home
     wait(lambda: cluster.pods(home, PART_OF), "the operator's pod")
-    wait(lambda: limited.pod()["status"]["phase"] == "Running", "it runs")
+    wait(lambda: limited.pod()["status"]["phase"] == "Running", "a running pod")
 
-    def refuses() -> bool:
-        answer = limited.readiness()  # 503 is also what the API server says of a pod that does not listen yet
-        return answer.status_code == 503 and "token" in answer.text
+    def is_unready() -> bool:
+        response = limited.readiness()  # The API server also responds with 503 for a pod that is not listening yet.
+        return response.status_code == 503 and "token" in response.text
 
-    def said() -> dict[str, Any]:
+    def not_configured() -> dict[str, Any]:
         found = condition(cluster, limited.inside, "researcher", "MetricsAvailable")
         return found if (found.get("status"), found.get("reason")) == ("False", "ServerNotConfigured") else {}
 
     def log() -> str:
         return cluster.kubectl("logs", f"--namespace={home}", limited.pod()["metadata"]["name"]).stdout
 
-    wait(refuses, "it says that it is not ready for want of the token")
-    assert "token" in wait(said, "a condition")["message"]
-    wait(lambda: "token" in log(), "a word in its log")
+    wait(is_unready, "a readiness failure that names the token")
+    assert "token" in wait(not_configured, "a condition")["message"]
+    wait(lambda: "token" in log(), "the token in its log")
     assert not is_true(limited.pod(), "Ready")
     uid = limited.pod()["metadata"]["uid"]
 
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "prometheus"}, "stringData": {"token": "any"}}
     cluster.apply(workload.in_namespace(home, secret))
-    # A change of the pod makes the kubelet look at its volumes at once, not in a minute.
+    # A change to the pod makes the kubelet refresh its volumes at once, instead of within a minute.
     cluster.kubectl("annotate", "pod", f"--namespace={home}", limited.pod()["metadata"]["name"], "look=now")
     wait(lambda: is_true(limited.pod(), "Ready"), "the operator ready")
     assert limited.pod()["metadata"]["uid"] == uid
     assert [each["restartCount"] for each in limited.pod()["status"]["containerStatuses"]] == [0]
 
 
-def test_an_operator_for_one_namespace_touches_nothing_outside(limited: Limited) -> None:
+def test_namespaced_operator_changes_nothing_outside_its_namespace(limited: Limited) -> None:
     cluster, outside = limited.cluster, limited.outside
     wait_ready(cluster, limited.inside, "researcher", 2)
     other = cluster.agent_deployment(outside, "researcher")
@@ -117,16 +118,16 @@ def test_an_operator_for_one_namespace_touches_nothing_outside(limited: Limited)
     assert not limited.may("get", "secrets", limited.inside)
 
 
-def test_a_second_release_and_a_person_without_rights_are_refused(limited: Limited) -> None:
+def test_second_release_and_user_without_permissions_are_rejected(limited: Limited) -> None:
     cluster, home = limited.cluster, limited.home
     values = {"namespaces": [limited.inside], "crds": {"install": False}}
     install = ("install", "second", operator.CHART, "--namespace", limited.outside)
-    said = refused(cluster, *install, values=values)
-    assert "agentscaler-operator" in said
-    assert limited.inside in said
+    error = refused(cluster, *install, values=values)
+    assert "agentscaler-operator" in error
+    assert limited.inside in error
 
-    nobody = cluster.user_kubeconfig(home, "default")
-    said = refused(cluster, "--kubeconfig", nobody, *install, values={"namespaces": [limited.outside]})
-    assert "forbidden" in said
+    unprivileged = cluster.user_kubeconfig(home, "default")
+    error = refused(cluster, "--kubeconfig", unprivileged, *install, values={"namespaces": [limited.outside]})
+    assert "forbidden" in error
     found = cluster.kubectl("get", "deployments,roles,configmaps", f"--namespace={limited.outside}", "--output=name")
     assert found.stdout.split() == ["configmap/kube-root-ca.crt"]

@@ -1,4 +1,4 @@
-"""Others who write the size: an HPA, a person, an HPA that is meant to."""
+"""Other writers of the replica count: a competing HPA, a user, and an HPA that scales the AgentDeployment."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from e2e.kind.cluster import KindCluster
 
 
-def hpa(name: str, kind: str, target: str, least: int, api_version: str) -> dict[str, Any]:
-    """An HPA that needs no metrics as long as its target is smaller than ``least``."""
+def hpa(name: str, kind: str, target: str, replicas: int, api_version: str) -> dict[str, Any]:
+    """Return an HPA that needs no metrics while its target has fewer than ``replicas`` pods."""
     cpu = {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 80}}}
     return {
         "apiVersion": "autoscaling/v2",
@@ -25,8 +25,8 @@ def hpa(name: str, kind: str, target: str, least: int, api_version: str) -> dict
         "metadata": {"name": name},
         "spec": {
             "scaleTargetRef": {"apiVersion": api_version, "kind": kind, "name": target},
-            "minReplicas": least,
-            "maxReplicas": least,
+            "minReplicas": replicas,
+            "maxReplicas": replicas,
             "metrics": [cpu],
         },
     }
@@ -37,13 +37,15 @@ def sized(name: str, mode: str) -> dict[str, Any]:
 
 
 @side_by_side
-def test_an_hpa_on_the_target_is_named_and_not_fought_until_it_goes(cluster: KindCluster, namespace: str) -> None:
+def test_hpa_on_the_target_is_reported_and_not_overridden_until_it_is_deleted(
+    cluster: KindCluster, namespace: str
+) -> None:
     name = "contested"
     selector = f"agentscaler.dev/name={name}"
     cluster.apply(workload.in_namespace(namespace, sized(name, "Auto")))
     wait_pods(cluster, namespace, selector, 1)
     with Timeline(cluster, namespace, name) as seen:
-        wait(lambda: seen.sizes, "the first size")
+        wait(lambda: seen.sizes, "the first replica count")
         rival = hpa("rival", "Deployment", name, 3, "apps/v1")
         cluster.apply(workload.in_namespace(namespace, rival))
 
@@ -51,41 +53,41 @@ def test_an_hpa_on_the_target_is_named_and_not_fought_until_it_goes(cluster: Kin
             found = condition(cluster, namespace, name, "Conflict")
             return found if found.get("status") == "True" else {}
 
-        told = wait(conflict, "Conflict")
-        assert told["reason"] == "ForeignAutoscaler"
-        assert f"HorizontalPodAutoscaler {namespace}/rival" in told["message"]
+        reported = wait(conflict, "Conflict")
+        assert reported["reason"] == "ForeignAutoscaler"
+        assert f"HorizontalPodAutoscaler {namespace}/rival" in reported["message"]
         wait_pods(cluster, namespace, selector, 3)
 
         change(cluster, namespace, name, {"tuning": {"replicas": {"min": 4}}})
         wait_decided(cluster, namespace, name)
-        wait(lambda: seen.replicas == 3, "the size of the HPA seen")
+        wait(lambda: seen.replicas == 3, "the HPA's replica count")
         assert seen.replicas_between(0, time.time()) == [1, 3]
 
         type_in(cluster, f"kubectl delete hpa rival --namespace {namespace}")
         wait_pods(cluster, namespace, selector, 4)
-        wait(lambda: condition(cluster, namespace, name, "Conflict").get("status") == "False", "peace")
-        wait(lambda: seen.replicas == 4, "our size seen")
+        wait(lambda: condition(cluster, namespace, name, "Conflict").get("status") == "False", "no conflict")
+        wait(lambda: seen.replicas == 4, "the operator's replica count")
         assert seen.replicas_between(0, time.time()) == [1, 3, 4]
 
 
 @side_by_side
-def test_one_kubectl_scale_of_the_deployment_is_taken_as_the_size(cluster: KindCluster, namespace: str) -> None:
+def test_single_kubectl_scale_of_the_deployment_is_accepted(cluster: KindCluster, namespace: str) -> None:
     name = "scaled"
     cluster.apply(workload.in_namespace(namespace, sized(name, "Auto")))
     wait_pods(cluster, namespace, f"agentscaler.dev/name={name}", 1)
     with Timeline(cluster, namespace, name) as seen:
-        wait(lambda: seen.sizes, "the first size")
+        wait(lambda: seen.sizes, "the first replica count")
         type_in(cluster, f"kubectl scale deployment/{name} --namespace {namespace} --replicas=4")
         wait_pods(cluster, namespace, f"agentscaler.dev/name={name}", 4)
         wait_decided(cluster, namespace, name)
-        wait(lambda: seen.replicas == 4, "the person's size seen")
+        wait(lambda: seen.replicas == 4, "the user's replica count")
         assert seen.replicas_between(0, time.time()) == [1, 4]
-    wait(lambda: cluster.agent_deployment(namespace, name)["status"]["settings"]["replicas"] == 4, "a word of it")
+    wait(lambda: cluster.agent_deployment(namespace, name)["status"]["settings"]["replicas"] == 4, "it in status")
     assert condition(cluster, namespace, name, "Conflict")["status"] == "False"
 
 
 @side_by_side
-def test_an_hpa_drives_the_object_itself_while_its_replicas_are_off(cluster: KindCluster, namespace: str) -> None:
+def test_hpa_can_scale_the_agent_deployment_in_off_mode(cluster: KindCluster, namespace: str) -> None:
     name = "driven"
     driver = hpa("driver", "AgentDeployment", name, 3, "agentscaler.dev/v1alpha1")
     cluster.apply(workload.in_namespace(namespace, sized(name, "Off")))
@@ -93,7 +95,7 @@ def test_an_hpa_drives_the_object_itself_while_its_replicas_are_off(cluster: Kin
     cluster.apply(workload.in_namespace(namespace, driver))
     wait_pods(cluster, namespace, f"agentscaler.dev/name={name}", 3)
     assert cluster.agent_deployment(namespace, name)["spec"]["replicas"] == 3
-    # Fewer as well: what the HPA may ask for at most.
+    # Scale in too, by lowering the HPA's maximum.
     path = f"/apis/autoscaling/v2/namespaces/{namespace}/horizontalpodautoscalers/driver"
     bounds = {"spec": {"minReplicas": 2, "maxReplicas": 2}}
     assert cluster.request("PATCH", path, bounds, "application/merge-patch+json").ok
@@ -101,5 +103,5 @@ def test_an_hpa_drives_the_object_itself_while_its_replicas_are_off(cluster: Kin
     assert cluster.agent_deployment(namespace, name)["spec"]["replicas"] == 2
     wait_decided(cluster, namespace, name)
     assert condition(cluster, namespace, name, "Conflict")["status"] == "False"
-    # False for a tick when a write met another one.
+    # The condition is False for one pass after a write conflict.
     wait(lambda: condition(cluster, namespace, name, "AbleToScale").get("status") == "True", "able to scale")

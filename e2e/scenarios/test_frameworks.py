@@ -1,6 +1,6 @@
-"""The example of each agent framework, with an agent that has no line of Agentscaler's.
+"""The example of each agent framework, with an agent that contains no Agentscaler code.
 
-``make e2e-frameworks`` runs this; ``make e2e`` does not.
+``make e2e-frameworks`` runs this module, and ``make e2e`` does not.
 """
 
 from __future__ import annotations
@@ -25,13 +25,10 @@ AGENTS = {
     "genericagents": "csharp",
     "aiagentsharp": "csharp",
 }
-"""AIECS is the published package. The others cannot be had from a registry that has them for everybody: for these stand
-agents in their languages."""
+"""AIECS is the published package. The others are not in public registries, so agents in their languages stand in."""
 
 
-def test_gates_move_replicas_and_workers_of_each_framework_and_aiecs_takes_its_own_settings(
-    installed: KindCluster, namespace: str
-) -> None:
+def test_gated_frameworks_scale_and_aiecs_applies_its_native_settings(installed: KindCluster, namespace: str) -> None:
     images = {name: agents.build(installed.engine, installed.registry, name) for name in {*AGENTS.values()}}
     installed.load_images(*images.values())
     documents = [each for name, agent in AGENTS.items() for each in with_agent(example(name), agent, images[agent])]
@@ -40,25 +37,25 @@ def test_gates_move_replicas_and_workers_of_each_framework_and_aiecs_takes_its_o
             each.busy()
         for each in services:
             each.grows()
-        take_own_settings(installed, namespace, services[0])
+        check_native_settings(installed, namespace, services[0])
         for each in services:
             assert other_than_ok(each.load) == {}, each.name
             assert each.restarts() == 0, each.name
 
 
 def example(framework: str) -> list[dict[str, Any]]:
-    """The manifests that a person starts from."""
+    """Return the manifests of a framework's example."""
     return list(yaml.safe_load_all((ROOT / "examples" / f"{framework}.yaml").read_text()))
 
 
-def take_own_settings(cluster: KindCluster, namespace: str, aiecs: Gated) -> None:
-    """AIECS reads its variables once: new pods have the number of threads that the operator wrote."""
+def check_native_settings(cluster: KindCluster, namespace: str, aiecs: Gated) -> None:
+    """Check that new pods have the thread count that the operator wrote. AIECS reads it only at startup."""
     change(cluster, namespace, aiecs.name, {"framework": "aiecs", "delivery": {"mode": "Restart"}})
 
-    def in_force() -> bool:
+    def is_applied() -> bool:
         written = aiecs.seen.written[-1]
-        told = [cluster.http(namespace, f"pods/{pod}:{agents.PORTS['aiecs']}", "health") for pod in aiecs.ready()]
-        threads = {answer.json()["max_workers"] for answer in told if answer.ok}
+        responses = [cluster.http(namespace, f"pods/{pod}:{agents.PORTS['aiecs']}", "health") for pod in aiecs.ready()]
+        threads = {response.json()["max_workers"] for response in responses if response.ok}
         return "aiecs.env" in written.files and threads == {written.workers}
 
-    wait(in_force, "aiecs.env in force")
+    wait(is_applied, "aiecs.env applied")

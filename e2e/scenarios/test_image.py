@@ -1,4 +1,4 @@
-"""The images themselves, run as the strictest cluster would run them: no root, no capability, nothing writable."""
+"""The images run under the strictest settings: no root, no capabilities and a read-only file system."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 BUDGET_MEGABYTES = 190
 IMAGES = (f"{OPERATOR}:{VERSION}", AGENT)
-FOREIGN_USER = "1000740000"  # OpenShift gives each namespace users of its own, which no image knows
+FOREIGN_USER = "1000740000"  # OpenShift assigns each namespace UIDs that no image knows
 STRICT = ("--rm", "--network=none", "--read-only", "--cap-drop=ALL", "--security-opt=no-new-privileges")
-WHAT_IS_IN_IT = """
+INSPECT_SCRIPT = """
 import glob, importlib.util, json, os, sys
 print(json.dumps({
     "uid": os.getuid(),
@@ -37,7 +37,7 @@ def run(cluster: KindCluster, image: str, *arguments: str, program: str = "", us
 
 
 def megabytes_beyond_the_base(cluster: KindCluster, image: str) -> float:
-    if not cluster.engine.has_image(BASE):  # BuildKit keeps a base to itself
+    if not cluster.engine.has_image(BASE):  # BuildKit does not store the base image in the engine
         cluster.engine.docker("pull", "--quiet", BASE)
     sizes = cluster.engine.docker("image", "inspect", "--format", "{{.Size}}", BASE, image).stdout.split()
     return (int(sizes[1]) - int(sizes[0])) / 1e6
@@ -51,16 +51,14 @@ def test_the_images_are_small(cluster: KindCluster) -> None:
 
 
 @pytest.mark.parametrize("image", IMAGES)
-def test_an_image_holds_no_pip_and_runs_without_root_on_a_file_system_that_it_cannot_write(
-    cluster: KindCluster, image: str
-) -> None:
-    found = json.loads(run(cluster, image, "-c", WHAT_IS_IN_IT, program="python"))
+def test_image_has_no_pip_and_runs_as_non_root_on_a_read_only_file_system(cluster: KindCluster, image: str) -> None:
+    found = json.loads(run(cluster, image, "-c", INSPECT_SCRIPT, program="python"))
     assert found == {"uid": 65532, "prefix": found["prefix"], "pip": False, "pips": [], "writable": []}
     assert found["prefix"].startswith("/opt/")
     assert int(cluster.engine.docker("image", "inspect", "--format", "{{.Config.User}}", image).stdout.split(":")[0])
 
 
-def test_the_operators_image_is_the_command_line_of_this_version(cluster: KindCluster) -> None:
+def test_operator_image_runs_the_cli_of_this_version(cluster: KindCluster) -> None:
     image = IMAGES[0]
     assert run(cluster, image, "--version", user=FOREIGN_USER) == f"agentscaler {VERSION}\n"
     assert yaml.safe_load(run(cluster, image, "crds")) == crd.render()
@@ -68,7 +66,7 @@ def test_the_operators_image_is_the_command_line_of_this_version(cluster: KindCl
     assert labels["org.opencontainers.image.version"] == VERSION
 
 
-def test_the_agents_image_holds_what_each_of_its_programs_needs(cluster: KindCluster) -> None:
+def test_agent_image_can_run_each_of_its_programs(cluster: KindCluster) -> None:
     modules = ("e2e.agents.reference", "e2e.agents.upstream", "e2e.harness.load")
     script = " && ".join(f"python -m {module} --help" for module in modules)
     assert run(cluster, AGENT, "-c", script, program="sh", user=FOREIGN_USER).count("usage:") == len(modules)

@@ -16,9 +16,7 @@ if TYPE_CHECKING:
     from e2e.kind.cluster import KindCluster
 
 
-def test_the_minimal_example_becomes_ready_and_a_spike_moves_the_workers_in_the_pods(
-    installed: KindCluster, namespace: str
-) -> None:
+def test_minimal_example_becomes_ready_and_a_spike_raises_workers(installed: KindCluster, namespace: str) -> None:
     cluster = installed
     example = yaml.safe_load((ROOT / "examples" / "minimal.yaml").read_text())
     name = example["metadata"]["name"]

@@ -1,4 +1,4 @@
-"""An engine of ours leaves nothing on the host, however it ends."""
+"""The harness's own container engine leaves nothing on the host, however it exits."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def links() -> set[str]:
 
 
 def processes_in(directory: Path) -> list[str]:
-    """Command lines that name the directory."""
+    """Return the command lines of the processes that mention the directory."""
     found = []
     for command in Path("/proc").glob("[0-9]*/cmdline"):
         try:
@@ -62,7 +62,7 @@ def test_an_engine_with_a_running_container_leaves_nothing_behind(tmp_path: Path
     bridge = ("--opt", f"com.docker.network.bridge.name={directory.name.replace('agentscaler', 'agents')}0")
     run(["docker", "network", "create", "--driver", "bridge", *bridge, "test"], docker)
     run(["docker", "run", "--detach", "--privileged", "--network", "test", "pause", "/pause"], docker)
-    # It fails when a cgroup of somebody else goes while it looks.
+    # `find` fails if an unrelated cgroup disappears during the search.
     cgroups = subprocess.run(
         ["find", "/sys/fs/cgroup", "-name", directory.name], capture_output=True, text=True, check=False
     ).stdout.split()

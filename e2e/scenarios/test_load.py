@@ -1,4 +1,4 @@
-"""Load that rises and falls, and settings that reach pods while they work."""
+"""Rising and falling load, and the delivery of settings to running pods."""
 
 from __future__ import annotations
 
@@ -16,26 +16,27 @@ from e2e.scenarios.together import slow_side_by_side
 if TYPE_CHECKING:
     from e2e.kind.cluster import KindCluster
 
-QUIET, SPIKE = 1.0, 18.0  # runs a second; each takes about 0.9 s, and twice as long needs no third pod in the quiet
+# Runs per second. A run takes about 0.9 s, and the quiet load needs no third pod even at twice that.
+QUIET, SPIKE = 1.0, 18.0
 FIRST_WORKERS = 4
 DELIVERY_SECONDS = 5.0
 DELIVERIES = 3
 TUNING = {
     "replicas": {"min": 2, "max": 3, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
-    "workers": {"min": 2, "max": 10, "initial": FIRST_WORKERS},  # too few for two pods to take the spike alone
+    "workers": {"min": 2, "max": 10, "initial": FIRST_WORKERS},  # too few for two pods to serve the spike
     "cache": {"min": "8Mi", "max": "64Mi"},
 }
-BACK_SECONDS = 600.0
-"""Longer than any window, also when the operator begins anew meanwhile."""
+SCALE_IN_SECONDS = 600.0
+"""Longer than any window, even if the operator restarts meanwhile."""
 OBJECTIVES = {"queueWait": {"quantile": "0.95", "targetMilliseconds": 3000}}
 
 
-def delivered(cluster: KindCluster, namespace: str, name: str, seen: Timeline, least: int) -> dict[str, float]:
-    """Ask for so many workers at least; seconds from the write until they are in force, by pod."""
+def delivered(cluster: KindCluster, namespace: str, name: str, seen: Timeline, minimum: int) -> dict[str, float]:
+    """Raise the minimum workers, and return each pod's seconds from the write until it applied them."""
     since = time.time()
-    change(cluster, namespace, name, {"tuning": {"workers": {"min": least, "initial": least}}})
+    change(cluster, namespace, name, {"tuning": {"workers": {"min": minimum, "initial": minimum}}})
     written = wait_until(
-        lambda: next((each for each in seen.written if each.at > since and each.workers >= least), None),
+        lambda: next((each for each in seen.written if each.at > since and each.workers >= minimum), None),
         READY_SECONDS,
         "the write",
     )
@@ -48,9 +49,7 @@ def delivered(cluster: KindCluster, namespace: str, name: str, seen: Timeline, l
 
 
 @slow_side_by_side
-def test_a_changed_limit_is_in_force_at_once_and_a_spike_moves_workers_and_replicas_which_go_when_it_is_over(
-    cluster: KindCluster, namespace: str
-) -> None:
+def test_workers_apply_at_once_and_replicas_follow_a_spike_and_its_end(cluster: KindCluster, namespace: str) -> None:
     name = "spiky"
     template = workload.agent_pod(arguments=("--seed=1",))
     agd = workload.agent_deployment(name, template, tuning=TUNING, objectives=OBJECTIVES)
@@ -58,15 +57,15 @@ def test_a_changed_limit_is_in_force_at_once_and_a_spike_moves_workers_and_repli
     wait_ready(cluster, namespace, name, 2)
     with (
         Timeline(cluster, namespace, name, agents=True) as seen,
-        # No run comes at first: it would teach that more workers fit, and leave a person nothing to change.
+        # Start without load. Otherwise the operator would raise the workers before the test does.
         PodLoad(cluster, namespace, name, rate_per_second=0, max_duration_seconds=1800) as load,
     ):
         wait_until(lambda: len({each.pod for each in seen.agents}) == 2, READY_SECONDS, "both pods seen")
 
-        # A person's change is in force in every pod a moment after it was written. A kubelet that starts many pods
-        # meanwhile may be late once; one that nobody wakes is late each time.
-        for least in range(FIRST_WORKERS + 1, FIRST_WORKERS + 1 + DELIVERIES):
-            took = delivered(cluster, namespace, name, seen, least)
+        # A user's change applies in every pod within seconds. A kubelet that is starting many pods can be late once,
+        # but without the volume refresh it is late every time.
+        for minimum in range(FIRST_WORKERS + 1, FIRST_WORKERS + 1 + DELIVERIES):
+            took = delivered(cluster, namespace, name, seen, minimum)
             print(f"applied after {took}")
             if max(took.values()) <= DELIVERY_SECONDS:
                 break
@@ -74,18 +73,18 @@ def test_a_changed_limit_is_in_force_at_once_and_a_spike_moves_workers_and_repli
 
         began = time.time()
         load.set_rate(SPIKE)
-        wait_until(lambda: seen.agents[-1].workers > least, READY_SECONDS, "more workers in a pod")
+        wait_until(lambda: seen.agents[-1].workers > minimum, READY_SECONDS, "more workers in a pod")
         print(f"workers in a pod after {time.time() - began:.1f} s")
         wait_until(lambda: seen.replicas > 2, READY_SECONDS, "more replicas")
         print(f"replicas after {time.time() - began:.1f} s")
-        most = seen.replicas
+        peak = seen.replicas
         wait(lambda: len(cluster.ready_pods_of(namespace, name)) > 2, "a third pod that is ready")
 
         over = time.time()
         load.set_rate(QUIET)
-        wait_until(lambda: seen.replicas == 2, BACK_SECONDS, "as many replicas as before")
+        wait_until(lambda: seen.replicas == 2, SCALE_IN_SECONDS, "as many replicas as before")
         print(f"replicas back after {time.time() - over:.1f} s")
-        print(f"workers {seen.workers_between(0, time.time())}, most replicas {most}")
+        print(f"workers {seen.workers_between(0, time.time())}, most replicas {peak}")
 
         assert other_than_ok(load) == {}
     assert restarts(cluster, namespace, name) == 0

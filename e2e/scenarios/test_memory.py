@@ -1,4 +1,4 @@
-"""Memory near the limit that the kernel enforces, with the operator and without it."""
+"""Memory use near the limit that the kernel enforces, with and without the operator."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ MEBIBYTE = 2**20
 LIMIT_BYTES = 256 * MEBIBYTE
 OBJECTIVE_PERCENT = 65
 WORKERS, CACHE_BYTES = 8, 64 * MEBIBYTE
-RATE = 5.0  # more than the workers can do: as many runs at a time as there are workers
-QUEUE = 8  # few wait, so that what runs soon holds what is asked for now
+RATE = 5.0  # more than the workers can serve, so that all of them are busy
+QUEUE = 8  # short, so that running requests soon have the current size
 FACTORS = tuple(0.1 * 1.23**step for step in range(9))
-"""Runs hold more and more: 6 MB each at first, 33 MB in the end."""
+"""The memory per run grows from 6 MB to 33 MB."""
 STEPS_AT_THE_END = 3
 TOO_MUCH = 0.6
-"""A run holds 38 MB."""
-LOAD_SECONDS = 3600.0  # longer than it can take
+"""A run uses 38 MB."""
+LOAD_SECONDS = 3600.0  # longer than the scenario can take
 SETTINGS = {"generation": 1, "workers": {"maxConcurrent": WORKERS}, "cache": {"maxBytes": CACHE_BYTES}}
 
 
@@ -44,7 +44,7 @@ def template(*more: str) -> dict[str, Any]:
 
 
 def control(name: str) -> list[dict[str, Any]]:
-    """The same pod with the same settings, which nobody changes."""
+    """Return the control: the same pod with the same settings, but without the operator."""
     pod = template()
     labels = {"app": name}
     pod["metadata"] = {"labels": labels, "annotations": {"prometheus.io/scrape": "true"}}
@@ -68,7 +68,7 @@ def control(name: str) -> list[dict[str, Any]]:
 
 
 def kills(cluster: KindCluster, namespace: str, selector: str) -> int:
-    """How often the kernel ended a container for its memory, as the kubelet tells."""
+    """Count the containers that the kubelet reports as OOMKilled."""
     found = 0
     for pod in cluster.pods(namespace, selector):
         for status in pod["status"].get("containerStatuses") or ():
@@ -77,8 +77,8 @@ def kills(cluster: KindCluster, namespace: str, selector: str) -> int:
     return found
 
 
-class Careful:
-    """The only pod of an AgentDeployment, which must live: whoever waits for it hears of its end at once."""
+class TunedPod:
+    """The only pod of an AgentDeployment. Every wait fails at once if the pod is OOMKilled."""
 
     def __init__(self, cluster: KindCluster, namespace: str, name: str, seen: Timeline) -> None:
         self._cluster, self._namespace, self._name, self._seen = cluster, namespace, name, seen
@@ -86,19 +86,19 @@ class Careful:
         self._pod: str = pod["metadata"]["name"]
 
     def wait_followed(self) -> None:
-        """Wait until its runs hold what is asked for now, and what the operator decided on that is in force.
+        """Wait until its runs have the current size, and the operator's decision on that is applied.
 
-        So memory rises by one step for each turn of the product's loop, whether that takes seconds or a minute.
+        Memory therefore rises by one step per control loop, regardless of how long a loop takes.
         """
         begun = self._metric("agent_queue_wait_seconds_count") + QUEUE + WORKERS
         self._wait(lambda: self._metric("agent_queue_wait_seconds_count") >= begun, "runs of the new size")
         since = time.time()
-        self._wait(lambda: self._measured_at() > since, "a decision on what they hold")
+        self._wait(lambda: self._measured_at() > since, "a decision on their memory")
         written = self._seen.written[-1].settings["generation"]
-        self._wait(lambda: self._metric("agent_tuning_applied_generation") >= written, "the settings in force")
+        self._wait(lambda: self._metric("agent_tuning_applied_generation") >= written, "the applied settings")
 
-    def most_bytes(self) -> int:
-        """The most that it ever held, as the kernel noted: no sample can miss it."""
+    def peak_bytes(self) -> int:
+        """Return its peak memory from the kernel's high-water mark, which no sampling can miss."""
         found = re.search(r"VmHWM:\s+(\d+) kB", self._cluster.exec(self._namespace, self._pod, "cat", "/proc/1/status"))
         assert found is not None
         return int(found.group(1)) * 1024
@@ -111,7 +111,7 @@ class Careful:
         wait(holds, what)
 
     def _measured_at(self) -> float:
-        """When the memory was measured that the newest decision knows of."""
+        """Return the time of the memory sample that the latest decision used."""
         newest = operator.records(self._cluster, self._namespace, self._name)[-1:]
         signals = newest[0]["observation"]["signals"] if newest else {}
         return float(signals.get("memoryMaxBytes", {}).get("observed_at") or 0.0)
@@ -120,11 +120,11 @@ class Careful:
         try:
             return self._cluster.metric(self._namespace, self._pod, series)
         except requests.RequestException:
-            return 0.0  # too busy to tell
+            return 0.0  # too busy to respond
 
 
 @long_side_by_side
-def test_cache_and_workers_give_way_before_the_kernel_kills_and_without_the_operator_it_does(
+def test_cache_and_workers_shrink_before_an_oom_kill_that_occurs_without_the_operator(
     cluster: KindCluster, namespace: str
 ) -> None:
     name, other = "careful", "careless"
@@ -132,7 +132,7 @@ def test_cache_and_workers_give_way_before_the_kernel_kills_and_without_the_oper
         name,
         template(),
         objectives={"memory": {"targetPercent": OBJECTIVE_PERCENT}},
-        # What the agent holds as it is scraped: the kubelet tells what it measured a while ago.
+        # Use the agent's own memory metric, because the kubelet's samples lag.
         signals={
             "windowSeconds": 60,
             "overrides": {"memory": {"metric": "process_resident_memory_bytes", "kind": "Gauge"}},
@@ -160,31 +160,31 @@ def test_cache_and_workers_give_way_before_the_kernel_kills_and_without_the_oper
         for each in selectors
     ]
     with ExitStack() as stack:
-        seen = stack.enter_context(Timeline(cluster, namespace, name))  # what was written first as well
+        seen = stack.enter_context(Timeline(cluster, namespace, name))  # started early, to record the first write too
         for selector in selectors.values():
             wait_pods(cluster, namespace, selector, 1)
         wait_until(lambda: seen.written, READY_SECONDS, "the first settings")
         for load in loads:
             stack.enter_context(load)
-        careful = Careful(cluster, namespace, name, seen)
+        tuned_pod = TunedPod(cluster, namespace, name, seen)
         for factor in (*FACTORS, *FACTORS[-1:] * STEPS_AT_THE_END):
             for load in loads:
                 load.set_body(factor, 0)
-            careful.wait_followed()
-        wait(lambda: kills(cluster, namespace, selectors[other]), "the end of the careless pod")
-        most = careful.most_bytes()
-        print(f"at most {most / LIMIT_BYTES:.0%} of the limit; workers {seen.workers_between(0, time.time())}")
+            tuned_pod.wait_followed()
+        wait(lambda: kills(cluster, namespace, selectors[other]), "the OOM kill of the control pod")
+        peak = tuned_pod.peak_bytes()
+        print(f"at most {peak / LIMIT_BYTES:.0%} of the limit; workers {seen.workers_between(0, time.time())}")
     assert restarts(cluster, namespace, name) == 0
     caches = [each.settings["cache"]["maxBytes"] for each in seen.written]
     fewer = next(each for each in seen.written if each.workers < WORKERS)
     assert caches[0] == CACHE_BYTES
-    assert fewer.settings["cache"]["maxBytes"] < CACHE_BYTES / 2  # the cache went first
-    assert most >= OBJECTIVE_PERCENT / 100 * LIMIT_BYTES  # else nothing had to give way
+    assert fewer.settings["cache"]["maxBytes"] < CACHE_BYTES / 2  # the cache shrank first
+    assert peak >= OBJECTIVE_PERCENT / 100 * LIMIT_BYTES  # otherwise there was no pressure
 
 
 @long_side_by_side
-def test_a_pod_that_the_kernel_kills_gets_fewer_workers_until_it_lives(cluster: KindCluster, namespace: str) -> None:
-    """Its own gate knows of no limit, and nobody tells the operator what it holds. Eight runs are too many."""
+def test_oom_kills_reduce_workers_until_the_pod_survives(cluster: KindCluster, namespace: str) -> None:
+    """Its own memory check has no limit, and the operator gets no memory metric. Eight runs do not fit."""
     name = "killed"
     agd = workload.agent_deployment(
         name,
@@ -213,18 +213,18 @@ def test_a_pod_that_the_kernel_kills_gets_fewer_workers_until_it_lives(cluster: 
         wait_pods(cluster, namespace, selector, 1)
         wait_until(lambda: seen.written, READY_SECONDS, "the first settings")
         stack.enter_context(load)
-        wait(lambda: kills(cluster, namespace, selector), "the end of the pod")
+        wait(lambda: kills(cluster, namespace, selector), "the OOM kill of the pod")
         wait(lambda: seen.written[-1].workers < WORKERS, "fewer workers")
 
-        def lives() -> bool:
+        def survives() -> bool:
             (pod,) = cluster.pods_of(namespace, name)
             try:
                 return cluster.metric(namespace, pod["metadata"]["name"], "agent_queue_wait_seconds_count") >= 50
             except requests.RequestException:
                 return False  # between two kills
 
-        # It may take five kills, and after each the kubelet waits twice as long.
-        wait_until(lives, 2 * READY_SECONDS, "a process that has done fifty runs", every_seconds=POLL_SECONDS)
+        # This can take five kills, and the kubelet's restart backoff doubles after each.
+        wait_until(survives, 2 * READY_SECONDS, "a process that has done fifty runs", every_seconds=POLL_SECONDS)
         killed = restarts(cluster, namespace, name)
         print(f"{killed} kills; workers {[each.workers for each in seen.written]}")
     rules = [

@@ -1,4 +1,4 @@
-"""The operator itself is killed, or stopped in the middle of its work. Two of its pods run; one of them leads."""
+"""The operator is killed or paused while it works. It runs as a leader and a standby."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ if TYPE_CHECKING:
     from e2e.scenarios.together import Together
 
 NAME = "kept"
-RATE, MORE = 1.0, 12.0  # the first is so low that chance does not ask for more workers, which would go again
+RATE, MORE = 1.0, 12.0  # The first rate is so low that noise adds no workers, which would later be removed.
 FIRST_TICK_SECONDS = 15.0
 KILLED_LEADERS = 3
-"""So many are killed at most until one of the standbys is in time: a busy machine may be late once."""
+"""The most attempts for a standby to take over in time. A busy machine can be late once."""
 LEASE_SECONDS = 8.0
 ASLEEP_SECONDS = 1.5 * LEASE_SECONDS
 WATCH_SECONDS = 8.0  # several ticks
 CALM_SECONDS = 600.0
-"""After a start of the operator nothing is taken away for a full window, and workers are held longer."""
+"""After the operator starts, it does not scale in for a full window, and it holds workers even longer."""
 KILLS = 10
-LONGEST_GAP_SECONDS = 9.0
-"""Twice as long as an operator takes to start: some are killed before their first tick."""
+MAX_GAP_SECONDS = 9.0
+"""Twice the operator's startup time, so that some are killed before their first pass."""
 SLEEPERS = 8
 SECOND = {"version": "2"}
 TUNING: dict[str, dict[str, Any]] = {
     "replicas": {"min": 2, "max": 3, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
-    "workers": {"min": 2, "max": 5, "initial": 4},  # too few for two pods to take the higher rate alone
-    "cache": {"min": "8Mi", "max": "32Mi"},  # memory, which may always take workers, is no matter here
+    "workers": {"min": 2, "max": 5, "initial": 4},  # too few for two pods to serve the higher rate
+    "cache": {"min": "8Mi", "max": "32Mi"},  # small, so that memory never reduces the workers
 }
 
 
 class Served(NamedTuple):
-    """A service under load that the operator looks after."""
+    """A service under load that the operator manages."""
 
     cluster: KindCluster
     namespace: str
@@ -71,8 +71,8 @@ def served(together: Together, request: pytest.FixtureRequest) -> Iterator[Serve
             artefacts.collect(cluster, "operator", [namespace, operator.NAMESPACE])
 
 
-def says(cluster: KindCluster, pod: str, name: str) -> float | None:
-    """A number of one operator; None while it does not answer."""
+def metric_of(cluster: KindCluster, pod: str, name: str) -> float | None:
+    """Return a metric of one operator pod, or None if it does not respond."""
     try:
         return cluster.metric(operator.NAMESPACE, pod, name)
     except (requests.RequestException, KeyError):
@@ -80,10 +80,10 @@ def says(cluster: KindCluster, pod: str, name: str) -> float | None:
 
 
 def leader(cluster: KindCluster) -> str:
-    """The pod that leads, while another one stands by."""
+    """Wait for a leader and a standby, and return the leader's pod."""
 
     def found() -> str:
-        pods = {pod: says(cluster, pod, "agentscaler_leader") for pod in operator.operator_pods(cluster)}
+        pods = {pod: metric_of(cluster, pod, "agentscaler_leader") for pod in operator.operator_pods(cluster)}
         leading = [pod for pod, leads in pods.items() if leads == 1]
         return leading[0] if sorted(pods.values(), key=str) == [0, 1] else ""
 
@@ -95,12 +95,12 @@ def other_than(cluster: KindCluster, pod: str) -> str:
     return found
 
 
-def calm(served: Served) -> float:
-    """Wait until nothing is left to take away from the service: what shrinks after that is a fault. The time."""
+def wait_for_minimum(served: Served) -> float:
+    """Wait until the service is at its minimum, and return the time. Any reduction after that is a bug."""
     wait_until(
         lambda: served.seen.written and served.seen.replicas == TUNING["replicas"]["min"],
         CALM_SECONDS,
-        "the least that the load needs",
+        "the minimum replica count",
     )
     return time.time()
 
@@ -115,29 +115,29 @@ def signal_operator(cluster: KindCluster, pod: str, signal: str) -> None:
 
 
 def wait_first_tick(cluster: KindCluster, pod: str, since: float) -> float:
-    """Wait until a pod that stood by has ended a tick of its own; seconds from `since` until that tick."""
+    """Wait until a former standby has finished a pass, and return the seconds from `since` to that pass."""
 
     def ticked() -> float | None:
-        at = says(cluster, pod, "agentscaler_last_tick_timestamp_seconds")
-        return at if at is not None and at > since and says(cluster, pod, "agentscaler_leader") == 1 else None
+        at = metric_of(cluster, pod, "agentscaler_last_tick_timestamp_seconds")
+        return at if at is not None and at > since and metric_of(cluster, pod, "agentscaler_leader") == 1 else None
 
     return wait_until(ticked, READY_SECONDS, "the first tick of the standby") - since
 
 
 def written_by(cluster: KindCluster, pod: str) -> float | None:
-    """Writes that one operator has sent, its Lease apart. A review of rights stores nothing: a standby asks, too."""
+    """Count the writes of one operator pod, except for the Lease and access reviews, which a standby sends too."""
     try:
-        answer = cluster.http(operator.NAMESPACE, f"pods/{pod}:8080", "metrics")
-        answer.raise_for_status()
+        response = cluster.http(operator.NAMESPACE, f"pods/{pod}:8080", "metrics")
+        response.raise_for_status()
     except requests.RequestException:
         return None
-    lines = [line for line in answer.text.splitlines() if line.startswith("agentscaler_kube_requests_total{")]
+    lines = [line for line in response.text.splitlines() if line.startswith("agentscaler_kube_requests_total{")]
     reads = ('verb="get"', 'verb="list"', 'verb="watch"', 'resource="leases', 'resource="selfsubjectaccessreviews')
     return sum(float(line.rpartition(" ")[2]) for line in lines if not any(read in line for read in reads))
 
 
 def renewed(cluster: KindCluster, namespace: str) -> dict[str, int]:
-    """Generations of the sleepers' Deployments, once each has the second template."""
+    """Return the generations of the sleepers' Deployments, once all have the second template."""
     found: dict[str, int] = {}
     for item in cluster.get(f"/apis/apps/v1/namespaces/{namespace}/deployments")["items"]:
         annotations = item["spec"]["template"]["metadata"].get("annotations") or {}
@@ -146,15 +146,15 @@ def renewed(cluster: KindCluster, namespace: str) -> dict[str, int]:
     return found if len(found) == SLEEPERS else {}
 
 
-def never_less(served: Served, since: float) -> None:
-    """Since then neither replicas nor workers have ever become fewer."""
+def assert_no_reduction(served: Served, since: float) -> None:
+    """Assert that neither replicas nor workers have decreased since this time."""
     seen = served.seen
     for steps in (seen.replicas_between(since, time.time()), seen.workers_between(since, time.time())):
         assert all(after >= before for before, after in pairwise(steps)), (seen.sizes, seen.written)
 
 
 def test_a_standby_acts_soon_after_the_leader_was_killed(served: Served) -> None:
-    cluster, began = served.cluster, calm(served)
+    cluster, began = served.cluster, wait_for_minimum(served)
     for _ in range(KILLED_LEADERS):
         first = leader(cluster)
         standby = other_than(cluster, first)
@@ -167,58 +167,58 @@ def test_a_standby_acts_soon_after_the_leader_was_killed(served: Served) -> None
         if took <= FIRST_TICK_SECONDS:
             break
     assert took <= FIRST_TICK_SECONDS
-    never_less(served, began)
+    assert_no_reduction(served, began)
 
 
-def test_a_leader_that_slept_past_its_lease_writes_nothing_when_it_wakes(served: Served) -> None:
+def test_leader_paused_past_its_lease_writes_nothing_when_it_resumes(served: Served) -> None:
     cluster, namespace = served.cluster, served.namespace
     asleep = leader(cluster)
     awake = other_than(cluster, asleep)
     names = [f"sleeper-{number}" for number in range(SLEEPERS)]
-    # Without pods: what is counted is writes.
+    # No pods are needed, because the test only counts writes.
     made = [workload.agent_deployment(each, workload.agent_pod(), replicas=0) for each in names]
     cluster.apply(workload.in_namespace(namespace, *made))
     stopped = time.time()
-    signal_operator(cluster, asleep, "STOP")  # in the middle of making them, or just before
+    signal_operator(cluster, asleep, "STOP")  # during their creation, or just before
     try:
         wait_first_tick(cluster, awake, stopped)
         for each in names:
             change(cluster, namespace, each, {"template": {"metadata": {"annotations": SECOND}}})
 
         settled = wait(lambda: renewed(cluster, namespace), "the standby's templates")
-        wait_until(lambda: time.time() - stopped >= ASLEEP_SECONDS, 60, "the end of the Lease")
+        wait_until(lambda: time.time() - stopped >= ASLEEP_SECONDS, 60, "the expiry of the Lease")
     finally:
         signal_operator(cluster, asleep, "CONT")
 
     def count() -> list[float]:
         number = written_by(cluster, asleep)
-        return [] if number is None else [number]  # 0 is an answer, too
+        return [] if number is None else [number]  # a list, because 0 is a valid result
 
-    first = wait(count, "a word of the one that slept")
+    first = wait(count, "the write count of the resumed operator")
     woke = time.time()
     wait_until(lambda: time.time() - woke >= WATCH_SECONDS, 60, "several ticks")
-    assert wait(count, "its word once more") == first
+    assert wait(count, "its write count") == first
     wait(
-        lambda: [says(cluster, pod, "agentscaler_leader") for pod in (asleep, awake)] == [0, 1],
+        lambda: [metric_of(cluster, pod, "agentscaler_leader") for pod in (asleep, awake)] == [0, 1],
         "the one asleep to stand by, and the other one to lead",
     )
-    # Whatever it had in hand when it was stopped has reached nobody.
+    # None of the writes that were pending at the pause has been applied.
     assert renewed(cluster, namespace) == settled
 
 
-def test_ten_kills_at_random_moments_never_cost_capacity(served: Served) -> None:
-    cluster, began = served.cluster, calm(served)
+def test_ten_kills_at_random_moments_never_reduce_capacity(served: Served) -> None:
+    cluster, began = served.cluster, wait_for_minimum(served)
     moments = random.Random(4)
     pause = threading.Event()
     for kill in range(KILLS):
-        pause.wait(moments.uniform(0, LONGEST_GAP_SECONDS))
+        pause.wait(moments.uniform(0, MAX_GAP_SECONDS))
         pods = wait(lambda: operator.operator_pods(cluster), "a pod to kill")
         pod = moments.choice(pods)
         cluster.kubectl("delete", f"--namespace={operator.NAMESPACE}", "pod", pod, "--force", "--grace-period=0")
         if kill == KILLS // 3:
             served.load.set_rate(MORE)
     wait_until(lambda: served.seen.replicas > 2, READY_SECONDS, "more replicas for more load")
-    never_less(served, began)
+    assert_no_reduction(served, began)
     assert other_than_ok(served.load) == {}
     assert restarts(cluster, served.namespace, NAME) == 0
     leader(cluster)

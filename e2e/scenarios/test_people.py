@@ -1,4 +1,4 @@
-"""What people do with kubectl: scale, edit, pause, ask for advice, adopt, mend by hand, delete."""
+"""Actions of users with kubectl: scale, edit, pause, Recommend mode, adoption, manual changes and deletion."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ WORKERS = {"min": FIRST_WORKERS, "max": 12, "initial": FIRST_WORKERS}
 
 
 def wait_size(cluster: KindCluster, namespace: str, name: str, size: int) -> None:
-    """Wait until an AgentDeployment has so many pods, and says so."""
+    """Wait until an AgentDeployment has this many pods and reports them in its status."""
 
     def has() -> bool:
         status = cluster.agent_deployment(namespace, name).get("status") or {}
@@ -32,7 +32,7 @@ def wait_size(cluster: KindCluster, namespace: str, name: str, size: int) -> Non
 
 
 def settings(cluster: KindCluster, namespace: str, name: str) -> dict[str, Any]:
-    """What the agents of an AgentDeployment read."""
+    """Return the content of the AgentDeployment's `tuning.json`."""
     found: dict[str, Any] = json.loads(cluster.get(settings_path(namespace, name))["data"]["tuning.json"])
     return found
 
@@ -42,9 +42,7 @@ def gone(cluster: KindCluster, path: str) -> bool:
 
 
 @side_by_side
-def test_kubectl_scale_sets_the_size_in_auto_and_in_off_and_zero_means_zero(
-    cluster: KindCluster, namespace: str
-) -> None:
+def test_kubectl_scale_sets_replicas_in_auto_and_off_including_zero(cluster: KindCluster, namespace: str) -> None:
     modes = ("Auto", "Off")
     for mode in modes:
         tuning = {"replicas": {"mode": mode, "min": 1, "max": 6}}
@@ -62,9 +60,7 @@ def test_kubectl_scale_sets_the_size_in_auto_and_in_off_and_zero_means_zero(
 
 
 @side_by_side
-def test_an_edited_policy_is_followed_and_a_deleted_object_takes_its_pods_along(
-    cluster: KindCluster, namespace: str
-) -> None:
+def test_edited_spec_applies_and_deleting_the_object_deletes_its_pods(cluster: KindCluster, namespace: str) -> None:
     name = "edited"
     tuning = {"replicas": {"min": 1, "max": 6}, "workers": WORKERS}
     cluster.apply(workload.in_namespace(namespace, workload.agent_deployment(name, standing(), tuning=tuning)))
@@ -78,23 +74,21 @@ def test_an_edited_policy_is_followed_and_a_deleted_object_takes_its_pods_along(
     wait_size(cluster, namespace, name, 3)
     wait(lambda: settings(cluster, namespace, name)["workers"]["maxConcurrent"] == 5, "the new workers")
     patch = f"kubectl patch agd {name} --namespace {namespace} --type=merge --patch"
-    said = refusal(cluster, f"""{patch} '{{"spec": {{"tuning": {{"replicas": {{"min": 7}}}}}}}}'""")
-    assert "spec.tuning.replicas" in said
+    error = refusal(cluster, f"""{patch} '{{"spec": {{"tuning": {{"replicas": {{"min": 7}}}}}}}}'""")
+    assert "spec.tuning.replicas" in error
     assert revision(cluster, namespace, name) == 1
 
     type_in(cluster, f"kubectl delete agd {name} --namespace {namespace}")
-    wait(lambda: not pods_in(cluster, namespace), "the end of the pods")
+    wait(lambda: not pods_in(cluster, namespace), "the deletion of the pods")
     for path in (settings_path(namespace, name), f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}"):
-        wait(partial(gone, cluster, path), f"the end of {path}")
+        wait(partial(gone, cluster, path), f"the deletion of {path}")
 
 
 @side_by_side
-def test_a_paused_object_and_one_that_only_advises_move_nothing_under_load(
-    cluster: KindCluster, namespace: str
-) -> None:
+def test_paused_and_recommend_only_objects_change_nothing_under_load(cluster: KindCluster, namespace: str) -> None:
     cache = {"min": "8Mi", "max": "32Mi"}
     tuning: dict[str, Any] = {"replicas": {"min": 1, "max": 2}, "workers": WORKERS, "cache": cache}
-    advising = {knob: {**bounds, "mode": "Recommend"} for knob, bounds in tuning.items()}
+    advising = {setting: {**bounds, "mode": "Recommend"} for setting, bounds in tuning.items()}
     specs: dict[str, dict[str, Any]] = {
         "free": {"tuning": tuning},
         "paused": {"tuning": tuning},
@@ -121,11 +115,11 @@ def test_a_paused_object_and_one_that_only_advises_move_nothing_under_load(
         wait(lambda: workers("free") > before["free"], "more workers of the free one")
         wait(lambda: size("free") == 2, "its replicas")
 
-        def advice() -> dict[str, Any]:
+        def recommendation() -> dict[str, Any]:
             found = cluster.agent_deployment(namespace, "advising")["status"].get("recommended") or {}
             return found if found.get("workers", 0) > before["advising"] and found.get("replicas") == 2 else {}
 
-        print(f"recommendation: {wait(advice, 'a recommendation that matches the autoscaled object')}")
+        print(f"recommendation: {wait(recommendation, 'a recommendation that matches the autoscaled object')}")
         for name in ("paused", "advising"):
             assert workers(name) == before[name]
             assert size(name) == 1
@@ -157,20 +151,21 @@ def test_an_adopted_deployment_is_tuned_if_it_mounts_the_settings_and_outlives_i
         pods = [pod["metadata"]["name"] for pod in cluster.pods(namespace, "app=mounting")]
         return {cluster.metric(namespace, pod, "agent_worker_limit") for pod in pods}
 
-    wait(lambda: limits() == {3}, "the workers of the settings in both pods")  # Ready may be older than the second
+    # The object may have become Ready before the second pod did.
+    wait(lambda: limits() == {3}, "the workers of the settings in both pods")
 
     def missing() -> dict[str, Any]:
         found = condition(cluster, namespace, "stranger", "Delivered")
         return found if found.get("reason") == "NotMounted" else {}
 
-    told = wait(missing, "word of the missing mount")["message"]
-    assert "stranger-settings" in told
-    assert "/etc/agentscaler" in told
+    message = wait(missing, "the NotMounted condition")["message"]
+    assert "stranger-settings" in message
+    assert "/etc/agentscaler" in message
 
     targets = ("mounting", "bare")
     before = [cluster.deployment(namespace, target)["spec"] for target in targets], pods_in(cluster, namespace)
     type_in(cluster, f"kubectl delete agd adopter stranger --namespace {namespace}")
-    # Another object that comes and gets its pod: the operator has had time to do harm.
+    # Wait for another object to get its pod, so that the operator has had time to make a wrong change.
     cluster.apply(workload.in_namespace(namespace, workload.agent_deployment("later", standing())))
     wait_size(cluster, namespace, "later", 1)
     later = {pod["metadata"]["uid"] for pod in cluster.pods_of(namespace, "later")}
@@ -180,34 +175,34 @@ def test_an_adopted_deployment_is_tuned_if_it_mounts_the_settings_and_outlives_i
 
 
 @side_by_side
-def test_what_is_edited_or_deleted_by_hand_comes_back(cluster: KindCluster, namespace: str) -> None:
-    name = "mended"
+def test_manually_edited_or_deleted_objects_are_restored(cluster: KindCluster, namespace: str) -> None:
+    name = "restored"
     cluster.apply(workload.in_namespace(namespace, workload.agent_deployment(name, workload.agent_pod())))
     (pod,) = wait_ready(cluster, namespace, name, 1)
     where = f"--namespace {namespace}"
     template = cluster.deployment(namespace, name)["spec"]["template"]
-    told = {key: value for key, value in settings(cluster, namespace, name).items() if key != "generation"}
+    original = {key: value for key, value in settings(cluster, namespace, name).items() if key != "generation"}
 
-    def as_told() -> bool:
+    def is_restored() -> bool:
         path = settings_path(namespace, name)
-        return not gone(cluster, path) and told.items() <= settings(cluster, namespace, name).items()
+        return not gone(cluster, path) and original.items() <= settings(cluster, namespace, name).items()
 
-    # The content of the file, then the file.
+    # Change the content of the file, then delete the ConfigMap.
     garbage = """'{"data": {"tuning.json": "{}"}}'"""
     type_in(cluster, f"kubectl patch configmap {name}-settings {where} --type=merge --patch {garbage}")
-    wait(as_told, "the settings as they were")
+    wait(is_restored, "the settings as they were")
     type_in(cluster, f"kubectl delete configmap {name}-settings {where}")
-    wait(as_told, "the ConfigMap")
+    wait(is_restored, "the ConfigMap")
     assert wait_ready(cluster, namespace, name, 1) == [pod]
 
-    # A part of the template, then the Deployment.
+    # Change the pod template, then delete the Deployment.
     type_in(cluster, f"kubectl set image deployment/{name} {where} agent={images.AGENT}-wrong")
     wait(lambda: cluster.deployment(namespace, name)["spec"]["template"] == template, "the template")
     assert wait_ready(cluster, namespace, name, 1) == [pod]
     type_in(cluster, f"kubectl delete deployment {name} {where}")
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
     wait(lambda: not gone(cluster, path), "the Deployment")
-    # The pod of the deleted one is Ready until the garbage collector has come to it.
-    wait(lambda: pod not in {each["metadata"]["name"] for each in cluster.pods_of(namespace, name)}, "its end")
+    # The pod of the deleted Deployment stays Ready until it is garbage-collected.
+    wait(lambda: pod not in {each["metadata"]["name"] for each in cluster.pods_of(namespace, name)}, "its deletion")
     wait_ready(cluster, namespace, name, 1)
     wait(lambda: operator.records(cluster, namespace, name), "the records")

@@ -1,4 +1,4 @@
-"""What the README shows is true on a cluster."""
+"""The README's manifests and output match a real cluster."""
 
 from __future__ import annotations
 
@@ -17,9 +17,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.parametrize("number", range(len(blocks("README.md", "yaml"))))
-def test_a_manifest_of_the_readme_becomes_ready_as_it_stands(
-    installed: KindCluster, namespace: str, number: int
-) -> None:
+def test_readme_manifest_becomes_ready_unchanged(installed: KindCluster, namespace: str, number: int) -> None:
     manifest = blocks("README.md", "yaml")[number]
     installed.kubectl("apply", f"--namespace={namespace}", "--filename=-", input=manifest)
     for document in yaml.safe_load_all(manifest):

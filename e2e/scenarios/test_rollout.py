@@ -1,4 +1,4 @@
-"""Settings that only a restart delivers, and pods that do not come."""
+"""Delivery of settings by restart, and pods that do not become ready."""
 
 from __future__ import annotations
 
@@ -16,33 +16,33 @@ if TYPE_CHECKING:
     from e2e.kind.cluster import KindCluster
 
 PODS = 4
-LEAST_AVAILABLE = 3  # the API server's default: a quarter may be away
+MIN_AVAILABLE = 3  # the default maxUnavailable is 25 %
 INTERVAL_SECONDS = 3600
-MOST_PODS = 60
+MAX_PODS = 60
 ONE_BY_ONE = {"scaleUp": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 5}]}}
-"""Else the first order may be all that is ever needed, and no second one is there to be held back."""
+"""Otherwise the first scale-out might be enough, and there would be no second one to block."""
 
 
 def replica_sets(cluster: KindCluster, namespace: str, name: str) -> int:
-    """How many templates its pods have had."""
-    answer = cluster.get(f"/apis/apps/v1/namespaces/{namespace}/replicasets?labelSelector=agentscaler.dev/name={name}")
-    return len(answer["items"])
+    """Count the ReplicaSets of the Deployment, one for each template."""
+    response = cluster.get(
+        f"/apis/apps/v1/namespaces/{namespace}/replicasets?labelSelector=agentscaler.dev/name={name}"
+    )
+    return len(response["items"])
 
 
 def wait_missing(cluster: KindCluster, namespace: str, name: str, kind: str) -> dict[str, Any]:
-    """Wait until a condition of an object says that its pods do not come; the condition."""
+    """Wait until this condition has the reason PodsNotComing, and return it."""
 
-    def said() -> dict[str, Any]:
+    def reported() -> dict[str, Any]:
         found = condition(cluster, namespace, name, kind)
         return found if (found.get("status"), found.get("reason")) == ("True", "PodsNotComing") else {}
 
-    return wait(said, f"{name} {kind}")
+    return wait(reported, f"{name} {kind}")
 
 
 @side_by_side
-def test_settings_that_need_a_restart_roll_the_pods_once_and_a_few_at_a_time(
-    cluster: KindCluster, namespace: str
-) -> None:
+def test_restart_delivery_rolls_the_pods_once_and_gradually(cluster: KindCluster, namespace: str) -> None:
     name = "rolled"
     agd = workload.agent_deployment(
         name,
@@ -73,27 +73,27 @@ def test_settings_that_need_a_restart_roll_the_pods_once_and_a_few_at_a_time(
             names = ("agent_worker_limit", "agent_cache_limit_bytes")
             return {tuple(cluster.metric(namespace, pod, each) for each in names) for pod in pods}
 
-        # A kubelet that is behind starts a pod with the file of before, and brings the new one at once.
+        # A lagging kubelet can start a pod with the previous file, and then refreshes it at once.
         wait(lambda: limits() == {(6, 24 * 2**20)}, "the new settings in each pod")
         wait(lambda: condition(cluster, namespace, name, "Delivered").get("status") == "True", "the pods' report")
-        assert min(size.available for size in seen.sizes) >= LEAST_AVAILABLE
+        assert min(size.available for size in seen.sizes) >= MIN_AVAILABLE
         assert replica_sets(cluster, namespace, name) == 2
 
-        # The next change has to wait for its time.
+        # The next change has to wait for the minimum restart interval.
         change(cluster, namespace, name, {"tuning": {"workers": {"initial": 8}}})
 
         def waits() -> bool:
             found = condition(cluster, namespace, name, "Delivered")
             return found["status"] == "False" and "next restart" in found["message"]
 
-        wait(waits, "a word that it waits")
+        wait(waits, "the pending restart in the condition")
         assert replica_sets(cluster, namespace, name) == 2
         assert {pod["metadata"]["name"] for pod in cluster.pods_of(namespace, name)} == set(pods)
         assert other_than_ok(load) == {}
 
 
 @side_by_side
-def test_pods_that_no_node_takes_are_told_and_no_more_are_ordered(cluster: KindCluster, namespace: str) -> None:
+def test_unschedulable_pods_are_reported_and_block_scale_out(cluster: KindCluster, namespace: str) -> None:
     name = "lonely"
     template = workload.agent_pod(arguments=("--seed=9",))
     one_a_node = {
@@ -107,7 +107,7 @@ def test_pods_that_no_node_takes_are_told_and_no_more_are_ordered(cluster: KindC
         template,
         objectives={"queueWait": {"quantile": "0.95", "targetMilliseconds": 3000}},
         tuning={
-            "replicas": {"min": 1, "max": MOST_PODS, "behavior": ONE_BY_ONE},
+            "replicas": {"min": 1, "max": MAX_PODS, "behavior": ONE_BY_ONE},
             "workers": {"min": 2, "max": 4, "initial": 4},
         },
     )
@@ -119,30 +119,30 @@ def test_pods_that_no_node_takes_are_told_and_no_more_are_ordered(cluster: KindC
     ):
         stalled = wait_missing(cluster, namespace, name, "Stalled")
         assert "Unschedulable" in stalled["message"]
-        # The first pod too many may be enough for a while; then more are needed.
+        # The first unschedulable pod may cover the need for a while, until more are needed.
         wait_missing(cluster, namespace, name, "ScalingLimited")
-        # Two orders may come before the scheduler has spoken, none after that.
-        ordered = int(cluster.deployment(namespace, name)["spec"]["replicas"])
-        wait(lambda: seen.replicas == ordered, "the order seen")
-        told, answered = time.time(), load.stats()["finished"]
-        wait(lambda: load.stats()["finished"] > answered + 100, "more of the same")
-        # The queue grows, and with it the need; nothing more is ordered.
+        # Two scale-outs can happen before the scheduler reports the problem, but none after that.
+        requested = int(cluster.deployment(namespace, name)["spec"]["replicas"])
+        wait(lambda: seen.replicas == requested, "the requested replica count")
+        blocked_at, finished = time.time(), load.stats()["finished"]
+        wait(lambda: load.stats()["finished"] > finished + 100, "a hundred more runs")
+        # The queue and the needed replicas grow, but no more pods are requested.
         wait(lambda: load.stats()["in_flight"] > 50, "a queue")
-        assert 1 < ordered < MOST_PODS
-        assert seen.replicas_between(told, time.time()) == [ordered]
-        assert seen.replicas_between(0, told) == sorted(seen.replicas_between(0, told))
+        assert 1 < requested < MAX_PODS
+        assert seen.replicas_between(blocked_at, time.time()) == [requested]
+        assert seen.replicas_between(0, blocked_at) == sorted(seen.replicas_between(0, blocked_at))
 
 
 @side_by_side
-def test_an_image_that_cannot_be_pulled_is_named(cluster: KindCluster, namespace: str) -> None:
+def test_image_pull_failure_is_reported(cluster: KindCluster, namespace: str) -> None:
     name = "absent"
     template = workload.agent_pod()
     template["spec"]["containers"][0]["image"] = "localhost:1/absent:1"
     agd = workload.agent_deployment(name, template, tuning={"replicas": {"min": 2, "max": 8}})
     cluster.apply(workload.in_namespace(namespace, agd))
     with Timeline(cluster, namespace, name) as seen:
-        # Beside other scenarios its pods may wait for room on the node first.
+        # With other scenarios running, its pods may first have to wait for resources on the node.
         wait(lambda: "ImagePull" in wait_missing(cluster, namespace, name, "Stalled")["message"], "the cause")
         assert condition(cluster, namespace, name, "Ready")["status"] == "False"
-        wait(lambda: seen.sizes, "the size")
+        wait(lambda: seen.sizes, "the replica count")
         assert seen.replicas_between(0, time.time()) == [2]

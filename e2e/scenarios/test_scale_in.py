@@ -1,4 +1,4 @@
-"""Pods that leave while runs of half a minute are under way."""
+"""Scale-in while runs of 30 s are in flight."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ def in_flight(cluster: KindCluster, namespace: str, pod: str) -> float:
 
 
 def wait_young_runs(cluster: KindCluster, namespace: str, pods: set[str]) -> None:
-    """Wait until each of the pods has a run with half of its time to go."""
+    """Wait until each pod has a run with at least half of its duration left."""
     begun = f'increase(agent_queue_wait_seconds_count{{namespace="{namespace}", pod="%s"}}[{RUN_SECONDS // 2}s])'
     wait(lambda: all(cluster.value(begun % pod) for pod in pods), "a young run in each busy pod")
 
 
 def wait_left(cluster: KindCluster, namespace: str, name: str, count: int) -> set[str]:
-    """Wait until so many pods are left that do not leave; their names."""
+    """Wait until this many pods are not terminating, and return their names."""
 
     def left() -> set[str]:
         found = {str(pod["metadata"]["name"]) for pod in cluster.pods_of(namespace, name)}
@@ -42,7 +42,7 @@ def wait_left(cluster: KindCluster, namespace: str, name: str, count: int) -> se
 
 
 @side_by_side
-def test_idle_pods_leave_first_and_a_busy_one_finishes_what_it_began(cluster: KindCluster, namespace: str) -> None:
+def test_idle_pods_are_removed_first_and_a_busy_one_finishes_its_runs(cluster: KindCluster, namespace: str) -> None:
     name = "patient"
     agd = workload.agent_deployment(
         name,
@@ -54,7 +54,8 @@ def test_idle_pods_leave_first_and_a_busy_one_finishes_what_it_began(cluster: Ki
     cluster.apply(workload.in_namespace(namespace, *manifests))
     wait_ready(cluster, namespace, name, 4)
     pods = sorted(cluster.ready_pods_of(namespace, name), key=lambda pod: str(pod["metadata"]["creationTimestamp"]))
-    busy = {str(pod["metadata"]["name"]) for pod in pods[-2:]}  # the newest: those that would go without costs
+    # The newest pods, which Kubernetes would remove first without deletion costs.
+    busy = {str(pod["metadata"]["name"]) for pod in pods[-2:]}
     for pod in busy:
         path = f"/api/v1/namespaces/{namespace}/pods/{pod}"
         checked(cluster.request("PATCH", path, {"metadata": {"labels": BUSY}}, "application/merge-patch+json"))
@@ -64,7 +65,7 @@ def test_idle_pods_leave_first_and_a_busy_one_finishes_what_it_began(cluster: Ki
     ) as load:
 
         def wait_busy() -> None:
-            """Until both have so many runs, also as Prometheus knows, that neither is idle a few seconds later."""
+            """Wait until both pods have enough runs, in Prometheus too, that neither is idle a few seconds later."""
             which = f'agent_inflight_requests{{namespace="{namespace}", pod="%s"}}'
 
             def both() -> bool:
@@ -88,6 +89,6 @@ def test_idle_pods_leave_first_and_a_busy_one_finishes_what_it_began(cluster: Ki
         runs = in_flight(cluster, namespace, leaving)
         assert runs >= 1
         path = f"/api/v1/namespaces/{namespace}/pods/{leaving}"
-        wait(lambda: cluster.request("GET", path).status_code == 404, "the end of the busy pod")
+        wait(lambda: cluster.request("GET", path).status_code == 404, "the deletion of the busy pod")
         print(f"a pod with {runs:g} runs was gone after {time.monotonic() - began:.1f} s")
         assert other_than_ok(load) == {}

@@ -1,4 +1,4 @@
-"""Scenarios that run side by side: most of their time is waiting, and each has a namespace of its own."""
+"""Runs scenarios concurrently, each in its own namespace, because they spend most of their time waiting."""
 
 from __future__ import annotations
 
@@ -20,28 +20,29 @@ if TYPE_CHECKING:
     Scenario = Callable[[KindCluster, str], None]
 
 FRAGILE = "fragile"
-"""Name of a Prometheus server that one scenario may take away, and of its namespace."""
+"""The name and namespace of a Prometheus server that one scenario stops."""
 RELEASE = {
     "replicas": 2,
     "defaultServer": "main",
     "prometheus": {FRAGILE: {"url": f"http://prometheus.{FRAGILE}:9090", "scrapeIntervalSeconds": 5}},
 }
-"""What these scenarios ask of the operator's release: a standby, and the server above."""
+"""The chart values that these scenarios need: a standby, and the server above."""
 AT_ONCE = 6
-"""At most: more pods than these scenarios have would not find room on a node of two cores."""
-BUSY_PERCENT, LOOK_SECONDS = 75.0, 5.0
-"""On a machine that is busier one more scenario gains no time, and starves the pods of the others: they then take
-minutes to start. A look is long enough to see the pods of the scenario that began last."""
+"""The most concurrent scenarios. The pods of more would not fit on a node with two cores."""
+BUSY_PERCENT, SAMPLE_SECONDS = 75.0, 5.0
+"""Above this CPU use, another scenario saves no time and delays pod startups by minutes. The sample is long enough to
+include the pods of the scenario that started last.
+"""
 _SCENARIO = "side_by_side"
 _LONG = "long"
 _SLOW = "slow"
 
 
 def side_by_side(scenario: Scenario) -> Callable[..., None]:
-    """Make a test of a scenario that runs beside the others of its kind, in a namespace of its own.
+    """Turn a scenario into a test that runs concurrently with the others, in its own namespace.
 
     Args:
-        scenario: Takes the cluster, with the operator in it, and the namespace.
+        scenario: Takes the cluster, with the operator installed, and the namespace.
     """
 
     def test(together: Together) -> None:
@@ -54,48 +55,48 @@ def side_by_side(scenario: Scenario) -> Callable[..., None]:
 
 
 def slow_side_by_side(scenario: Scenario) -> Callable[..., None]:
-    """The same for one that takes so long that tests of the operator itself run meanwhile; it begins first."""
+    """Like `side_by_side`, for a scenario that starts first and continues during the tests of the operator itself."""
     test = long_side_by_side(scenario)
     setattr(test, _SLOW, True)
     return test
 
 
 def long_side_by_side(scenario: Scenario) -> Callable[..., None]:
-    """The same for one that takes minutes: it begins before the others."""
+    """Like `side_by_side`, for a scenario that takes minutes and therefore starts before the others."""
     test = side_by_side(scenario)
     setattr(test, _LONG, True)
     return test
 
 
 def has_cpu_to_spare() -> bool:
-    """Watch the machine for a while; whether it can carry another scenario."""
-    return psutil.cpu_percent(interval=LOOK_SECONDS) < BUSY_PERCENT
+    """Sample the CPU use, and return whether the machine can run another scenario."""
+    return psutil.cpu_percent(interval=SAMPLE_SECONDS) < BUSY_PERCENT
 
 
 class Together:
-    """Runs scenarios at the same time, as many as the machine can carry.
+    """Runs as many scenarios concurrently as the machine allows.
 
     Attributes:
-        cluster: With the operator in it.
+        cluster: The cluster, with the operator installed.
     """
 
     def __init__(
         self, cluster: KindCluster, scenarios: Iterable[Scenario], has_room: Callable[[], bool] = has_cpu_to_spare
     ) -> None:
-        """Begin the first of them.
+        """Start running the scenarios in the background.
 
         Args:
-            cluster: With the operator in it.
-            scenarios: What to play, in this order.
-            has_room: Whether one more may begin beside the others. It takes its time, and is asked until it says so.
+            cluster: The cluster, with the operator installed.
+            scenarios: The scenarios, in the order in which they start.
+            has_room: Returns whether another one may start. It should block briefly, because it is polled.
         """
         self.cluster = cluster
         self._futures: dict[Scenario, Future[None]] = {scenario: Future() for scenario in scenarios}
-        # Daemons: nothing waits for them after Ctrl-C.
+        # Daemon threads, so that Ctrl-C does not wait for them.
         threading.Thread(target=self._begin_all, args=(has_room,), daemon=True).start()
 
     def result_of(self, scenario: Scenario) -> None:
-        """Wait for the end of a scenario; what it raised is raised here."""
+        """Wait for a scenario to finish, and re-raise its exception."""
         self._futures[scenario].result()
 
     def _begin_all(self, has_room: Callable[[], bool]) -> None:
@@ -128,7 +129,7 @@ class Together:
 
 @pytest.fixture(scope="session")
 def together(request: pytest.FixtureRequest, installed: KindCluster) -> Together:
-    """All scenarios that were selected; the first of them have begun."""
+    """Start running all selected scenarios."""
     operator.install(installed, over=RELEASE)
     functions = [item.function for item in request.session.items if isinstance(item, pytest.Function)]
     tests = sorted((each for each in functions if hasattr(each, _SCENARIO)), key=lambda each: not hasattr(each, _LONG))
@@ -136,7 +137,7 @@ def together(request: pytest.FixtureRequest, installed: KindCluster) -> Together
 
 
 def place(item: pytest.Item) -> int:
-    """Where a test stands: those of the release alone, those side by side, those of the operator, the slow ones."""
+    """Return the sort key of a test: release tests, concurrent scenarios, operator tests, then slow scenarios."""
     if not isinstance(item, pytest.Function) or "together" not in item.fixturenames:
         return 0
     if not hasattr(item.function, _SCENARIO):

@@ -81,8 +81,8 @@ def test_missing_pod_metrics_make_the_hpa_more_conservative(
     if compared < target and missing:
         assert careful >= min(sure, current)
     if compared > target:
-        # Unknown pods count as idle: never more pods in total than the known ones ask for, plus those that are unknown.
-        # Averages are whole numbers: each known pod may have lost up to one unit.
+        # Pods without metrics count as idle, so the result is at most what the known pods need plus the unknown pods.
+        # Averages are integers, so each known pod may lose up to one unit to rounding.
         assert careful <= max(sure, current) + unready + missing + ceil(len(ready) / target)
 
 

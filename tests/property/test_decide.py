@@ -173,12 +173,12 @@ def test_base_and_workers_and_cache_fit_the_objective(
     workers, cache = decision.settings.workers, decision.settings.cache.max_bytes or 0
     assert workers is not None
     fits = base + workers * per_run + cache <= 1.06 * budget
-    least = policy.cache.max_bytes.min if policy.cache.max_bytes is not None else 0
-    crumbs = least / 0.95  # a smaller reduction is not delivered
+    minimum = policy.cache.max_bytes.min if policy.cache.max_bytes is not None else 0
+    undelivered = minimum / 0.95  # a smaller reduction is not delivered
     nothing_left = workers <= max(policy.workers.min, (policy.workers.initial or 0) // 2)
-    in_vain = policy.workers.initial is None and base + per_run + least >= budget - 1  # one byte for rounding
+    cannot_fit = policy.workers.initial is None and base + per_run + minimum >= budget - 1  # one byte for rounding
     lives = workers <= own_workers and base + workers * per_run <= limit + 1
-    assert fits or (cache <= crumbs and (nothing_left or (in_vain and lives)))
+    assert fits or (cache <= undelivered and (nothing_left or (cannot_fit and lives)))
 
 
 @given(stories(auto=True))
@@ -191,8 +191,8 @@ def test_a_restart_between_any_two_ticks_never_gives_less_capacity(
         decision, policy, target, observation, memory, now = story[index]
         kept = decode(encode(memory))
         history = tuple(past for _, _, _, past, _, _ in story[:index] if now - past.evaluated_at < 600)
-        recalled = restore(policy, target, history, kept, applied=memory.settings)
-        again = decide(policy, target, observation, recalled, now)
+        restored = restore(policy, target, history, kept, applied=memory.settings)
+        again = decide(policy, target, observation, restored, now)
         assert again.settings.replicas >= min(decision.settings.replicas, target.replicas)
         if decision.settings.replicas > target.replicas:
             assert again.settings.replicas >= decision.settings.replicas
@@ -246,8 +246,8 @@ def test_restart_under_a_rising_load_requests_no_fewer_pods(
         kept = ControllerState() if status_lost else decode(encode(before))
         past = tuple(each for each in flow.seen[:index] if seen.evaluated_at - each.evaluated_at <= 620)
         target = replace(flow.target, replicas=without.current.replicas, ready_replicas=flow.seen_ready[index])
-        recalled = restore(policy, target, past, kept, applied=before.settings)
-        again = decide(policy, target, seen, recalled, seen.evaluated_at)
+        restored = restore(policy, target, past, kept, applied=before.settings)
+        again = decide(policy, target, seen, restored, seen.evaluated_at)
         assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
         trial = without.memory.capacity.trial
         starts_trial = trial is not None and trial.started_at == seen.evaluated_at

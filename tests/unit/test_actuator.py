@@ -16,7 +16,7 @@ from tests.worlds import START
 
 
 class Api:
-    """A server that stores everything but sizes."""
+    """A fake API server on which only writes of the replica count fail."""
 
     is_congested = False
 

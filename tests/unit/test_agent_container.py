@@ -1,4 +1,4 @@
-"""Which container is the agent, and which limits it has."""
+"""Detection of the agent's container and its resource limits."""
 
 from __future__ import annotations
 
@@ -55,14 +55,14 @@ def record(first: str, named: str | None = None, **spec: Any) -> AgentDeployment
         (record("web", "agent", container="web"), "web"),
     ],
 )
-def test_an_owned_template_gets_its_settings_where_its_limits_count(made: AgentDeploymentRecord, found: str) -> None:
+def test_settings_are_mounted_in_the_container_whose_limits_apply(made: AgentDeploymentRecord, found: str) -> None:
     assert made.spec is not None
     assert choices.container(made.spec) == found
     containers = owned_objects.deployment(made)["spec"]["template"]["spec"]["containers"]
     assert [each["name"] for each in containers if each.get("volumeMounts")] == [found]
 
 
-def test_the_hash_of_a_template_is_that_of_earlier_versions() -> None:
+def test_template_hash_matches_earlier_versions() -> None:
     assert owned_objects.template_hash(record("web"), None) == "25665d0f4f5ed352"
     assert owned_objects.template_hash(record("istio-proxy"), None) == "1222943a5eba807e"
     assert owned_objects.template_hash(record("web", "agent"), None) == "6fc2251f8f030aba"
@@ -118,11 +118,11 @@ def pod(
     ],
     ids=["asked", "resized", "of_the_whole_pod", "whole_pod_resized", "both", "none"],
 )
-def test_the_limit_is_what_the_pod_has(found: PodFacts, mebibytes: int | None) -> None:
+def test_limit_is_read_from_the_pod(found: PodFacts, mebibytes: int | None) -> None:
     assert found.limits["agent"].memory_bytes == (None if mebibytes is None else mebibytes * MEBIBYTE)
 
 
-def test_a_template_with_a_limit_for_the_whole_pod_has_one() -> None:
+def test_pod_level_limit_in_the_template_counts() -> None:
     metadata = {"uid": "d", "name": "d", "namespace": "ns", "resourceVersion": "1"}
     pod_spec = {"containers": [{"name": "agent"}], "resources": {"limits": {"memory": "2Gi"}}}
     facts = deployment_facts({"metadata": metadata, "spec": {"template": {"spec": pod_spec}}})
@@ -144,23 +144,23 @@ def limit_of(pod_limits: PodLimits, facts: DeploymentFacts) -> int | None:
     return None if found is None else found // MEBIBYTE
 
 
-def test_limits_of_pods_are_remembered_and_read_again_now_and_then() -> None:
+def test_pod_limits_are_cached_and_reread_periodically() -> None:
     pod_limits, facts = PodLimits(), deployment()
     assert pod_limits.due([facts], 0.0) == [facts]
     assert limit_of(pod_limits, facts) == 1024
     pod_limits.learn(facts, [pod("512Mi"), pod("768Mi")], 0.0)
     assert pod_limits.due([facts], REREAD_SECONDS - 1) == []
     rolled = deployment(template="2Gi")
-    assert pod_limits.due([rolled], 1.0) == [rolled], "a rollout may be over before anybody has looked"
+    assert pod_limits.due([rolled], 1.0) == [rolled], "a rollout can finish between two passes"
     assert limit_of(pod_limits, facts) == 512
     assert pod_limits.due([facts], REREAD_SECONDS) == [facts]
     pod_limits.learn(facts, [], REREAD_SECONDS)
-    assert limit_of(pod_limits, facts) == 512, "a list without pods tells nothing"
+    assert limit_of(pod_limits, facts) == 512, "an empty pod list keeps the cached limit"
     pod_limits.forget_all_but([])
     assert pod_limits.due([facts], REREAD_SECONDS) == [facts]
 
 
-def test_the_limits_of_the_last_pods_hold_until_others_come_unless_the_template_changes_meanwhile() -> None:
+def test_cached_limits_apply_without_pods_unless_the_template_changes() -> None:
     pod_limits = PodLimits()
     pod_limits.learn(deployment(), [pod("512Mi")], 0.0)
     assert limit_of(pod_limits, deployment(pods=0)) == 512
@@ -169,10 +169,10 @@ def test_the_limits_of_the_last_pods_hold_until_others_come_unless_the_template_
     assert pod_limits.due([deployment(pods=0)], 1e6) == []
 
 
-def test_adopted_deployments_at_rest_are_read_a_few_at_a_time_the_oldest_first() -> None:
+def test_stable_adopted_deployments_are_reread_in_batches_oldest_first() -> None:
     pod_limits = PodLimits()
     several = [deployment(f"d{number}", owned=False) for number in range(SINGLE_READS + 5)]
-    assert pod_limits.due(several, 0.0) == several, "what is not known is needed at once"
+    assert pod_limits.due(several, 0.0) == several, "unknown limits are read at once"
     for number, facts in enumerate(several):
         pod_limits.learn(facts, [pod("512Mi")], -float(number))
     assert pod_limits.due(several, REREAD_SECONDS) == several[:4:-1]

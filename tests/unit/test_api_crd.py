@@ -83,7 +83,8 @@ STRUCTURAL = {
     "oneOf": [
         {"required": ["type"]},
         {"required": ["x-kubernetes-int-or-string"]},
-        {"required": ["x-kubernetes-preserve-unknown-fields", "enum"]},  # words, and what YAML makes of one of them
+        # A mode: its names, and the boolean that YAML makes of an unquoted Off.
+        {"required": ["x-kubernetes-preserve-unknown-fields", "enum"]},
     ],
     "not": {"required": ["properties", "additionalProperties"]},
 }

@@ -1,4 +1,4 @@
-"""What stands in `status.effective`: every default, in the words and units of the spec."""
+"""`status.effective` lists every default, with the names and units of the spec."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.api_corpus import CASES, Case, owned
 GOOD = [case for case in CASES if case.refused is None]
 
 
-def test_the_description_uses_the_users_words_and_units() -> None:
+def test_description_uses_spec_names_and_units() -> None:
     spec = parse_spec(
         owned(
             objectives={"errorRate": {"targetPercent": "0.1"}, "memory": {"targetPercent": "82.5"}},
@@ -39,7 +39,7 @@ def test_the_description_uses_the_users_words_and_units() -> None:
 
 
 @pytest.mark.parametrize("case", GOOD, ids=lambda case: case.name)
-def test_the_description_is_a_spec_that_means_the_same(case: Case) -> None:
+def test_description_parses_as_an_equivalent_spec(case: Case) -> None:
     spec = parse_spec(case.spec)
     told = describe(spec, effective(spec))
     told["signals"].pop("overrides", None)

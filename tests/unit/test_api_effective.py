@@ -1,4 +1,4 @@
-"""The effective policy: what the user said stands, everything else is a default that gives way."""
+"""The effective policy: values in the spec take precedence, and defaults adapt to them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def policy(spec: dict[str, Any], defaults: Policy = DEFAULTS) -> Policy:
     return effective(parse_spec(spec), defaults)
 
 
-def test_who_says_nothing_gets_the_documented_defaults() -> None:
+def test_empty_spec_gets_the_documented_defaults() -> None:
     assert policy(owned()) == Policy(
         interval_seconds=15,
         window_seconds=120,
@@ -57,12 +57,12 @@ def test_who_says_nothing_gets_the_documented_defaults() -> None:
     )
 
 
-def test_empty_blocks_say_nothing() -> None:
+def test_empty_blocks_keep_the_defaults() -> None:
     empty: dict[str, Any] = {"replicas": {}, "workers": {}, "cache": {"ttlSeconds": {}}, "circuitBreaker": {}}
     assert policy(owned(objectives={}, signals={}, delivery={}, tuning=empty)) == DEFAULTS
 
 
-def test_everything_that_the_user_says_stands() -> None:
+def test_spec_values_take_precedence() -> None:
     said = policy(
         owned(
             replicas=4,
@@ -111,7 +111,7 @@ def test_everything_that_the_user_says_stands() -> None:
     )
 
 
-def test_one_objective_does_not_take_the_others_away() -> None:
+def test_setting_one_objective_keeps_the_other_defaults() -> None:
     objectives = policy(owned(objectives={"memory": {"targetPercent": 50}})).objectives
     assert objectives == replace(DEFAULTS.objectives, memory_ratio=0.5)
 
@@ -120,7 +120,7 @@ def test_one_objective_does_not_take_the_others_away() -> None:
     ("knob", "bounds"),
     [({"min": 20}, (20, 20)), ({"min": 5}, (5, 10)), ({"max": 3}, (1, 3)), ({"min": 20, "max": 30}, (20, 30))],
 )
-def test_a_default_bound_of_replicas_gives_way(knob: dict[str, int], bounds: tuple[int, int]) -> None:
+def test_default_replica_bound_adapts_to_the_given_one(knob: dict[str, int], bounds: tuple[int, int]) -> None:
     replicas = policy(tuned(replicas=knob)).replicas
     assert (replicas.min, replicas.max) == bounds
 
@@ -134,11 +134,11 @@ def test_a_default_bound_of_replicas_gives_way(knob: dict[str, int], bounds: tup
         ({"initial": 0}, Range(0, 1024 * MEBIBYTE, 0)),
     ],
 )
-def test_a_default_bound_of_the_cache_gives_way(knob: dict[str, Any], size: Range) -> None:
+def test_default_cache_bound_adapts_to_the_given_one(knob: dict[str, Any], size: Range) -> None:
     assert policy(tuned(cache=knob)).cache.max_bytes == size
 
 
-def test_the_start_of_a_preset_moves_into_the_bounds_of_the_user() -> None:
+def test_preset_initial_value_is_clamped_to_the_spec_bounds() -> None:
     preset = replace(DEFAULTS, workers=replace(DEFAULTS.workers, initial=8))
     assert policy(tuned(workers={"max": 4}), preset).workers.initial == 4
     assert policy(tuned(workers={"min": 16}), preset).workers.initial == 16
@@ -146,13 +146,13 @@ def test_the_start_of_a_preset_moves_into_the_bounds_of_the_user() -> None:
 
 
 @pytest.mark.parametrize("mode", ["Off", "Recommend"])
-def test_only_a_start_of_the_users_own_is_delivered_where_the_mode_is_not_auto(mode: str) -> None:
+def test_only_explicit_initial_values_apply_outside_auto_mode(mode: str) -> None:
     preset = replace(DEFAULTS, workers=replace(DEFAULTS.workers, initial=8))
     assert policy(tuned(workers={"mode": mode}), preset).workers.initial is None
     assert policy(tuned(workers={"mode": mode, "initial": 8}), preset).workers.initial == 8
 
 
-def test_a_knob_that_the_preset_does_not_know_has_the_bounds_of_the_user() -> None:
+def test_setting_without_preset_defaults_uses_the_spec_bounds() -> None:
     preset = replace(DEFAULTS, cache=CachePolicy())
     assert policy(tuned(cache={}), preset).cache == CachePolicy()
     assert policy(tuned(cache={"min": 1, "max": 2}), preset).cache.max_bytes == Range(1, 2)
@@ -179,11 +179,11 @@ def test_the_window_is_never_shorter_than_the_interval(
     assert (found.interval_seconds, found.window_seconds) == pace
 
 
-def test_no_behavior_means_the_operators_own_shaping() -> None:
+def test_behavior_is_unset_by_default() -> None:
     assert policy(tuned(replicas={"min": 2})).replicas.behavior is None
 
 
-def test_what_is_missing_in_behavior_is_as_the_hpa_fills_it_in() -> None:
+def test_partial_behavior_gets_the_hpa_defaults() -> None:
     # autoscaling/v2: up 0 s, the larger of 4 pods and 100 % in 15 s; down 300 s, 100 % in 15 s; tolerance 10 %.
     assert policy(tuned(replicas={"behavior": {}})).replicas.behavior == Behavior(
         scale_up=ScalingRules(
@@ -196,7 +196,7 @@ def test_what_is_missing_in_behavior_is_as_the_hpa_fills_it_in() -> None:
     )
 
 
-def test_a_given_behavior_stands() -> None:
+def test_explicit_behavior_is_kept() -> None:
     rules = {
         "stabilizationWindowSeconds": 7,
         "selectPolicy": "Disabled",
@@ -224,14 +224,14 @@ def test_paused_stops_both_directions(fields: dict[str, bool], pauses: tuple[boo
     assert (found.paused_scale_in, found.paused_scale_out) == pauses
 
 
-def test_choices_beside_the_policy_have_defaults() -> None:
+def test_non_policy_options_have_defaults() -> None:
     spec = parse_spec(owned())
     assert (framework(spec), server(spec), container(spec)) == ("generic", "default", "agent")
     assert delivery(spec) == Delivery(restart=False, min_restart_interval_seconds=3600)
     assert container(parse_spec({"scaleTargetRef": TARGET})) is None
 
 
-def test_choices_beside_the_policy_stand() -> None:
+def test_non_policy_options_follow_the_spec() -> None:
     spec = parse_spec(
         owned(prometheus="main", container="agent", delivery={"mode": "Restart", "minRestartIntervalSeconds": 60})
     )
@@ -259,7 +259,7 @@ def test_every_accepted_spec_has_ordered_bounds(case: Case) -> None:
 
 
 def _some(low: int, high: int) -> st.SearchStrategy[dict[str, int]]:
-    """Any of min, initial, max, in order."""
+    """Draw any subset of min, initial and max, in ascending order."""
     return st.lists(st.integers(low, high), min_size=3, max_size=3).flatmap(
         lambda three: st.fixed_dictionaries(
             {}, optional=dict(zip(("min", "initial", "max"), map(st.just, sorted(three)), strict=True))
@@ -275,7 +275,7 @@ def _some(low: int, high: int) -> st.SearchStrategy[dict[str, int]]:
     wait=_some(1, 3600),
     mode=st.sampled_from(["Auto", "Recommend", "Off"]),
 )
-def test_bounds_are_ordered_and_hold_what_the_user_said(
+def test_bounds_are_ordered_and_keep_the_spec_values(
     *,
     workers: dict[str, int],
     size: dict[str, int],

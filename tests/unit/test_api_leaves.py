@@ -1,4 +1,4 @@
-"""No field that nothing acts on: each leaf of the spec's schema changes a decision, a query or the Deployment."""
+"""No field is unused: each leaf of the spec's schema changes a decision, a query or the Deployment."""
 
 from __future__ import annotations
 
@@ -61,12 +61,12 @@ def policies(**fields: Any) -> list[dict[str, Any]]:
 
 
 def timed(**bounds: Any) -> dict[str, Any]:
-    """A schedule about the time of the tests, a Monday, 13:46 UTC."""
+    """Return a schedule around the time of the tests, Monday 13:46 UTC."""
     return owned(tuning={"replicas": {"schedules": [{"start": "13:00", "end": "15:00", "days": ["Mon"]} | bounds]}})
 
 
 def awaited() -> dict[str, Any]:
-    """Demand by a template of `leaf_checks.SERVER`."""
+    """Return an external demand that uses a template of `leaf_checks.SERVER`."""
     demand = {"template": "one", "parameters": {"queue": "a"}, "targetPerReplica": 10}
     return owned(tuning={"replicas": {"externalDemand": demand}})
 
@@ -200,7 +200,7 @@ def test_a_leaf_has_an_effect(path: str) -> None:
 
 
 @pytest.mark.parametrize("signal", OVERRIDABLE)
-def test_an_override_of_a_signal_is_asked_for(signal: str) -> None:
+def test_signal_override_reaches_the_query(signal: str) -> None:
     kind = next(kinds[0] for kinds, names in KINDS if signal in names)
     override = {"metric": "my_own_metric", "kind": kind}
     whole = {"requests": override} if signal == "failedRequests" else {}

@@ -1,4 +1,4 @@
-"""Sizes, tolerances and percentages, to the byte and to the digit."""
+"""Exact parsing and formatting of sizes, tolerances and percentages."""
 
 from __future__ import annotations
 

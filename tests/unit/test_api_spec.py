@@ -50,13 +50,13 @@ def test_error_path_includes_the_list_index() -> None:
         parse_spec(tuned(replicas={"behavior": {"scaleUp": {"policies": policies}}}))
 
 
-def test_a_spec_cannot_be_changed() -> None:
+def test_spec_is_immutable() -> None:
     spec = parse_spec(owned())
     with pytest.raises(ValidationError, match="frozen"):
         spec.replicas = 2  # type: ignore[misc]  # that is the point
 
 
-def test_a_template_comes_back_as_it_was_written() -> None:
+def test_template_round_trips_unchanged() -> None:
     template = {
         "metadata": {"labels": {}, "creationTimestamp": None, "finalizers": ["a"]},
         "spec": {"containers": [{"name": "a", "snake_case": 1, "env": [{"name": "A"}]}], "hostNetwork": False},
@@ -71,12 +71,12 @@ def test_api_enums_match_core_enums() -> None:
     assert set(get_args(SignalStatus.model_fields["health"].annotation)) == {health.value for health in Health}
 
 
-def test_status_refuses_what_the_crd_would_drop() -> None:
+def test_status_model_rejects_fields_that_the_crd_would_prune() -> None:
     with pytest.raises(ValidationError, match="desired"):
         AgentDeploymentStatus.model_validate({"desired": 1})
 
 
-def test_status_has_room_for_every_condition() -> None:
+def test_status_allows_all_condition_types_at_once() -> None:
     conditions = [
         {
             "type": each.value,

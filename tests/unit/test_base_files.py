@@ -1,4 +1,4 @@
-"""When the users' base settings files are read, and how fresh they are."""
+"""When the users' base settings files are read, and whether the server's cache may serve them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.api_corpus import owned
 
 
 class Api:
-    """Notes what was asked for, and how fresh each answer had to be."""
+    """A fake API client that records each read and its resource version."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, str]] = []
@@ -33,7 +33,7 @@ class Api:
         return [keep({"metadata": metadata, "data": {"aiecs.env": name}})] if name != "gone" else []
 
     def names(self) -> tuple[str, ...]:
-        """What was asked for since the last time."""
+        """Return the names that were read since the last call."""
         names, self.asked = tuple(name for name, _ in self.asked), []
         return names
 
@@ -51,7 +51,7 @@ async def test_new_base_is_read_bypassing_the_server_cache() -> None:
     await base_files.refresh([first], clock=PACE_SECONDS - 1)
     await base_files.refresh([first], clock=PACE_SECONDS)
     await base_files.refresh([first, second], clock=PACE_SECONDS + 1)
-    assert api.asked == [("first", ""), ("first", "0"), ("second", "")], "at its pace the cache will do"
+    assert api.asked == [("first", ""), ("first", "0"), ("second", "")], "periodic rereads may use the server's cache"
     found = base_files.of(second)
     assert found is not None
     assert found.text == "second"
@@ -62,7 +62,7 @@ async def test_many_bases_are_refreshed_in_rotation() -> None:
     base_files = BaseFiles(api)  # type: ignore[arg-type]  # it only lists
     records = [based_on(f"b{number:02}") for number in range(2 * MAX_READS_PER_PASS)]
     await base_files.refresh(records, clock=0.0)
-    assert len(api.names()) == 2 * MAX_READS_PER_PASS, "what is not known is not waited for"
+    assert len(api.names()) == 2 * MAX_READS_PER_PASS, "unknown files are all read at once"
     await base_files.refresh(records, clock=PACE_SECONDS)
     first = api.names()
     await base_files.refresh(records, clock=PACE_SECONDS + 5)
@@ -87,7 +87,7 @@ async def test_failed_read_keeps_the_last_content_or_reports_the_error() -> None
 
 
 async def test_file_that_is_not_utf8_is_reported() -> None:
-    """kubectl puts what an editor on Windows may have saved as UTF-16 into binaryData."""
+    """kubectl stores a file that a Windows editor saved as UTF-16 in binaryData."""
     base_files = BaseFiles(Api())  # type: ignore[arg-type]  # it only lists
     record = based_on("utf-16")
     await base_files.refresh([record], clock=0.0)

@@ -88,7 +88,7 @@ def test_violations_on_one_trace_are_not_averaged_away() -> None:
     assert "a 1.80 %" in lines[0].measured
 
 
-def test_the_ramp_alone_may_have_more() -> None:
+def test_ramp_has_a_higher_violation_allowance() -> None:
     ramp = results([row(bars.RAMP, "agentscaler", 0, 1.0, late=1.4)])
     other = results([row("a", "agentscaler", 0, 1.0, late=1.4)])
     assert bars.judge(ramp, Bar(ramp_percent=1.5))[0].met
@@ -96,7 +96,7 @@ def test_the_ramp_alone_may_have_more() -> None:
     assert not bars.judge(other, Bar(ramp_percent=1.5))[0].met
 
 
-def test_the_pair_counts_on_each_trace_that_has_one() -> None:
+def test_fixed_pair_is_compared_only_on_traces_that_have_one() -> None:
     found = results(
         [
             row("a", "agentscaler", 0, 1.0, cost_ratio_hindsight=0.8),
@@ -124,7 +124,7 @@ def test_breakers_are_judged_by_all_wasted_calls_together() -> None:
     assert "91.7 % fewer" in lines[0].measured
 
 
-def test_the_first_table_has_each_version_with_the_traces_on_which_it_is_late() -> None:
+def test_summary_table_lists_the_late_traces_of_each_version() -> None:
     ours = [row("a", "new", 0, 1.0, cost_ratio_hindsight=1.1), row("b", "new", 0, 4.0, reversals_per_hour=3.0)]
     text = table.headline(
         [results([*ours, row("a", "old", 0, 3.0, late=1.2), row("b", "old", 0, 3.0)])], ["new", "old"]
@@ -133,7 +133,7 @@ def test_the_first_table_has_each_version_with_the_traces_on_which_it_is_late() 
     assert "| variant | old | 3.000 | - | a 1.20 | 5.0 | 0.0 |" in text
 
 
-def test_a_plot_is_a_picture_with_a_point_for_each_policy_and_trace() -> None:
+def test_plot_has_a_point_for_each_policy_and_trace() -> None:
     found = results([row("a", "x", 0, 1.2), row("b", "x", 0, 1.3, late=3.0), row("a", "y & z", 0, 1.5)])
     picture = ET.fromstring(plot.pareto(found))
     assert len(picture.findall("{http://www.w3.org/2000/svg}circle")) == 3 + 2
@@ -145,8 +145,8 @@ def test_a_target_can_allow_late_traces() -> None:
 
 
 @pytest.mark.parametrize(("our_late", "rival", "cheaper"), [(2.0, "medium", False), (0.0, "safe", True)])
-def test_the_rival_is_the_cheapest_one_that_is_as_punctual(our_late: float, rival: str, cheaper: bool) -> None:
-    # "safe" is late on one trace, so it is the rival in the second case only because no rival is as punctual.
+def test_rival_is_the_cheapest_baseline_with_no_more_late_traces(our_late: float, rival: str, cheaper: bool) -> None:
+    # "safe" is late on one trace. In the second case, it is the rival only because all others are late on more.
     policies = {"agentscaler": (1.5, (our_late, our_late, 0.0)), "risky": (1.0, (2.0, 2.0, 2.0))}
     policies |= {"medium": (1.4, (2.0, 2.0, 0.0)), "safe": (2.0, (2.0, 0.0, 0.0))}
     found = results(

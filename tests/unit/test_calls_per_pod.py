@@ -35,13 +35,13 @@ def share(live: DeploymentFacts | None, wanted: int, reporting: float = 0.0) -> 
     [
         (None, 2, 0, 20),
         (facts(4), 4, 4, 10),
-        (facts(4), 8, 4, 5),  # those that are ordered begin with what is written now
-        (facts(8), 4, 8, 5),  # those that are to go are still there
-        (facts(4), 4, 8, 5),  # and work on when the Deployment has forgotten them
-        (facts(4, updated=1), 4, 4, 8),  # a rollout has a fifth pod
+        (facts(4), 8, 4, 5),  # requested pods start with the value that is written now
+        (facts(8), 4, 8, 5),  # pods to be removed are still running
+        (facts(4), 4, 8, 5),  # terminating pods work after the Deployment stops counting them
+        (facts(4, updated=1), 4, 4, 8),  # a rollout adds a fifth pod
         (facts(4, updated=1, max_surge="4"), 4, 4, 5),
         (facts(4, updated=1, max_surge="0"), 4, 4, 10),
-        (facts(4, applied_hash="of another template"), 4, 4, 8),  # and so has one that is about to begin
+        (facts(4, applied_hash="of another template"), 4, 4, 8),  # so does one that is about to start
         (facts(4), 100, 4, 1),
     ],
 )

@@ -1,4 +1,4 @@
-"""The model provider of the scenarios speaks OpenAI's protocol: a tool first, then an answer, whole or in pieces."""
+"""The scenarios' fake provider implements the OpenAI API: a tool call, then a response, optionally streamed."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ ASKED = {"role": "user", "content": "?"}
 TOOL = {"type": "function", "function": {"name": "look", "parameters": {"required": ["city"]}}}
 
 
-def test_a_tool_is_called_with_what_it_requires_and_its_result_is_answered() -> None:
+def test_tool_is_called_with_required_arguments_before_the_final_response() -> None:
     (choice,) = chat.completion({"messages": [ASKED], "tools": [TOOL]})["choices"]
     (call,) = choice["message"]["tool_calls"]
     assert (choice["finish_reason"], call["function"]["name"]) == ("tool_calls", "look")
@@ -20,7 +20,7 @@ def test_a_tool_is_called_with_what_it_requires_and_its_result_is_answered() -> 
     assert (choice["finish_reason"], choice["message"]["content"]) == ("stop", chat.TEXT)
 
 
-def test_a_stream_has_the_same_answer_and_its_tokens_where_they_are_asked_for() -> None:
+def test_stream_has_the_same_content_and_reports_usage_on_request() -> None:
     def stream(**more: Any) -> list[dict[str, Any]]:
         *events, last = chat.chunks({"messages": [ASKED], "stream": True, **more})
         assert last == "data: [DONE]\n\n"

@@ -1,4 +1,4 @@
-"""Values as people read them."""
+"""Formatting of values for the terminal."""
 
 from __future__ import annotations
 

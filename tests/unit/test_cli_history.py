@@ -1,4 +1,4 @@
-"""`agentscaler history`: two sources, one order."""
+"""`agentscaler history` merges the records of the status and of the operator."""
 
 from __future__ import annotations
 

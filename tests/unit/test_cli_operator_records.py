@@ -1,4 +1,4 @@
-"""Records through the API server's proxy, which may lead to a standby, or nowhere: then through a port-forward."""
+"""Decision records are read through the API server's proxy, with retries on a standby and a port-forward fallback."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Answer(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  (as above)
-        """Say nothing."""
+        """Suppress the access log."""
 
 
 @pytest.fixture
@@ -93,7 +93,7 @@ def test_standby_response_is_retried(server: ApiServer, cluster: Cluster) -> Non
 
 
 @pytest.mark.parametrize(("status", "times"), [(503, 8), (403, 1)])
-def test_a_service_that_never_answers_is_named(server: ApiServer, cluster: Cluster, status: int, times: int) -> None:
+def test_unresponsive_service_is_named(server: ApiServer, cluster: Cluster, status: int, times: int) -> None:
     server.standbys, server.status = 99, status
     found = records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
     assert found.newest is None
@@ -102,9 +102,9 @@ def test_a_service_that_never_answers_is_named(server: ApiServer, cluster: Clust
 
 
 class FirewalledCluster:
-    """An API server that reaches kubelets and no port of a pod: a request through its proxy has no answer.
+    """An API server that can reach kubelets but not pod ports, so that its proxy never responds.
 
-    Its port-forward leads to two operators; the first one stands by.
+    Its port-forward reaches two operators, of which the first is a standby.
     """
 
     def __init__(self) -> None:
@@ -149,7 +149,7 @@ class FirewalledCluster:
         )
 
     async def forward(self, request: web.Request) -> web.StreamResponse:
-        """As the kubelet does: channel 0 carries data, 1 errors; each begins with the port's number."""
+        """Imitate the kubelet: channel 0 carries data and channel 1 errors. Each starts with the port number."""
         if not self.let_through:
             return web.json_response({"kind": "Status", "message": "no"}, status=403)
         assert request.query["ports"] == "8081"
@@ -204,7 +204,7 @@ async def test_explain_prints_the_status_while_waiting_for_the_operator(tmp_path
         arguments = ["one", "-n", "default", "--kubeconfig", str(kubeconfig)]
         began = time.monotonic()
         result = await asyncio.to_thread(CliRunner().invoke, app, ["explain", *arguments])
-        assert time.monotonic() - began < 30  # it was two minutes
+        assert time.monotonic() - began < 30  # it must not wait for the proxy's timeouts
         first, _, rest = result.stdout.partition("has not answered yet")
         assert "From status only" in first
         assert rest.count("workers 4 -> 7") == 1

@@ -121,11 +121,11 @@ def test_json_rows_use_the_names_of_status() -> None:
 
 
 def test_explain_from_status_says_what_is_missing_and_why() -> None:
-    text = printed(explained(from_status(dict(BODY), missing="the operator is away"), full=False, now=NOW))
-    assert "From status only: the operator is away." in text
+    text = printed(explained(from_status(dict(BODY), missing="the operator is unreachable"), full=False, now=NOW))
+    assert "From status only: the operator is unreachable." in text
     assert "replicas 3 -> 8: all workers are busy (Burst)" in text
     assert "ScalingLimited" in text
-    assert "Conflict" not in text  # all is normal there
+    assert "Conflict" not in text  # its status is normal
 
 
 def test_explain_without_a_decision_suggests_checking_the_operator() -> None:
@@ -134,16 +134,16 @@ def test_explain_without_a_decision_suggests_checking_the_operator() -> None:
 
 
 def test_explain_of_a_stalled_object_deduplicates_messages() -> None:
-    mend = "ConfigMap new-settings is not ours: delete or rename it"
+    remedy = "ConfigMap new-settings is not ours: delete or rename it"
     conditions = [
-        {"type": "Ready", "status": "False", "reason": "NameTaken", "message": mend},
-        {"type": "Stalled", "status": "True", "reason": "NameTaken", "message": mend},
+        {"type": "Ready", "status": "False", "reason": "NameTaken", "message": remedy},
+        {"type": "Stalled", "status": "True", "reason": "NameTaken", "message": remedy},
     ]
     held = {**EMPTY, "status": {"conditions": conditions, "diagnosis": "Unknown"}}
     text = printed(explained(from_status(held, missing="no record"), full=False, now=NOW))
-    assert f"Stalled (NameTaken): {mend}" in text
+    assert f"Stalled (NameTaken): {remedy}" in text
     assert "Check that the operator is running" not in text
-    assert text.count(mend) == 2
+    assert text.count(remedy) == 2
     assert "Same as Ready." in text
 
 
@@ -281,7 +281,7 @@ def test_malformed_prometheus_flag_exits_2() -> None:
     assert "NAME=URL" in result.stderr
 
 
-def test_no_kubeconfig_exits_2_and_says_what_to_set() -> None:
+def test_missing_kubeconfig_exits_2_with_a_remedy() -> None:
     result = CliRunner().invoke(app, ["status", "--kubeconfig", "/does/not/exist"])
     assert result.exit_code == 2
     assert "--kubeconfig FILE" in result.stderr

@@ -1,4 +1,4 @@
-"""`agentscaler replay` on everything that a record comes wrapped in."""
+"""`agentscaler replay` with every input format that can contain a record."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def test_floats_are_compared_exactly() -> None:
     assert [each["path"] for each in found[0]["differences"]] == ["decision.demand_runs"]
 
 
-def test_a_step_that_is_gone_and_a_field_that_is_unknown_are_differences() -> None:
+def test_missing_step_and_unknown_field_are_differences() -> None:
     steps = to_json(record())["decision"]["steps"]
     result = invoke(json.dumps(changed(steps=steps[:-1], later=1)), "-o", "json")
     paths = {each["path"] for each in json.loads(result.stdout)[0]["differences"]}
@@ -107,7 +107,7 @@ def test_a_step_that_is_gone_and_a_field_that_is_unknown_are_differences() -> No
     assert "decision.later" in paths
 
 
-def test_whole_numbers_written_without_a_point_are_the_same() -> None:
+def test_integers_equal_their_float_form() -> None:
     made = replace(record(), now=START)
     text = json.dumps(to_json(made)).replace(".0,", ",").replace(".0}", "}")
     assert invoke(text).exit_code == 0

@@ -50,7 +50,7 @@ FIELDS = [
 
 @pytest.fixture
 def load(tmp_path: Path) -> Path:
-    """Twenty minutes of one request a second."""
+    """Twenty minutes of one request per second."""
     file = tmp_path / "load.csv"
     file.write_text("t_seconds,rps\n" + "".join(f"{60 * minute},1.0\n" for minute in range(20)))
     return file
@@ -93,7 +93,7 @@ def test_rows_have_the_published_fields_in_their_order(load: Path, tmp_path: Pat
     ]
 
 
-def test_rows_on_standard_output_are_nothing_but_json(load: Path) -> None:
+def test_stdout_contains_only_json(load: Path) -> None:
     result = invoke("--trace", load, "--policy", "static:replicas=2", "--json", "-")
     assert result.exit_code == 0, result.output
     assert len(json.loads(result.stdout)) == 1
@@ -182,7 +182,7 @@ def test_flags_reach_the_simulator(
     assert [expected(variant) for variant in variants] == [True]
 
 
-def test_flags_settle_an_ambiguous_file_and_the_reading_is_printed(tmp_path: Path) -> None:
+def test_flags_resolve_an_ambiguous_file_and_the_interpretation_is_printed(tmp_path: Path) -> None:
     assert list(map(str, ValuesChoice)) == list(map(str, Values))
     file = tmp_path / "export.csv"
     file.write_text("Time;Chat;Search\n2026-01-01 10:00;1,200;5\n2026-01-01 10:01;1,100;5\n")
@@ -196,7 +196,7 @@ def test_flags_settle_an_ambiguous_file_and_the_reading_is_printed(tmp_path: Pat
     assert "Column Chat is requests per minute. Ignored columns: Search." in text
 
 
-def test_a_manifest_is_a_policy_of_its_own(load: Path, tmp_path: Path) -> None:
+def test_manifest_is_accepted_as_a_policy(load: Path, tmp_path: Path) -> None:
     spec = owned() | {"tuning": {"replicas": {"min": 4, "max": 4}}}
     body = {
         "apiVersion": "agentscaler.dev/v1alpha1",
@@ -213,7 +213,7 @@ def test_a_manifest_is_a_policy_of_its_own(load: Path, tmp_path: Path) -> None:
     assert row["replica_hours"] == pytest.approx(4 / 3, rel=0.05)
 
 
-def test_a_static_policy_without_a_number_takes_the_fewest_that_keep_the_objective(load: Path, tmp_path: Path) -> None:
+def test_static_policy_defaults_to_the_fewest_replicas_that_meet_the_objective(load: Path, tmp_path: Path) -> None:
     out = tmp_path / "rows.json"
     assert invoke("--trace", load, "--policy", "static", "--json", out, "--freeze-workers").exit_code == 0
     (row,) = rows_of(out)
@@ -258,13 +258,13 @@ def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Pat
         (["--trace", "/does/not/exist.csv"], "Check the path"),
     ],
 )
-def test_wrong_input_exits_2_and_says_what_to_write(load: Path, arguments: list[str], said: str) -> None:
+def test_invalid_input_exits_2_with_a_remedy(load: Path, arguments: list[str], said: str) -> None:
     result = invoke(*(each.format(load=load) for each in arguments))
     assert result.exit_code == 2, result.output
     assert said in result.stderr
 
 
-def test_a_wrong_row_of_a_trace_is_named_with_its_row(tmp_path: Path) -> None:
+def test_invalid_trace_row_is_named(tmp_path: Path) -> None:
     file = tmp_path / "bad.csv"
     file.write_text("t_seconds,rps\n0,1\n60,nan\n120,1\n")
     result = invoke("--trace", file)
@@ -273,7 +273,7 @@ def test_a_wrong_row_of_a_trace_is_named_with_its_row(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("package", ["numpy", "numba", "plotly"])
-def test_a_missing_package_is_named_with_the_extra(load: Path, package: str) -> None:
+def test_missing_package_error_names_the_extra(load: Path, package: str) -> None:
     words = ["simulate", "--trace", str(load)]
     script = f"import sys; sys.modules[{package!r}] = None; from agentscaler.cli import app; app({words!r})"
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}

@@ -66,7 +66,7 @@ class TestStart:
 
 
 class TestDemand:
-    def test_a_spike_moves_workers_and_replicas_in_one_decision(self) -> None:
+    def test_spike_raises_workers_and_replicas_in_one_decision(self) -> None:
         loop = Loop(memory=ControllerState(learned=LEARNED))
         loop.ticks(20)
         before = loop.target.replicas

@@ -1,4 +1,4 @@
-"""The demo's judgement, on timelines made by hand."""
+"""The demo's verdict, on synthetic timelines."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def tuned(workers: int, threshold: int = 50) -> dict[str, Any]:
 
 
 def a_world() -> World:
-    """A run as it should be."""
+    """Return a successful run."""
     world = World()
     world.sizes += [Size(90, 2, 2), Size(108, 6, 2), Size(120, 6, 6)]
     world.deliveries += [Delivered(80, 1, tuned(4)), Delivered(105, 2, tuned(14)), Delivered(210, 3, tuned(14, 20))]
@@ -53,19 +53,19 @@ def found(world: World, what: str) -> Number:
     return next(n for n in numbers(world, spans, verdicts, None) if n.what.startswith(what))
 
 
-def test_a_phase_without_late_or_failed_runs_is_kept() -> None:
+def test_phase_without_late_or_failed_runs_passes() -> None:
     judged = verdict(POLICY, SPIKE, [run(110), run(120)], a_world(), LIMIT)
     assert judged.broken == ()
     assert judged.requests == 2
 
 
-def test_more_late_runs_than_the_quantile_allows_break_the_phase() -> None:
+def test_phase_fails_if_late_runs_exceed_the_quantile() -> None:
     runs = [run(110, wait=3.5)] + [run(120)] * 18
     assert "queueWait" in verdict(POLICY, SPIKE, runs, a_world(), LIMIT).broken[0]
     assert not verdict(POLICY, SPIKE, [*runs, run(121)], a_world(), LIMIT).broken
 
 
-def test_a_caller_that_gave_up_was_kept_waiting() -> None:
+def test_client_timeout_counts_as_a_late_run() -> None:
     judged = verdict(POLICY, SPIKE, [run(110, "timeout", None), *[run(120)] * 200], a_world(), LIMIT)
     assert judged.late_share == pytest.approx(1 / 201)
 
@@ -74,7 +74,7 @@ def test_runs_of_other_phases_do_not_count() -> None:
     assert verdict(POLICY, SPIKE, [run(99), run(160)], a_world(), LIMIT).requests == 0
 
 
-def test_refused_runs_break_the_error_objective_unless_the_provider_is_ill() -> None:
+def test_rejected_runs_violate_the_error_objective_except_in_an_outage() -> None:
     runs = [run(at, "rejected", None) for at in (110, 210)] + [run(at) for at in (111, 211)]
     well, ill = (verdict(POLICY, span, runs, a_world(), LIMIT, ill=ILL) for span in (SPIKE, OUTAGE))
     assert "errorRate" in well.broken[0]
@@ -82,19 +82,19 @@ def test_refused_runs_break_the_error_objective_unless_the_provider_is_ill() -> 
     assert (ill.own_errors, ill.provider_errors) == (0, 1)
 
 
-def test_a_run_under_way_when_the_provider_falls_ill_is_the_providers() -> None:
+def test_run_in_flight_at_the_start_of_an_outage_is_attributed_to_the_provider() -> None:
     calm = Span(Phase("calm", 50, 1), 150, 200)
     assert verdict(POLICY, calm, [run(199.5, "error")], a_world(), LIMIT, ill=ILL).provider_errors == 1
     assert verdict(POLICY, calm, [run(198.5, "error")], a_world(), LIMIT, ill=ILL).own_errors == 1
 
 
-def test_a_lost_run_is_never_the_providers() -> None:
+def test_lost_run_is_never_attributed_to_the_provider() -> None:
     judged = verdict(POLICY, OUTAGE, [run(210, "lost", None)], a_world(), LIMIT, ill=ILL)
     assert judged.own_errors == judged.lost == 1
     assert "errorRate" in judged.broken[0]
 
 
-def test_memory_above_the_objective_is_forgiven_for_a_while_but_no_kill() -> None:
+def test_brief_memory_excess_is_tolerated_but_an_oom_kill_is_not() -> None:
     def judged(*samples: PodsSample) -> tuple[str, ...]:
         world = a_world()
         world.pods[:] = samples
@@ -106,7 +106,7 @@ def test_memory_above_the_objective_is_forgiven_for_a_while_but_no_kill() -> Non
     assert "1 OOMKilled" in judged(PodsSample(105, 2, low, 0, 0), PodsSample(155, 2, low, 1, 0))[0]
 
 
-def test_the_story_tells_what_moved_from_where_to_where() -> None:
+def test_story_lists_the_changes_of_each_setting() -> None:
     told = story(SPIKE, a_world())
     assert told.paths == {"replicas": "2 -> 6", "workers": "4 -> 14"}
     assert told.replicas == (2, 6)
@@ -120,13 +120,13 @@ def test_reaction_and_delivery_are_measured_from_what_agents_report() -> None:
     assert found(world, "time until all agents applied").value == "1.5 s; 1.5 s of 1 writes"
 
 
-def test_an_agent_that_never_takes_a_setting_misses_the_bar() -> None:
+def test_setting_that_an_agent_never_applies_misses_the_target() -> None:
     world = a_world()
     world.agents[-1:] = [AgentSample(at, "pod-1", 4, 1, 0) for at in (106.5, 112.5)]
     assert found(world, "time until all agents applied").good is False
 
 
-def test_a_shrink_in_the_dark_is_counted() -> None:
+def test_reduction_without_metrics_is_counted() -> None:
     world = a_world()
     assert found(world, "reductions while metrics were unavailable: replicas").good
     world.sizes.append(Size(302.5, 5, 5))
@@ -135,7 +135,7 @@ def test_a_shrink_in_the_dark_is_counted() -> None:
     assert found(world, "reductions while metrics were unavailable: replicas").value == "1"
 
 
-def test_wasted_calls_must_fall_and_the_breaker_must_move() -> None:
+def test_wasted_calls_must_fall_and_the_breaker_must_change() -> None:
     world = a_world()
     assert found(world, "failed provider calls").value == "180, 20, 84"
     assert found(world, "failed provider calls").good
@@ -144,7 +144,7 @@ def test_wasted_calls_must_fall_and_the_breaker_must_move() -> None:
     assert found(world, "failed provider calls").good is False
 
 
-def test_a_knob_that_moved_for_the_wrong_reason_does_not_count() -> None:
+def test_change_for_another_reason_does_not_count() -> None:
     world = a_world()
     before = {"replicas": 2, "workers": 4, "cache": {}, "breaker": {}}
     decision = {"diagnosis": "MemoryBound", "current": before, "settings": before | {"replicas": 3}, "hpa_replicas": 2}
@@ -154,7 +154,7 @@ def test_a_knob_that_moved_for_the_wrong_reason_does_not_count() -> None:
     assert found(world, "replicas changed because of").good
 
 
-def test_the_reason_of_the_rule_that_moved_a_knob_counts_beside_the_diagnosis() -> None:
+def test_reason_of_a_step_counts_in_addition_to_the_diagnosis() -> None:
     world = a_world()
     before = {"replicas": 2, "workers": 4, "cache": {"max_bytes": 2}, "breaker": {}}
     step = {"rule": "memory-invariant", "knob": "cache", "reason": "MemoryLimited"}
@@ -165,7 +165,7 @@ def test_the_reason_of_the_rule_that_moved_a_knob_counts_beside_the_diagnosis() 
     assert found(world, "cache changed because of").good
 
 
-def test_a_cache_that_is_not_there_has_no_number() -> None:
+def test_absent_cache_has_no_figure() -> None:
     world = a_world()
     assert found(world, "cache changed because of")
     world.deliveries = [each._replace(settings={"workers": each.settings["workers"]}) for each in world.deliveries]
@@ -204,7 +204,7 @@ def test_saturation_numbers_show_the_ceiling_and_whether_latency_recovered() -> 
     assert [good for _, good in measured(World(ceilings=[Ceiling(350, 4)]), 2.5)] == [False] * 3
 
 
-def test_without_the_operator_the_start_values_of_the_manifest_are_rendered() -> None:
+def test_initial_values_are_rendered_without_the_operator() -> None:
     config_map, deployment = plain_objects(manifest())
     assert deployment["spec"]["replicas"] == POLICY.replicas.min
     assert f'"maxConcurrent": {POLICY.workers.initial}' in config_map["data"]["tuning.json"]

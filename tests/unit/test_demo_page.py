@@ -1,4 +1,4 @@
-"""The demo's HTML report, built from timelines made by hand."""
+"""The demo's HTML report, built from synthetic timelines."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def decision(diagnosis: str, replicas: int, summary: str) -> Json:
 
 
 def a_world() -> World:
-    """Two pods, six from the spike on; the provider fails in the outage; one pod stands high under pressure."""
+    """Return two pods that become six in the spike, with a provider outage and one pod under memory pressure."""
     world = World(blind_since=BEGAN + 290)
     world.sizes += [Size(BEGAN - 5, 2, 2), Size(BEGAN + 25, 6, 2), Size(BEGAN + 34, 6, 6), Size(BEGAN + 400, 3, 3)]
     world.deliveries += [Delivered(BEGAN - 5, 1, settings(6, 32, 50)), Delivered(BEGAN + 25, 2, settings(15, 20, 50))]
@@ -74,7 +74,7 @@ def a_world() -> World:
 
 
 def some_records() -> list[Record]:
-    """Five runs a second of 0.9 s, 25 in the spike with its first ones late; those of the outage fail."""
+    """Return 5 runs/s of 0.9 s, and 25 in the spike, whose first runs are late. Runs in the outage fail."""
     made = []
     for second in range(int(END)):
         spike, ill = 20 <= second < 65, 130 <= second < 180
@@ -104,7 +104,7 @@ def text() -> str:
     return html(a_report(world, records), WANTED, world, records)
 
 
-def test_the_file_loads_nothing_and_every_figure_is_one_that_plotly_knows(text: str) -> None:
+def test_report_is_self_contained_and_its_figures_are_valid(text: str) -> None:
     assert text.count("plotly.js v") == 1
     head = text.split("<script>", maxsplit=1)[0]
     assert "src=" not in head
@@ -112,7 +112,7 @@ def test_the_file_loads_nothing_and_every_figure_is_one_that_plotly_knows(text: 
     found = figures_of(text)
     assert len(found) == 7
     for each in found:
-        plotly.graph_objects.Figure(each)  # it refuses what plotly does not know
+        plotly.graph_objects.Figure(each)  # raises on unknown properties
 
 
 def test_every_phase_is_a_band_of_every_figure(text: str) -> None:
@@ -122,10 +122,10 @@ def test_every_phase_is_a_band_of_every_figure(text: str) -> None:
         assert (bands[1]["x0"], bands[1]["x1"]) == (20, 65)
 
 
-def test_both_tables_are_there(text: str) -> None:
+def test_report_has_both_tables(text: str) -> None:
     for phase in PHASES:
         assert f"<td>{phase.name}</td>" in text
-    assert "<td>5.0 s</td>" in text  # more workers ordered
+    assert "<td>5.0 s</td>" in text  # the time until more workers were requested
     assert "replicas 2 -&gt; 6" in text
 
 
@@ -142,11 +142,11 @@ def test_the_terminal_shows_the_same_tables() -> None:
         assert shown in printed
 
 
-def test_words_of_a_decision_are_shown_as_they_are_and_cannot_end_the_script(text: str) -> None:
+def test_decision_text_is_escaped(text: str) -> None:
     assert "</script> &" not in text
     moved, held = (lines_of(text)[f"decision: {what}"] for what in ("change", "no change"))
     (words,) = moved["text"]
-    # Plotly takes tags for styles; only its line ends are meant.
+    # Plotly interprets HTML tags, but only the line breaks are intended.
     assert unescape(words.replace("<br>", " ")) == f"WorkerBound, DemandRising: {WORDS}"
     assert "<b>" not in words
     assert (moved["x"], moved["y"]) == ([25], [6])
@@ -183,26 +183,26 @@ def test_a_run_without_the_operator_has_no_decisions_and_no_numbers() -> None:
     assert "<h2>Checks</h2>" not in made
 
 
-def test_how_a_trace_was_fitted_is_said_and_escaped() -> None:
+def test_trace_description_is_shown_and_escaped() -> None:
     world, records = a_world(), some_records()
     report = a_report(world, records, script=Script(trace="<i>", notes=("trace <i>: played",)))
     assert "<p class=note>trace &lt;i&gt;: played</p>" in html(report, WANTED, world, records)
 
 
-def test_nothing_seen_is_drawn_as_nothing() -> None:
+def test_empty_timeline_is_drawn_without_data() -> None:
     world = World()
     made = html(a_report(world, [], operator_on=False), WANTED, world, [])
     assert len(figures_of(made)) == 7
     assert set(lines_of(made)["sent"]["y"]) == {0}
 
 
-def test_runs_in_the_system_are_those_asked_for_and_not_answered() -> None:
+def test_runs_in_the_system_are_those_sent_and_not_completed() -> None:
     clock = Clock(100, 106)
     runs = [Record(99, 103, "ok", 4, "p", 0), Record(101, 104, "ok", 3, "p", 0), Record(105, 130, "ok", 25, "p", 0)]
     assert timelines.in_system(clock, runs).y == (1, 2, 0)
 
 
-def test_waits_have_gaps_where_nobody_asked() -> None:
+def test_waits_have_gaps_without_requests() -> None:
     runs = [Record(101, 102, "ok", 1, "p", wait) for wait in (0.1, 0.2, 4.0, None)]
     high, late = timelines.waits(Clock(100, 110), runs, 0.95, 3.0, ())
     assert high.y == (4.0, None)

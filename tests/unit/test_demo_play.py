@@ -1,4 +1,4 @@
-"""How a phase is played, against a stage that only writes down what it is told."""
+"""Playing a demo phase, against a fake stage that records its calls."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from e2e.demo.world import World
 
 
 class Recorded:
-    """A stage, its load and its pressure in one."""
+    """A fake of the stage, its load and its memory pressure."""
 
     def __init__(self) -> None:
         self.rates: list[float] = []
@@ -31,7 +31,7 @@ class Recorded:
         self.rates.append(5.0)
 
     def check(self) -> None:
-        """Nothing ends by itself."""
+        """No process exits in these tests."""
 
     def step(self, *_: object) -> str:
         return ""
@@ -55,11 +55,11 @@ def test_the_load_changes_when_the_curve_does() -> None:
     assert rates_of(Phase("part", 1.2, 2, curve=(5.0, 5.0, 15.0))) == [5.0, 15.0]
 
 
-def test_a_load_that_an_act_has_changed_is_left_alone() -> None:
+def test_load_changed_by_an_action_is_not_overridden() -> None:
     assert rates_of(Phase("gone", 0.7, 3, ((0.0, Act.LOAD_FALLS),)), Phase("next", 0.1, 1)) == [15.0, 5.0, 5.0]
 
 
-def test_a_bad_trace_ends_the_demo_before_anything_is_started(
+def test_invalid_trace_exits_before_anything_starts(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     file = tmp_path / "bad.csv"

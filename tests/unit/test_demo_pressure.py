@@ -1,4 +1,4 @@
-"""How the demo makes memory short."""
+"""How the demo creates memory pressure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ STEP = 2 * STEP_PER_POD
 
 
 class RecordingLoad:
-    """What the load was told; there is no load without a fleet."""
+    """Records the calls to the load generator, which cannot run without a fleet."""
 
     def __init__(self) -> None:
         self.factors: list[float | None] = []
@@ -28,7 +28,7 @@ def pods(*worst: int) -> list[PodsSample]:
     return [PodsSample(float(at), 2, bytes_, 0, 0) for at, bytes_ in enumerate(worst)]
 
 
-def test_runs_grow_step_by_step_while_memory_holds() -> None:
+def test_runs_grow_in_steps_while_memory_is_below_the_objective() -> None:
     load = RecordingLoad()
     pressure = Pressure(cast("Load", load), 100.0)
     pressure.begin(0.0)
@@ -38,7 +38,7 @@ def test_runs_grow_step_by_step_while_memory_holds() -> None:
     assert STEP_SECONDS == 5.0
 
 
-def test_they_stop_growing_when_a_pod_stands_above_its_objective() -> None:
+def test_runs_stop_growing_when_a_pod_exceeds_its_objective() -> None:
     load = RecordingLoad()
     pressure = Pressure(cast("Load", load), 100.0)
     pressure.begin(0.0)
@@ -49,12 +49,12 @@ def test_they_stop_growing_when_a_pod_stands_above_its_objective() -> None:
     assert load.factors == [FIRST_FACTOR, FIRST_FACTOR + STEP]
 
 
-def test_they_never_grow_without_end_and_shrink_when_told() -> None:
+def test_growth_is_bounded_and_can_be_reset() -> None:
     load = RecordingLoad()
     pressure = Pressure(cast("Load", load), 100.0)
     for running, largest in ((2, 6.0), (4, LARGEST_FACTOR)):
         pressure.begin(0.0)
-        # Pods that come meanwhile are the remedy, and no reason for more.
+        # Pods that are added meanwhile relieve the pressure, and must not cause further growth.
         pressure.step(0.0, [PodsSample(0.0, running, 50, 0, 0)])
         for second in range(200):
             pressure.step(float(second), [PodsSample(0.0, 8, 50, 0, 0)])

@@ -1,4 +1,4 @@
-"""A recorded trace fitted to what the demo can play."""
+"""Scaling a recorded trace to a duration and a rate that the demo can play."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_the_busiest_hour_is_played_in_six_parts_ten_times_as_fast() -> None:
 
 
 @pytest.mark.parametrize("rate", [0.001, 1.0, 5000.0])
-def test_the_peak_is_what_the_machine_can_do_whatever_was_recorded(rate: float) -> None:
+def test_peak_is_scaled_to_the_capacity_of_the_machine(rate: float) -> None:
     curve = Curve("bursty", 1.0, rate * np.random.default_rng(1).pareto(1.5, 2 * HOUR))
     values = [value for part in parts_of(script(curve)) for value in part.curve]
     assert max(values) == PEAK_RATE
@@ -90,7 +90,7 @@ def test_counts_rates_and_lists_of_requests_are_read(tmp_path: Path) -> None:
         assert [part.rate * QUIET_RATE for part in parts] == pytest.approx([12.5] * 3 + [25.0] * 3)
 
 
-def test_a_file_with_several_rates_asks_for_one(tmp_path: Path) -> None:
+def test_file_with_several_rates_requires_a_column(tmp_path: Path) -> None:
     file = written(tmp_path / "two.csv", "t_seconds,a_rps,b_rps", *(f"{t},1,{t}" for t in range(600)))
     with pytest.raises(CliError, match=r"Set COLUMN to one of: a_rps, b_rps"):
         load(file, None)
@@ -107,14 +107,14 @@ def test_a_file_with_several_rates_asks_for_one(tmp_path: Path) -> None:
         (("0,0", "1,0"), "zero requests"),
     ],
 )
-def test_a_bad_trace_is_refused_in_the_loaders_words(tmp_path: Path, rows: tuple[str, ...], said: str) -> None:
+def test_invalid_trace_is_rejected_with_the_loader_message(tmp_path: Path, rows: tuple[str, ...], said: str) -> None:
     file = written(tmp_path / "bad.csv", "t_seconds,rps", *rows)
     with pytest.raises(CliError, match=said) as refused:
         options({"TRACE": file})
     assert refused.value.exit_code == 2
 
 
-def test_a_missing_trace_and_a_report_without_room_are_refused(tmp_path: Path) -> None:
+def test_missing_trace_and_unwritable_report_are_rejected(tmp_path: Path) -> None:
     taken = tmp_path / "file"
     taken.touch()
     for environment, said in (
@@ -128,18 +128,18 @@ def test_a_missing_trace_and_a_report_without_room_are_refused(tmp_path: Path) -
         assert refused.value.exit_code == 2
 
 
-def test_without_variables_the_demo_plays_its_own_story() -> None:
+def test_demo_plays_the_scripted_phases_by_default() -> None:
     assert options({}).script == Script(PHASES)
     assert options({"OPERATOR": "off", "KEEP": "0", "TRACE": "", "REPORT": ""}).operator_on is False
     assert options({"GATE": "1"}).gated
 
 
-def test_gates_without_the_operator_that_adds_them_are_refused() -> None:
+def test_gate_without_the_operator_is_rejected() -> None:
     with pytest.raises(CliError, match="GATE=1 needs the operator"):
         options({"GATE": "1", "OPERATOR": "off"})
 
 
-def test_numbers_of_the_scripted_phases_are_left_out_under_a_trace() -> None:
+def test_figures_of_scripted_phases_are_omitted_for_a_trace() -> None:
     spans = [Span(Phase("part 1", 60, 5, curve=(25.0,)), 100, 160)]
     found = numbers(World(), spans, (), None)
     assert [number.what.split()[0] for number in found] == ["time", "requests", "pods"]

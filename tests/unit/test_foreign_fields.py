@@ -17,7 +17,7 @@ def key(**fields: Any) -> str:
 
 
 def of_agent(**fields: Any) -> dict[str, Any]:
-    """The account of a writer of some fields of the container."""
+    """Return a managedFields entry for some fields of the container."""
     return {"f:spec": {"f:containers": {key(name="agent"): fields}}}
 
 
@@ -47,8 +47,8 @@ def test_foreign_variable_keeps_its_position() -> None:
 @pytest.mark.parametrize(
     "written",
     [
-        of_agent(**{"f:image": {}}),  # the template says another image
-        of_agent(**{"f:resources": {"f:limits": {"f:cpu": {}}}}),  # it is not there any more
+        of_agent(**{"f:image": {}}),  # the template sets another image
+        of_agent(**{"f:resources": {"f:limits": {"f:cpu": {}}}}),  # the field no longer exists
         {"f:spec": {"f:containers": {key(name="gone"): {".": {}, "f:name": {}}}}},
     ],
 )
@@ -79,7 +79,7 @@ def test_fields_and_sidecars_are_added_whole() -> None:
     merged = with_others(template(), found, OURS)
     assert merged["metadata"] == {"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}}
     assert merged["spec"]["nodeSelector"] == {"a": "b"}
-    del sidecar["tty"]  # of nobody
+    del sidecar["tty"]  # owned by no manager
     assert merged["spec"]["containers"] == [sidecar, *template()["spec"]["containers"]]
 
 

@@ -1,4 +1,4 @@
-"""Native settings files: single values change, all else stays, and what is broken is told with its line."""
+"""Native settings files: single values change, the rest is preserved, and errors name their line."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_an_env_file_keeps_comments_quotes_and_order() -> None:
     assert changed(Format.ENV, ENV, "WORKERS", 12) == ENV.replace("WORKERS=4", "WORKERS=12")
 
 
-def test_a_new_variable_goes_to_the_end_on_a_line_of_its_own() -> None:
+def test_new_variable_is_appended_on_its_own_line() -> None:
     assert changed(Format.ENV, "A=1", "B", 2) == "A=1\nB=2\n"
     assert changed(Format.ENV, "", "B", 2) == "B=2\n"
 
@@ -64,7 +64,7 @@ def test_duplicate_variable_is_changed_in_both_places() -> None:
 
 
 def test_variable_names_are_case_insensitive() -> None:
-    """As pydantic-settings and envy read them; envy refuses two spellings of one name."""
+    """This matches pydantic-settings and envy, which rejects two spellings of one name."""
     assert changed(Format.ENV, "Workers=1\nworkers=2\n", "WORKERS", 7) == "Workers=7\nworkers=7\n"
     assert read(Format.ENV, "workers=2\n").get(("WORKERS",)) == "2"
 
@@ -88,7 +88,7 @@ def test_a_toml_file_keeps_comments_and_order() -> None:
     assert inline == TOML.replace("max_connections = 5", "max_connections = 9")
 
 
-def test_tables_that_are_missing_are_made() -> None:
+def test_missing_toml_tables_are_created() -> None:
     text = changed(Format.TOML, TOML, "memory/state_cache_ttl", "90s")
     assert tomllib.loads(text) == tomllib.loads(TOML) | {"memory": {"state_cache_ttl": "90s"}}
     assert text.startswith(TOML)
@@ -109,7 +109,7 @@ def test_a_json_file_is_read_as_dotnet_reads_it() -> None:
     assert document.get(("Performance", "Url")) == "http://x//y"
 
 
-def test_a_json_file_keeps_its_values_and_its_own_spelling() -> None:
+def test_json_file_keeps_its_values_and_key_case() -> None:
     text = changed(Format.JSON, JSON, "Performance/MaxConcurrentAgents", 7)
     assert json.loads(text) == {
         "Performance": {"maxConcurrentAgents": 7, "Url": "http://x//y"},
@@ -180,7 +180,7 @@ def test_byte_order_mark_is_ignored() -> None:
     ],
 )
 def test_parsing_takes_linear_time(form: Format, text: str) -> None:
-    """Each took minutes, in which the operator did nothing else: a hang here is the fault."""
+    """These inputs cause quadratic backtracking in a naive parser, which would block the operator for minutes."""
     try:
         assert read(form, text).text() == text
     except BrokenFile as broken:
@@ -194,7 +194,7 @@ def test_a_file_that_is_too_large_is_refused() -> None:
 
 
 def test_lone_surrogate_is_escaped() -> None:
-    """The API server keeps no other: the file would differ for ever from what was written, a generation each tick."""
+    """The API server would replace it, so the stored file would differ and be rewritten in every pass."""
     text = changed(Format.JSON, r'{"x": "\ud800", "y": "ü"}', "z", 1)
     assert json.loads(text) == {"x": "\ud800", "y": "ü", "z": 1}
     assert text.encode()

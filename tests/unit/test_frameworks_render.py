@@ -1,4 +1,4 @@
-"""Adapters: what is decided reaches the framework's own file, in its units and within its limits."""
+"""Adapters write the decided settings to the framework's file, in its units and within its limits."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ SETTINGS = st.builds(
         Breaker, optional(1, 100), optional(1, 3600), optional(1, 3600), optional(1, 10_000), optional(1, 1000)
     ),
 )
-"""All that the bounds of any policy allow."""
+"""Draw any settings that a policy can allow."""
 
 
 def adapter_of(name: str) -> Adapter:
@@ -46,7 +46,7 @@ def adapter_of(name: str) -> Adapter:
 
 
 def everything(adapter: Adapter) -> str:
-    """A user's file that has every section, so that optional settings are written as well."""
+    """Return a base file with every section, so that optional settings are written too."""
     document = files.read(adapter.format, "")
     for setting in adapter.settings:
         if setting.place is Place.FILE and setting.default is not None:
@@ -100,7 +100,7 @@ def test_settings_that_exist_only_in_code_are_not_written(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ADAPTERS)
-def test_a_setting_that_only_a_start_reads_is_withheld_from_running_pods(name: str) -> None:
+def test_startup_only_setting_is_not_written_for_running_pods(name: str) -> None:
     adapter = adapter_of(name)
     base = everything(adapter)
     hot = render(adapter, DECIDED, base, adapter.entry_bytes, restart=False)
@@ -124,11 +124,11 @@ TABLES = st.recursive(
     lambda inner: st.dictionaries(KEYS, PLAIN | inner | st.lists(inner, max_size=2), max_size=3),
     max_leaves=12,
 )
-"""Files of users, with names that are none of a framework's own."""
+"""User content with keys that no framework uses."""
 
 
 def without_ours(adapter: Adapter, content: Any) -> Any:
-    """What of a file is the user's."""
+    """Return the content without the settings that the operator writes."""
     ours = {setting.path[0] for setting in adapter.settings}
     return {key: value for key, value in content.items() if key not in ours}
 
@@ -151,7 +151,7 @@ def test_other_json_content_is_preserved(content: dict[str, Any], settings: Sett
     assert without_ours(adapter, json.loads(made)) == content
 
 
-def test_aiecs_gets_an_env_file_in_its_own_names() -> None:
+def test_aiecs_gets_an_env_file_with_its_variable_names() -> None:
     text = render(adapter_of("aiecs"), DECIDED, "", 100 * 2**20 / 1000, restart=True).text
     assert text.splitlines() == [
         "TOOL_EXECUTOR_MAX_WORKERS=12",
@@ -179,14 +179,14 @@ def test_langgraph_gets_its_one_variable() -> None:
         ("agentgraph", {"MAX_CONCURRENT_AGENTS": "12", "CACHE_TTL_SECONDS": "900"}),
     ],
 )
-def test_keys_that_only_code_of_the_user_reads_are_written_for_it(name: str, keys: dict[str, Any]) -> None:
+def test_keys_for_user_code_are_written(name: str, keys: dict[str, Any]) -> None:
     adapter = adapter_of(name)
     made = render(adapter, DECIDED, everything(adapter), adapter.entry_bytes or 1.0, restart=True)
     document = files.read(adapter.format, made.text)
     assert {key: document.get(tuple(key.split(adapter.separator))) for key in keys} == keys
 
 
-def test_agentflow_gets_its_file_back_with_what_was_decided() -> None:
+def test_agentflow_file_is_updated_with_the_decided_settings() -> None:
     base = """\
 [runner]
 max_concurrent_events = 100
@@ -227,7 +227,7 @@ timeout_ms = 30000
     assert withheld == {"error_routing.circuit_breaker.timeout_ms"}
     restarted = render(adapter, DECIDED, base, adapter.entry_bytes, restart=True).text
     assert "timeout_ms = 45000" in restarted
-    assert "azure" not in restarted, "a provider that the user does not have"
+    assert "azure" not in restarted, "no section is added for an unused provider"
 
 
 def test_unchanged_value_keeps_its_notation() -> None:
@@ -273,7 +273,7 @@ def test_base_file_with_a_value_of_the_wrong_type_is_rejected(name: str, base: s
     assert broken.value.line == line
 
 
-def test_a_broken_file_is_read_once_and_not_in_each_tick(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_file_is_parsed_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
     adapter, read, base = adapter_of("agentflow"), files.read, '[runner]\nworker_pool_size = "once"\n'
     texts: list[str] = []
 
@@ -288,12 +288,12 @@ def test_a_broken_file_is_read_once_and_not_in_each_tick(monkeypatch: pytest.Mon
     assert texts == [base]
 
 
-def test_a_section_that_is_written_with_colons_is_there() -> None:
+def test_section_written_with_colons_counts_as_present() -> None:
     made = render(adapter_of("genericagents"), DECIDED, '{"database:maxConnections": 2}', 1.0, restart=True)
     assert json.loads(made.text)["database:maxConnections"] == 12
 
 
-def test_a_pool_follows_the_workers_up_and_never_falls_below_what_the_user_has() -> None:
+def test_pool_grows_with_the_workers_and_keeps_the_base_value_as_minimum() -> None:
     assert derive.pool(30, 8) == 30
     assert derive.pool(4, 8) == 8
     assert derive.pool(4, None) == 4
@@ -310,9 +310,9 @@ def test_failure_rate_is_converted_to_consecutive_failures() -> None:
 def test_mean_entry_size_has_hysteresis() -> None:
     assert derive.mean_entry(None, None, 100) == 100
     assert derive.mean_entry(300, None, 100) == 300
-    assert derive.mean_entry(300, 250, 100) == 250, "each change is a new file for every pod"
+    assert derive.mean_entry(300, 250, 100) == 250, "each change would rewrite the file for every pod"
     assert derive.mean_entry(400, 250, 100) == 400
-    assert derive.mean_entry(None, 250, 100) == 250, "a moment without metrics changes nothing"
+    assert derive.mean_entry(None, 250, 100) == 250, "a gap in the metrics changes nothing"
     assert derive.mean_entry(None, 100.4, 100) == 100
     assert derive.entries(1000, 250) == 4
 
@@ -324,7 +324,9 @@ def test_the_mean_entry_of_a_file_is_read_back_from_it() -> None:
     assert kept == pytest.approx(50_000, rel=0.001)
     again = render(adapter, DECIDED, text, kept or 0, restart=True).text
     assert again == text
-    assert entry_bytes_of(adapter, text, DECIDED.cache.max_bytes, restart=False) is None, "it is the user's value"
+    assert entry_bytes_of(adapter, text, DECIDED.cache.max_bytes, restart=False) is None, (
+        "the value is from the base file"
+    )
 
 
 def sample(unit: Unit, **more: float) -> Setting:

@@ -1,4 +1,4 @@
-"""What a framework brings: defaults that the user overrules, limits that nobody can, and what it cannot tell."""
+"""Framework presets: overridable defaults, hard limits and unavailable signals."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_every_framework_that_a_spec_may_name_has_a_preset() -> None:
         assert resolved(framework=name).preset.name == name
 
 
-def test_a_framework_brings_the_defaults_of_its_guide() -> None:
+def test_framework_supplies_its_defaults() -> None:
     policy = resolved(framework="agentflow").policy
     assert policy.objectives.error_ratio == pytest.approx(0.001)
     assert (policy.workers.initial, policy.workers.max) == (50, 100)
@@ -43,7 +43,7 @@ def test_a_framework_brings_the_defaults_of_its_guide() -> None:
         ({}, {"cache", "circuitBreaker"}),
         ({"gate": {}}, set()),
         ({"gate": {"line": ["openai"]}}, {"circuitBreaker"}),
-        ({"gate": {}, "framework": "aiecs"}, {"cache", "circuitBreaker"}),  # in its own file
+        ({"gate": {}, "framework": "aiecs"}, {"cache", "circuitBreaker"}),  # written to the framework's file
     ],
 )
 def test_gated_object_omits_settings_without_effect(spec: dict[str, Any], tuned: set[str]) -> None:
@@ -64,7 +64,7 @@ def test_tuning_a_setting_that_the_gate_lacks_is_reported() -> None:
 
 @pytest.mark.parametrize("name", PRESETS)
 def test_no_preset_has_a_latency_objective(name: str) -> None:
-    assert resolved(framework=name).policy.objectives.latency is None, "nobody knows how many model calls a run makes"
+    assert resolved(framework=name).policy.objectives.latency is None, "the number of model calls per run is unknown"
 
 
 def test_spec_takes_precedence_over_the_preset() -> None:
@@ -74,7 +74,7 @@ def test_spec_takes_precedence_over_the_preset() -> None:
         tuning={"workers": {"initial": 5, "max": 20}},
     ).policy
     assert policy.objectives.latency == QuantileObjective(0.9, 9.0)
-    assert policy.objectives.error_ratio == pytest.approx(0.001), "what the user does not say stays the guide's"
+    assert policy.objectives.error_ratio == pytest.approx(0.001), "unset values keep the preset's default"
     assert (policy.workers.initial, policy.workers.max) == (5, 20)
 
 
@@ -111,7 +111,7 @@ def test_metrics_only_preset_tunes_only_replicas() -> None:
     assert policy.workers.initial == 20
 
 
-def test_a_signal_that_the_user_names_a_metric_for_is_not_called_unknown() -> None:
+def test_overridden_signal_is_not_listed_as_unavailable() -> None:
     override = {"queueWait": {"metric": "mine_seconds", "kind": "Histogram"}}
     told = resolved(framework="aiecs", signals={"overrides": override}).effective
     assert "queueWait" not in told["signals"]["unavailable"]
@@ -143,7 +143,7 @@ def test_limits_of_undelivered_settings_do_not_apply() -> None:
     assert made.narrowed == ()
 
 
-def test_explain_shows_what_a_framework_brings() -> None:
+def test_explain_shows_the_framework_defaults() -> None:
     told = resolved(framework="agentflow", delivery={"baseConfigMap": {"name": "mine"}}).effective
     body = {"metadata": {"namespace": "ns", "name": "one"}, "status": {"effective": told}}
     shown = Console(width=200)
@@ -168,11 +168,11 @@ def test_explain_marks_a_signal_that_is_derived() -> None:
     assert "requestRate60 (derived)" not in capture.get()
 
 
-def test_each_framework_is_known_by_metrics_of_its_own() -> None:
+def test_each_framework_is_recognized_by_its_metrics() -> None:
     for name in FRAMEWORKS:
         own = names(name) - names("generic")
         assert own, name
-        assert not metrics_mismatch(name, own), "its own, before its first run"
+        assert not metrics_mismatch(name, own), "its metrics before the first run are no mismatch"
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_each_framework_is_known_by_metrics_of_its_own() -> None:
     ],
 )
 @pytest.mark.parametrize("named", ["generic", "agentflow"])
-def test_metrics_of_another_framework_lead_to_it_or_to_the_gate(named: str, seen: set[str], framework: str) -> None:
+def test_metrics_of_another_framework_suggest_it_or_the_gate(named: str, seen: set[str], framework: str) -> None:
     message = metrics_mismatch(named, seen)
     assert f"Set spec.framework: {framework}, or add spec.gate" in message
 

@@ -1,4 +1,4 @@
-"""The fleet's pure parts: what it reads of a pod, and how a volume looks on disk."""
+"""The pure parts of the fleet: parsing of pods, and the layout of a volume on disk."""
 
 from pathlib import Path
 from typing import Any
@@ -22,11 +22,11 @@ def pod(**container: Any) -> dict[str, Any]:
     ("quantity", "count"),
     [("128Mi", 128 * 2**20), ("1.5Gi", 3 * 2**29), ("200M", 200_000_000), ("4096", 4096), ("1k", 1000)],
 )
-def test_quantities_are_read_as_the_api_means_them(quantity: str, count: int) -> None:
+def test_quantities_are_parsed_as_in_kubernetes(quantity: str, count: int) -> None:
     assert bytes_of(quantity) == count
 
 
-def test_a_quantity_that_is_none_is_refused() -> None:
+def test_invalid_quantity_is_rejected() -> None:
     with pytest.raises(UnsupportedPodError, match="12 MB"):
         bytes_of("12 MB")
 
@@ -46,7 +46,7 @@ def test_a_container_without_a_command_runs_the_reference_agent_with_the_pods_ar
     )
 
 
-def test_a_containers_own_command_and_environment_are_taken() -> None:
+def test_container_command_and_environment_are_used() -> None:
     env = [
         {"name": "A", "value": "a$(PORT)"},
         {"name": "ME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
@@ -79,7 +79,7 @@ def test_addresses_of_the_pod_become_the_real_ones(there: str, here: str) -> Non
     assert Places({}, {15080: 7, 8080: 1}, 1).relocate(there) == here
 
 
-def test_what_cannot_be_played_is_refused_and_not_left_out() -> None:
+def test_unsupported_pod_features_are_rejected() -> None:
     secret = {"name": "KEY", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}
     with pytest.raises(UnsupportedPodError, match="env KEY"):
         parse_pod(pod(env=[secret]))
@@ -87,7 +87,7 @@ def test_what_cannot_be_played_is_refused_and_not_left_out() -> None:
         parse_pod(pod(lifecycle={"preStop": {"tcpSocket": {"port": 1}}}))
 
 
-def test_a_pod_belongs_to_the_deployment_that_its_name_says() -> None:
+def test_deployment_is_derived_from_the_pod_name() -> None:
     found = parse_pod(pod())
     assert found.belongs_to("researcher")
     assert not found.belongs_to("research")

@@ -1,4 +1,4 @@
-"""The load generator against real HTTP servers of a few lines."""
+"""The load generator against small real HTTP servers."""
 
 import asyncio
 from collections import Counter
@@ -17,7 +17,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 @asynccontextmanager
 async def pods_that(**handlers: Handler) -> AsyncIterator[str]:
-    """One server for each handler, and the URL of a list of them in the fleet's form."""
+    """Start one server for each handler, and yield the URL that lists them in the fleet's format."""
     servers = []
 
     async def serve(app: web.Application, port: int) -> str:
@@ -72,7 +72,7 @@ async def hang(_request: web.Request) -> web.Response:
     ("handler", "status"),
     [(answer, "ok"), (reject, "rejected"), (fail, "error"), (cut, "lost"), (hang, "timeout")],
 )
-async def test_each_end_of_a_request_has_its_own_status(handler: Handler, status: str) -> None:
+async def test_each_request_outcome_has_its_own_status(handler: Handler, status: str) -> None:
     async with pods_that(a=handler) as url:
         generator = Generator(url, rate_per_second=50, max_duration_seconds=0.5, timeout_seconds=0.5)
         await generator.run()
@@ -92,12 +92,12 @@ async def test_the_reported_queue_wait_is_read() -> None:
     assert stats.late_share == 1.0
 
 
-async def test_slow_answers_do_not_slow_the_arrivals() -> None:
+async def test_slow_responses_do_not_slow_the_arrivals() -> None:
     async with pods_that(a=hang) as url:
         generator = Generator(url, rate_per_second=200, max_duration_seconds=1, timeout_seconds=1, seed=1)
         await generator.run()
     assert 150 < len(generator.records) < 250  # mean 200, deviation 14
-    sent = [record.sent_at for record in generator.records]  # in the order of their ends
+    sent = [record.sent_at for record in generator.records]  # in order of completion
     assert max(sent) - min(sent) > 0.7
 
 
@@ -109,7 +109,7 @@ async def test_the_same_seed_draws_the_same_arrivals() -> None:
         times = sorted(record.sent_at for record in generator.records)
         return [later - times[0] for later in times]
 
-    # Times of the day are floats: their differences agree to a microsecond or so.
+    # Timestamps are floats, so their differences agree only to about a microsecond.
     assert await gaps() == pytest.approx(await gaps(), abs=1e-3)
 
 
@@ -144,7 +144,7 @@ def test_keep_alive_needs_a_service() -> None:
         Generator("http://127.0.0.1:1", rate_per_second=1, max_duration_seconds=1, keep_connections=True)
 
 
-async def test_a_pod_that_refuses_the_connection_is_passed_over() -> None:
+async def test_pod_that_refuses_the_connection_is_skipped() -> None:
     async with pods_that(a=answer) as url:
         generator = Generator(url, rate_per_second=100, max_duration_seconds=0.3)
         real = generator._refresh
@@ -166,7 +166,7 @@ async def test_without_a_ready_pod_requests_are_errors() -> None:
     assert stats.counts["error"] == stats.no_endpoint == len(generator.records) > 0
 
 
-async def test_what_is_above_the_bound_of_outstanding_requests_is_dropped_and_counted(
+async def test_requests_above_the_outstanding_limit_are_dropped_and_counted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("e2e.harness.load_generator.MAX_OUTSTANDING", 3)
@@ -177,7 +177,7 @@ async def test_what_is_above_the_bound_of_outstanding_requests_is_dropped_and_co
     assert summarize(generator.records, generator.dropped).dropped == len(generator.dropped) > 10
 
 
-async def test_the_body_carries_the_memory_factor_and_keys_of_which_the_first_is_the_most_frequent() -> None:
+async def test_body_has_the_memory_factor_and_skewed_keys() -> None:
     bodies = []
 
     async def keep(request: web.Request) -> web.Response:
@@ -199,7 +199,7 @@ async def test_a_rate_out_of_bounds_is_refused(rate: float) -> None:
         Generator("http://127.0.0.1:1", rate_per_second=rate, max_duration_seconds=1)
 
 
-def test_a_phase_counts_what_was_due_within_it() -> None:
+def test_phase_counts_the_requests_scheduled_within_it() -> None:
     def at(due: float, latency: float, status: str = "ok") -> Record:
         return Record(due, due + latency, status, latency, "a", None)  # type: ignore[arg-type]  # one of the statuses
 
@@ -212,7 +212,7 @@ def test_a_phase_counts_what_was_due_within_it() -> None:
     assert stats.late_share is None
 
 
-async def test_a_service_gets_the_requests_itself_and_again_what_it_refused() -> None:
+async def test_service_gets_requests_directly_and_refused_connections_are_retried() -> None:
     port = free_port()
     generator = Generator(
         None, service_url=f"http://127.0.0.1:{port}", rate_per_second=100.0, max_duration_seconds=1.0, seed=1

@@ -1,4 +1,4 @@
-"""What a machine lacks is said before anything is made; what it has already is taken."""
+"""Missing prerequisites are reported before anything is built, and installed tools are reused."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def machine(*arguments: str, **programs: str) -> tuple[int, str]:
-    """What is said on a machine that has these programs alone, each a line of sh."""
+    """Return the check's result on a machine that has only these programs, each a one-line shell script."""
     directory = Path(os.environ["BARE"])
     for name, line in {"uname": "echo Linux", **programs}.items():
         program(directory / name, line)
@@ -36,7 +36,7 @@ def _bare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
 
 
-def test_without_a_python_that_will_do_the_package_is_named() -> None:
+def test_missing_python_names_the_package() -> None:
     assert machine("python3", "setup")[1].endswith("make PYTHON=python3.13. To install it: install python3.13\n")
     code, said = machine("python3", "setup", python3="[ $# = 2 ] && echo 3.10; exit 1", **{"apt-get": ""})
     assert code == 1
@@ -44,7 +44,7 @@ def test_without_a_python_that_will_do_the_package_is_named() -> None:
     assert "apt-get install python3 python3-venv" in said
 
 
-def test_debians_python_without_venv_is_told_which_package_has_it() -> None:
+def test_python_without_venv_names_the_debian_package() -> None:
     python3 = 'case "$2" in *ensurepip*) exit 1;; *print*) echo 3.12;; esac'
     code, said = machine("python3", "setup", python3=python3, **{"apt-get": ""})
     assert (code, said) == (
@@ -62,7 +62,7 @@ def test_the_demo_needs_linux_and_the_tests_need_openssl() -> None:
     assert "require Linux" in said
 
 
-def test_programs_of_envtest_are_taken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_envtest_binaries_are_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     directory = tmp_path / "k8s"
     mine = {name: program(directory / name) for name in ("kube-apiserver", "etcd", "kubectl")}
     monkeypatch.setenv("KUBEBUILDER_ASSETS", str(directory))
@@ -70,11 +70,11 @@ def test_programs_of_envtest_are_taken(tmp_path: Path, monkeypatch: pytest.Monke
     assert tools.version("etcd", mine["etcd"]) == "v1.33.2"
     one = program(tmp_path / "one", "echo etcd Version: 3.5.0")
     monkeypatch.setenv("TEST_ASSET_ETCD", str(one))
-    assert tools.ensure("etcd") == {"etcd": one}, "a variable of its own comes first"
+    assert tools.ensure("etcd") == {"etcd": one}, "the tool's own variable takes precedence"
     assert tools.version("etcd", one) == "3.5.0"
 
 
-def test_a_wrong_directory_is_named_with_what_it_lacks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incomplete_tool_directory_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program(tmp_path / "etcd")
     (tmp_path / "kubectl").touch()
     monkeypatch.setenv("KUBEBUILDER_ASSETS", str(tmp_path))
@@ -86,7 +86,7 @@ def test_a_wrong_directory_is_named_with_what_it_lacks(tmp_path: Path, monkeypat
         tools.ensure("etcd")
 
 
-def test_a_program_of_another_system_is_said_not_to_run(tmp_path: Path) -> None:
+def test_binary_for_another_platform_is_reported(tmp_path: Path) -> None:
     other = tmp_path / "etcd"
     other.write_bytes(b"\xcf\xfa\xed\xfe")
     other.chmod(0o755)
@@ -94,7 +94,7 @@ def test_a_program_of_another_system_is_said_not_to_run(tmp_path: Path) -> None:
         assets.version(other)
 
 
-def test_a_cache_that_cannot_be_written_is_told_how_to_move(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unwritable_cache_error_says_how_to_move_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "file").touch()
     monkeypatch.setenv("AGENTSCALER_CACHE", str(tmp_path / "file"))
     with pytest.raises(RuntimeError, match="AGENTSCALER_CACHE"):

@@ -13,7 +13,7 @@ from agentscaler.http_server import Probes, application
 from agentscaler.telemetry import Telemetry
 
 
-class Kept:
+class FakeRecords:
     def of(self, namespace: str, name: str) -> list[dict[str, Any]]:
         return [{"namespace": namespace, "name": name}]
 
@@ -36,11 +36,11 @@ def samples(telemetry: Telemetry) -> dict[tuple[str, tuple[tuple[str, str], ...]
     return {(s.name, tuple(sorted(s.labels.items()))): s.value for family in families for s in family.samples}
 
 
-def test_it_lives_while_it_waits_for_its_first_tick() -> None:
+def test_operator_is_live_before_its_first_tick() -> None:
     assert probes(Telemetry()).dead() == ""
 
 
-def test_it_is_dead_when_ticks_have_stopped() -> None:
+def test_liveness_fails_when_ticks_stop() -> None:
     telemetry = Telemetry()
     telemetry.ticked(0.1)
     assert probes(telemetry).dead() == ""
@@ -48,7 +48,7 @@ def test_it_is_dead_when_ticks_have_stopped() -> None:
     assert probes(telemetry).dead() == "The control loop has stopped."
 
 
-def test_it_is_dead_when_resyncs_are_no_longer_tried() -> None:
+def test_liveness_fails_when_resync_attempts_stop() -> None:
     assert probes(Telemetry(), tried_seconds_ago=89).dead() == ""
     assert probes(Telemetry(), tried_seconds_ago=91).dead() == "The periodic resync with the API server has stopped."
 
@@ -65,7 +65,7 @@ def test_it_is_dead_when_resyncs_are_no_longer_tried() -> None:
 )
 async def test_endpoints_respond(path: str, status: int, text: str) -> None:
     telemetry = Telemetry()
-    app = application(telemetry, probes(telemetry, unready="not synced"), Kept())
+    app = application(telemetry, probes(telemetry, unready="not synced"), FakeRecords())
     async with TestClient(TestServer(app)) as client:
         answer = await client.get(path)
         assert answer.status == status
@@ -82,7 +82,7 @@ async def test_endpoints_respond(path: str, status: int, text: str) -> None:
 )
 async def test_a_standby_is_ready_and_has_no_records(path: str, status: int, text: str) -> None:
     telemetry = Telemetry()
-    app = application(telemetry, probes(telemetry, standing_by=True), Kept())
+    app = application(telemetry, probes(telemetry, standing_by=True), FakeRecords())
     async with TestClient(TestServer(app)) as client:
         answer = await client.get(path)
         assert answer.status == status
@@ -109,13 +109,13 @@ def test_standby_exports_no_object_metrics_and_stays_live() -> None:
 
 async def test_metrics_can_be_scraped() -> None:
     telemetry = Telemetry()
-    async with TestClient(TestServer(application(telemetry, probes(telemetry), Kept()))) as client:
+    async with TestClient(TestServer(application(telemetry, probes(telemetry), FakeRecords()))) as client:
         answer = await client.get("/metrics")
         assert answer.headers["Content-Type"].startswith("text/plain; version=0.0.4")
         assert "agentscaler_build_info" in await answer.text()
 
 
-def test_the_counters_of_the_api_server_are_read_when_asked_for() -> None:
+def test_api_request_counters_are_read_at_scrape_time() -> None:
     telemetry = Telemetry()
     requests: dict[tuple[str, str], int] = {}
     failures: dict[str, int] = {}
@@ -127,7 +127,7 @@ def test_the_counters_of_the_api_server_are_read_when_asked_for() -> None:
     assert seen["agentscaler_kube_request_failures_total", (("error", "Throttled"),)] == 2
 
 
-def test_failures_that_alerts_ask_for_are_counted_from_zero() -> None:
+def test_failure_counters_for_alerts_start_at_zero() -> None:
     telemetry = Telemetry()
     telemetry.follow_requests({}, {})
     seen = samples(telemetry)
@@ -149,7 +149,7 @@ def test_outdated_series_are_removed() -> None:
     assert not any(name in {"agentscaler_conflicts", "agentscaler_signals"} for name, _ in samples(telemetry))
 
 
-def test_no_object_is_named_unless_the_administrator_asks_for_it() -> None:
+def test_per_object_metrics_are_opt_in() -> None:
     settings = Settings(replicas=3)
     silent, talking = Telemetry(), Telemetry(object_metrics=True)
     for telemetry in (silent, talking):

@@ -1,4 +1,4 @@
-"""What the images are made of, as far as it shows without a container engine; e2e/ runs them."""
+"""The contents of the images, checked without a container engine. The e2e scenarios run them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OPERATOR = "requirements-operator.lock"
 AGENT = "e2e/agents/reference/requirements.lock"
 BUILD = "requirements-build.lock"
 
-# Refuses to import what the image leaves out, then imports all of the operator.
+# Block the modules that the image omits, then import the whole operator.
 IMPORT_EVERYTHING = """
 import importlib, pkgutil, sys
 class Absent:
@@ -33,7 +33,7 @@ for module in pkgutil.walk_packages(agentscaler.__path__, "agentscaler."):
 
 
 def pins(lock: str) -> dict[str, str]:
-    """Each requirement of a lock file with its hashes, by its name."""
+    """Return the requirements of a lock file with their hashes, by name."""
     blocks = re.findall(r"^[a-z0-9].*(?:\n {4}.*)*", (ROOT / lock).read_text(), flags=re.MULTILINE)
     return {canonicalize_name(block.partition("==")[0]): block for block in blocks}
 
@@ -46,7 +46,7 @@ def left_out() -> list[str]:
 
 
 def needed_by(name: str) -> set[str]:
-    """Names of the distributions that one needs to run here, itself left out."""
+    """Return the names of the transitive dependencies of an installed distribution."""
     seen: set[str] = set()
     todo = [name]
     while todo:
@@ -62,7 +62,7 @@ def needed_by(name: str) -> set[str]:
 
 
 @pytest.mark.parametrize("lock", [OPERATOR, AGENT, BUILD])
-def test_an_image_holds_the_very_versions_that_the_tests_ran_with(lock: str) -> None:
+def test_image_pins_the_versions_that_the_tests_use(lock: str) -> None:
     tested = pins("requirements.lock")
     assert pins(lock) == {name: tested[name] for name in pins(lock)}
     assert all("--hash=sha256:" in block for block in pins(lock).values())
@@ -76,26 +76,26 @@ def test_an_image_holds_the_very_versions_that_the_tests_ran_with(lock: str) -> 
         ("agentscaler-runtime", AGENT, {"aiohttp"}),
     ],
 )
-def test_an_image_holds_all_that_it_needs(name: str, lock: str, others: set[str]) -> None:
+def test_image_has_all_dependencies(name: str, lock: str, others: set[str]) -> None:
     assert needed_by(name) | others <= set(pins(lock))
 
 
-def test_the_operators_image_holds_nothing_of_the_tests() -> None:
+def test_operator_image_has_no_test_dependencies() -> None:
     assert set(pins(OPERATOR)).isdisjoint({"pip", "pytest", "mypy", "ruff", "hatchling", "hypothesis"})
 
 
-def test_the_build_backend_is_the_one_that_the_distributions_name() -> None:
+def test_build_backend_matches_the_distributions() -> None:
     for project in (".", "clients/python"):
         wanted = tomllib.loads((ROOT / project / "pyproject.toml").read_text())["build-system"]["requires"]
         assert set(wanted) <= {block.split()[0] for block in pins(BUILD).values()}, project
 
 
-def test_what_the_operators_image_leaves_out_is_imported_by_nothing_in_it() -> None:
+def test_modules_removed_from_the_image_are_not_imported() -> None:
     assert left_out() == ["kubernetes.aio"]
     subprocess.run([sys.executable, "-c", IMPORT_EVERYTHING, *left_out()], check=True, timeout=120)
 
 
-def test_what_the_operators_image_leaves_out_is_named_by_nothing_in_it() -> None:
+def test_modules_removed_from_the_image_are_not_referenced() -> None:
     naming = re.compile(rb"\bkubernetes\.aio\b|from (kubernetes|\.) import [^\n]*\baio\b")
     in_image = set(pins(OPERATOR))
     owners = packages_distributions()

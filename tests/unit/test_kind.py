@@ -11,7 +11,7 @@ from e2e.kind.engine import Engine, Registry
 WITHIN = {"CAP_CHOWN", "CAP_KILL"}
 
 
-def test_a_container_asks_for_no_capability_that_the_host_lacks() -> None:
+def test_container_requests_no_capability_that_the_host_lacks() -> None:
     process = {
         "capabilities": {"bounding": ["CAP_CHOWN", "CAP_SYS_RESOURCE"], "effective": ["CAP_KILL", "CAP_BPF"]},
         "oomScoreAdj": -999,
@@ -23,13 +23,13 @@ def test_a_container_asks_for_no_capability_that_the_host_lacks() -> None:
     }
 
 
-def test_a_host_with_all_capabilities_lowers_oom_scores_as_asked() -> None:
+def test_host_with_all_capabilities_keeps_the_requested_oom_score() -> None:
     process = {"oomScoreAdj": -999}
     bounded_runc.bound(process, {"CAP_SYS_RESOURCE"})
     assert process == {"oomScoreAdj": -999}
 
 
-def test_the_bounding_set_of_this_process_is_named_as_the_kernel_does() -> None:
+def test_bounding_set_uses_the_kernel_capability_names() -> None:
     assert bounded_runc.allowed() <= {f"CAP_{name}" for name in bounded_runc.CAPABILITIES}
     assert bounded_runc.CAPABILITIES[24] == "SYS_RESOURCE"
 
@@ -65,7 +65,7 @@ def test_pip_in_a_build_uses_the_index_of_this_host(monkeypatch: pytest.MonkeyPa
         ("e2e/agents/openai-go/Dockerfile", []),
     ],
 )
-def test_what_a_dockerfile_builds_upon_is_made_where_no_registry_has_it(
+def test_base_images_are_built_without_a_registry(
     monkeypatch: pytest.MonkeyPatch, dockerfile: str, made: list[str]
 ) -> None:
     found: list[str] = []
@@ -84,7 +84,7 @@ def test_a_host_with_docker_and_a_registry_uses_its_own(monkeypatch: pytest.Monk
         assert type(host.registry(engine)) is Registry
 
 
-def test_an_engine_that_has_to_be_the_hosts_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_required_host_engine_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AGENTSCALER_ENGINE", "host")
     monkeypatch.setattr(Engine, "answers", lambda _: False)
     with pytest.raises(RuntimeError, match="no Docker engine is reachable"), host.docker_engine():

@@ -1,4 +1,4 @@
-"""What scenarios on kind conclude from what they saw."""
+"""The timeline from which kind scenarios draw their assertions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def written(at: float, workers: int, generation: int = 1) -> Written:
     return Written(at, {"generation": generation, "workers": {"maxConcurrent": workers}}, {})
 
 
-def test_sizes_between_two_moments_begin_with_the_one_that_stood_and_tell_each_change_once() -> None:
+def test_sizes_start_with_the_current_one_and_list_each_change_once() -> None:
     seen = timeline()
     seen.sizes = [Size(float(at), replicas, replicas, 1) for at, replicas in enumerate((2, 2, 4, 4, 3, 4))]
     assert seen.replicas_between(0, 10) == [2, 4, 3, 4]
@@ -33,7 +33,7 @@ def test_a_fall_and_rise_of_workers_is_seen() -> None:
     assert seen.workers_between(1.5, 4) == [8, 4, 8]
 
 
-def test_a_pod_that_never_reported_a_write_counts_as_never_and_one_that_came_later_does_not_count() -> None:
+def test_delivery_counts_pods_that_never_report_and_ignores_later_pods() -> None:
     seen = timeline()
     write = written(10.0, 8, generation=2)
     seen.agents = [

@@ -37,7 +37,7 @@ Answer = Callable[[web.Request], web.StreamResponse]
 
 @dataclass
 class Server:
-    """Answers what a test tells it to, and remembers what it was asked."""
+    """A fake API server that returns scripted responses and records the requests."""
 
     answer: Answer = lambda _: web.json_response({})
     asked: list[tuple[str, str, dict[str, str], str, Any]] = field(default_factory=list)
@@ -99,12 +99,12 @@ async def test_each_status_is_an_error_of_its_own(code: int, kind: type[KubeErro
             await api.get(DEPLOYMENTS.path("agents", "x"))
         assert (type(raised.value), raised.value.status) == (kind, code)
         asked = 3 if kind in {Throttled, Unavailable} else 1
-        assert len(server.asked) == asked, "only what may pass is asked for again"
+        assert len(server.asked) == asked, "only transient errors are retried"
         assert api.failures == {kind.__name__: asked}
 
 
 def failing(*answers: Answer) -> Answer:
-    """These answers, one after the other, and then good ones."""
+    """Return a handler that sends these responses in order, and then succeeds."""
     left = iter(answers)
 
     def answer(request: web.Request) -> web.StreamResponse:
@@ -129,7 +129,7 @@ async def test_reads_share_one_deadline() -> None:
             server.answer = failing(status(503, headers={"Retry-After": "30"}))
             with pytest.raises(Unavailable):
                 await api.list(PODS.path("a"))
-            assert time.monotonic() - began < 0.5, "there is no use in waiting"
+            assert time.monotonic() - began < 0.5, "it does not wait for a retry that would miss the deadline"
             server.delay_seconds = 2
             late = await asyncio.gather(
                 *(api.list(PODS.path(each)) for each in ("a", "b", "c")), return_exceptions=True
@@ -139,7 +139,7 @@ async def test_reads_share_one_deadline() -> None:
         ]
         assert 0.4 < time.monotonic() - began < 1.5
         server.delay_seconds = 0
-        assert await api.list(PODS.path("a")) == [{"n": 1}], "outside of it they have time of their own"
+        assert await api.list(PODS.path("a")) == [{"n": 1}], "outside the block, each read has its own deadline"
 
 
 async def test_permanent_api_errors_set_stalled() -> None:
@@ -255,7 +255,7 @@ async def test_connection_failure_is_unavailable_with_a_stable_message() -> None
 
 
 @pytest.mark.parametrize("text", ["<html>", "[1]", ""])
-async def test_garbage_is_unavailable(text: str) -> None:
+async def test_malformed_response_is_unavailable(text: str) -> None:
     async with serving() as (server, api):
         server.answer = lambda _: web.Response(text=text)
         with pytest.raises(Unavailable, match="the response is not"):

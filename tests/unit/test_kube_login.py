@@ -11,7 +11,7 @@ from kubernetes import client
 from agentscaler.kube.watch.kopf_handlers import LOGIN_SECONDS, login
 
 
-async def test_a_token_that_was_renewed_in_its_file_is_in_use_within_minutes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rotated_token_is_used_within_minutes(monkeypatch: pytest.MonkeyPatch) -> None:
     configuration = client.Configuration(host="https://127.0.0.1:1")
     file = ["bearer first"]
     hook = lambda its: its.api_key.update(BearerToken=file[0])  # noqa: E731
@@ -26,4 +26,4 @@ async def test_a_token_that_was_renewed_in_its_file_is_in_use_within_minutes(mon
     monkeypatch.setattr(time, "time", lambda: now - 2 * LOGIN_SECONDS)
     old = login(configuration)
     assert old.token == "second"
-    assert Vault({"login": old}).is_empty()  # kopf asks again before its next request
+    assert Vault({"login": old}).is_empty()  # kopf logs in again before its next request

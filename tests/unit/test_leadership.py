@@ -16,8 +16,8 @@ from agentscaler.kube.client.lease import LEASE_SECONDS
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from tests.lease_world import PATH, World, lease_world, until, write
 
-AT_ONCE = 8
-"""Writes that are under way at the same time."""
+CONCURRENT_WRITES = 8
+"""The number of concurrent writes."""
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
         yield made
 
 
-async def test_a_write_gets_no_more_time_than_is_left_of_the_lease(world: World) -> None:
+async def test_write_timeout_is_limited_to_the_remaining_lease(world: World) -> None:
     world.leadership.begin(world.clock.now + 4.0)
     await write(world)
     ((_, query),) = world.server.written
@@ -38,7 +38,7 @@ async def test_a_write_gets_no_more_time_than_is_left_of_the_lease(world: World)
 
 
 @pytest.mark.parametrize("left", [-1.0, 0.0, MARGIN_SECONDS + MIN_WRITE_SECONDS - 0.01])
-async def test_with_too_little_left_nothing_is_sent(world: World, left: float) -> None:
+async def test_write_is_not_sent_near_the_lease_expiry(world: World, left: float) -> None:
     world.leadership.begin(world.clock.now + left)
     for attempt in (
         write(world),
@@ -52,17 +52,17 @@ async def test_with_too_little_left_nothing_is_sent(world: World, left: float) -
     assert [key for key in world.api.requests if key[0] != "get"] == []
 
 
-async def test_a_write_that_waits_for_its_turn_is_not_sent_in_a_later_term(world: World) -> None:
+async def test_queued_write_is_not_sent_in_a_later_term(world: World) -> None:
     world.leadership.begin(world.clock.now + 8)
     world.server.gate.clear()
     writes = [asyncio.create_task(write(world)) for _ in range(20)]
-    await until(lambda: len(world.server.written) == AT_ONCE, "writes under way")
+    await until(lambda: len(world.server.written) == CONCURRENT_WRITES, "writes in progress")
     world.leadership.end()
     world.leadership.begin(world.clock.now + 8)
     world.server.gate.set()
     results = await asyncio.gather(*writes, return_exceptions=True)
-    assert [type(each) for each in results if each is not None] == [NotLeader] * (len(writes) - AT_ONCE)
-    assert len(world.server.written) == AT_ONCE
+    assert [type(each) for each in results if each is not None] == [NotLeader] * (len(writes) - CONCURRENT_WRITES)
+    assert len(world.server.written) == CONCURRENT_WRITES
 
 
 async def test_reads_and_reviews_need_no_lease(world: World) -> None:
@@ -71,9 +71,7 @@ async def test_reads_and_reviews_need_no_lease(world: World) -> None:
     assert [method for method, _ in world.server.written] == ["GET", "POST"]
 
 
-async def test_a_process_that_was_paused_while_it_connected_sends_nothing(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_process_paused_while_connecting_sends_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     plain = checked_connection._Plain.connect
 
     def paused(connection: Any) -> None:
@@ -103,5 +101,5 @@ async def test_a_process_that_was_paused_between_headers_and_body_writes_nothing
     world.leadership.begin(world.clock.now + LEASE_SECONDS)
     with pytest.raises(NotLeader):
         await write(world)
-    assert len(sent) == 1, "the headers, and nothing after them"
+    assert len(sent) == 1, "only the headers were sent"
     assert world.server.written == []

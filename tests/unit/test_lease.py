@@ -87,7 +87,7 @@ async def test_a_released_lease_is_taken_at_once(world: World) -> None:
         await world.until(1)
 
 
-async def test_a_leader_stands_by_as_soon_as_it_sees_another_holder(world: World) -> None:
+async def test_leader_steps_down_when_it_sees_another_holder(world: World) -> None:
     async with world.running():
         await world.until(1)
         world.server.renewed_by_other(**OTHER)
@@ -103,7 +103,7 @@ async def test_a_leader_stands_by_as_soon_as_it_sees_another_holder(world: World
         await write(world)
 
 
-async def test_a_leader_that_cannot_renew_stands_by_and_comes_back_without_waiting(world: World) -> None:
+async def test_leader_that_cannot_renew_steps_down_and_reacquires_without_waiting(world: World) -> None:
     async with world.running():
         await world.until(1)
         world.server.broken = True
@@ -113,7 +113,7 @@ async def test_a_leader_that_cannot_renew_stands_by_and_comes_back_without_waiti
         await world.until(2)
 
 
-async def test_a_renewal_that_fails_once_costs_nothing(world: World) -> None:
+async def test_single_failed_renewal_keeps_the_leadership(world: World) -> None:
     async with world.running():
         await world.until(1)
         world.server.broken = True

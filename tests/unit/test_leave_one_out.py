@@ -1,4 +1,4 @@
-"""Which constants are picked, on figures made by hand; and that they act in the core."""
+"""Selection of constants from synthetic results, and their effect on the core."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_costs_of_all_variants_count() -> None:
     assert loo.pick(figures, ["a"]) == DEAR
 
 
-def test_the_ramp_may_have_more_where_workers_are_frozen() -> None:
+def test_ramp_has_a_higher_allowance_with_frozen_workers() -> None:
     assert loo.gate(RAMP, Workers.FROZEN) == 1.5
     assert loo.gate(RAMP, Workers.FREE) == loo.gate("a", Workers.FROZEN) == 1.0
 
@@ -70,7 +70,7 @@ def test_the_shipped_configuration_runs_as_it_is() -> None:
     assert {other.entry().policy for other in others} == {POLICY}
 
 
-def test_constants_act_where_the_core_reads_them_and_only_for_a_while() -> None:
+def test_constant_overrides_apply_in_the_core_and_are_undone() -> None:
     before = shipped()
     with constants({"objectives.AIM": 0.5, "replicas.HOLD_SECONDS": 240.0}):
         assert (objectives.AIM, replicas.HOLD_SECONDS) == (0.5, 240.0)
@@ -83,14 +83,14 @@ def test_every_mechanism_is_switched_off_by_constants_that_the_core_has() -> Non
             assert shipped(values) != values
 
 
-def test_a_failure_leaves_the_core_as_it_was() -> None:
+def test_constants_are_restored_after_an_exception() -> None:
     before = replicas.RESERVE
     with pytest.raises(KeyError), constants({"replicas.RESERVE": 2.0}):
         raise KeyError
     assert before == replicas.RESERVE
 
 
-def test_a_policy_with_other_constants_is_known_by_name() -> None:
+def test_policy_with_other_constants_is_registered_by_name() -> None:
     policy = policies.make(POLICY, hold=240.0)
     assert isinstance(policy, With)
     assert policy.values == {"hold": 240.0}

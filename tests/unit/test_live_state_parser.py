@@ -125,7 +125,7 @@ def test_a_deployment_is_owned_only_with_our_label_and_a_controller_of_our_kind(
     assert not facts(metadata={"labels": labels, "ownerReferences": [{**owner, "apiVersion": "other/v1"}]}).owned
 
 
-def test_a_template_change_rolls_out_until_old_pods_are_gone_and_the_controller_has_seen_it() -> None:
+def test_rollout_lasts_until_old_pods_are_gone_and_the_generation_is_observed() -> None:
     done = {"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3, "readyReplicas": 3}
     assert not facts(generation=2, replicas=3, status=done).rolling_out
     assert not facts(generation=2, replicas=3, status=done).changing
@@ -135,7 +135,7 @@ def test_a_template_change_rolls_out_until_old_pods_are_gone_and_the_controller_
     assert facts(generation=2, replicas=3, status={**done, "readyReplicas": 2}).changing
 
 
-def test_without_its_pods_a_rollout_counts_no_more_than_its_updated_pods_as_ready() -> None:
+def test_rollout_without_a_pod_list_counts_only_updated_pods_as_ready() -> None:
     status = {"observedGeneration": 1, "replicas": 4, "updatedReplicas": 1, "readyReplicas": 3}
     assert LiveState(deployment=facts(replicas=3, status=status)).ready_replicas == 1
 
@@ -224,8 +224,8 @@ def test_formerly_ready_pod_differs_from_a_never_ready_one(status: str, flipped:
     assert pod_facts(pod(startTime="1970-01-01T00:01:10Z", conditions=[ready])).was_ready is was_ready
 
 
-def test_a_paused_deployment_is_no_rollout() -> None:
-    """Its template was changed: no pod is of the new one before it is resumed."""
+def test_paused_deployment_is_not_rolling_out() -> None:
+    """Its template was changed, but no pod is updated until it is resumed."""
     status = {"observedGeneration": 2, "replicas": 3, "readyReplicas": 3, "updatedReplicas": 0}
     rolling, paused = (facts(generation=2, replicas=3, status=status, spec={"paused": each}) for each in (False, True))
     assert (rolling.rolling_out, paused.rolling_out, paused.changing) == (True, False, False)
@@ -274,7 +274,7 @@ def test_keda_hpa_is_active_only_while_its_metrics_are_served(answered: str, dri
     }
     assert (scale_target(hpa) is not None) == drives
     hpa["metadata"] = {"namespace": "agents", "name": "cpu"}
-    assert scale_target(hpa) is not None, "one whose metrics are away for a while comes back"
+    assert scale_target(hpa) is not None, "an HPA whose metrics are briefly unavailable will resume"
 
 
 @pytest.mark.parametrize(("size", "drives"), [("4", False), ("0", True)])
@@ -292,7 +292,7 @@ def test_scaled_object_paused_at_zero_remains_a_conflict(size: str, drives: bool
 
 
 class TestForeignWriters:
-    """Two foreign writes within ten minutes are a conflict until those stop; our own and old ones are none."""
+    """Two foreign writes within ten minutes are a conflict. Older writes and the operator's own do not count."""
 
     def test_replica_count_at_the_first_read_is_not_a_foreign_write(self) -> None:
         writers = ForeignWriters()
@@ -310,7 +310,7 @@ class TestForeignWriters:
         assert writers.conflict("a", facts(generation=3, replicas=4, manager="kubectl"), 1200) is None
 
     def test_scale_out_resumes_after_a_growing_backoff(self) -> None:
-        """A controller puts its own size back within a second of each of our orders."""
+        """A controller reverts each of the operator's writes within a second."""
         writers, orders = ForeignWriters(), []
         writers.conflict("a", facts(generation=1, replicas=2), 0)
         generation = 1
@@ -319,7 +319,7 @@ class TestForeignWriters:
             if conflict is None or conflict.may_grow:
                 writers.scaled("a", 8)
                 orders.append(now)
-                generation += 2  # our write, and the one that takes it back
+                generation += 2  # the operator's write and the revert
         waits = [after - before for before, after in pairwise(orders)]
         assert waits[:3] == [1, 16, 31]
         assert waits[-1] == 481
@@ -332,7 +332,7 @@ class TestForeignWriters:
             assert writers.conflict("a", seen, generation) is None
 
     def test_scaling_to_zero_suspends_a_conflict(self) -> None:
-        """Else the growth that a quarrel allows after a while would start it."""
+        """Otherwise, the scale-out that is allowed after the backoff would start the service."""
         writers, conflicts = ForeignWriters(), []
         for generation, replicas in enumerate((2, 5, 8, 0, 0, 3), 1):
             seen = facts(generation=generation, replicas=replicas, manager="kubectl")
@@ -348,7 +348,7 @@ class TestForeignWriters:
             conflict = writers.conflict("a", facts(generation=1 + 2 * turn, replicas=3, manager="argocd"), 10.0 * turn)
         assert conflict is not None
 
-    def test_a_list_older_than_our_write_is_not_taken_for_a_foreign_one(self) -> None:
+    def test_list_older_than_the_operators_write_is_not_a_foreign_write(self) -> None:
         writers = ForeignWriters()
         writers.conflict("a", facts(generation=1, replicas=3, manager="argocd"), 0)
         for moment in range(5):

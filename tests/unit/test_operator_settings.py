@@ -103,7 +103,7 @@ def test_syntax_error_does_not_leak_secrets(tmp_path: Path) -> None:
     assert "s3cret" not in str(refused.value)
 
 
-def test_headers_out_of_files_are_read_from_the_settings(tmp_path: Path) -> None:
+def test_header_files_are_read_from_the_settings(tmp_path: Path) -> None:
     files = "headerFiles: {X-Api-Key: /secrets/key}, usernameFile: /u, passwordFile: /p"
     text = f"prometheus: {{main: {{url: http://a:1, {files}}}}}"
     main = load(written(tmp_path, text), {}, {}).prometheus["main"]
@@ -111,7 +111,7 @@ def test_headers_out_of_files_are_read_from_the_settings(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("name", ["", "A", "a_b", "-a", "a" * 254])
-def test_a_lease_has_a_name_that_the_api_server_takes(name: str) -> None:
+def test_lease_name_must_be_valid(name: str) -> None:
     with pytest.raises(SettingsError, match="leaseName"):
         load(None, {"AGENTSCALER_LEASE_NAME": name}, SERVER)
 

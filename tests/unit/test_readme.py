@@ -1,4 +1,4 @@
-"""The README is true where a test can tell."""
+"""Checks of the README's statements that can be automated."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text()
 
 
-def test_the_manifest_in_the_readme_is_the_examples_word_for_word() -> None:
+def test_readme_manifest_equals_the_example() -> None:
     manifest = re.search(r"```yaml\n(.*?)```", README, re.DOTALL)
     assert manifest is not None
     assert manifest.group(1) == (ROOT / "examples" / "any-agent.yaml").read_text()

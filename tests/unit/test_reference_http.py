@@ -1,4 +1,4 @@
-"""What odd requests make of the reference agent and its upstream: a 400 that says why, never a 500."""
+"""The reference agent and the fake provider respond to invalid requests with a 400 and a reason, never a 500."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def agent(tmp_path: Path, upstream: TestClient[Any, Any]) -> AsyncIterator
     ],
     ids=["bytes", "deep", "surrogate", "NaN", "digits", "pool"],
 )
-async def test_the_agent_refuses_a_body_that_makes_no_sense(agent: TestClient[Any, Any], body: bytes) -> None:
+async def test_agent_rejects_an_invalid_body(agent: TestClient[Any, Any], body: bytes) -> None:
     assert (await agent.post("/run", data=body)).status == 400
     assert (await agent.post("/run")).status == 200
 
@@ -77,7 +77,7 @@ async def test_a_connection_pool_limits_concurrent_calls(pool_size: int, concurr
     assert counting.peak == concurrent
 
 
-async def test_a_strange_charset_is_no_reason_to_fail(agent: TestClient[Any, Any]) -> None:
+async def test_unknown_charset_is_tolerated(agent: TestClient[Any, Any]) -> None:
     headers = {"Content-Type": "application/json; charset=klingon"}
     assert (await agent.post("/run", data=b'{"key": "x"}', headers=headers)).status == 200
 
@@ -95,18 +95,18 @@ async def test_a_strange_charset_is_no_reason_to_fail(agent: TestClient[Any, Any
     ],
     ids=["bytes", "deep", "slow-nan", "slow-inf", "rate-nan", "rate-tiny", "slow-huge"],
 )
-async def test_the_upstream_refuses_a_mode_that_makes_no_sense(upstream: TestClient[Any, Any], body: bytes) -> None:
+async def test_provider_rejects_an_invalid_mode(upstream: TestClient[Any, Any], body: bytes) -> None:
     assert (await upstream.put("/mode", data=body)).status == 400
     assert (await (await upstream.get("/mode")).json())["mode"] == "healthy"
 
 
 @pytest.mark.parametrize("body", [b'{"seconds": NaN}', DEEP, b'{"seconds": ' + b"9" * 400 + b"}"])
-async def test_the_upstream_refuses_a_call_that_makes_no_sense(upstream: TestClient[Any, Any], body: bytes) -> None:
+async def test_provider_rejects_an_invalid_call(upstream: TestClient[Any, Any], body: bytes) -> None:
     async with asyncio.timeout(5):
         assert (await upstream.post("/complete", data=body)).status == 400
 
 
-async def test_a_provider_that_is_reset_is_as_at_its_start(upstream: TestClient[Any, Any]) -> None:
+async def test_reset_restores_the_initial_provider_state(upstream: TestClient[Any, Any]) -> None:
     before = await (await upstream.get("/stats")).json()
     await upstream.put("/mode", data=b'{"mode": "outage"}')
     assert (await upstream.post("/complete", data=b'{"seconds": 0}')).status == 503

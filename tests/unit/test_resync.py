@@ -17,7 +17,7 @@ ASKED = access("GET", AGENT_DEPLOYMENTS.path())
 
 
 class Api:
-    """Answers with one object, or fails."""
+    """A fake API client that lists one object, or fails."""
 
     def __init__(self) -> None:
         self.error: KubeError | None = None
@@ -34,7 +34,7 @@ async def test_a_failed_list_keeps_the_store_and_readiness_for_a_minute(monkeypa
     monkeypatch.setattr("agentscaler.kube.watch.resync.time.monotonic", lambda: clock)
     api, store = Api(), Store()
     synced = Resync(api, store)  # type: ignore[arg-type]  # it only lists
-    assert synced.unready, "before the first LIST nothing is known"
+    assert synced.unready, "not ready before the first list"
     await synced.once()
     assert not synced.unready
     api.error = Throttled("try later", access=ASKED)

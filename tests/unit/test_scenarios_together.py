@@ -1,4 +1,4 @@
-"""How scenarios on kind run side by side."""
+"""Concurrent execution of kind scenarios."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class FakeCluster:
-    """Hands out names of namespaces and makes none."""
+    """Returns namespace names without creating namespaces."""
 
     @contextmanager
     def namespace(self, prefix: str) -> Iterator[str]:
@@ -47,12 +47,12 @@ def collected(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return names
 
 
-def test_as_many_run_at_once_as_are_allowed_and_the_others_follow() -> None:
+def test_concurrency_is_limited_and_all_scenarios_run() -> None:
     together_now = threading.Barrier(AT_ONCE, timeout=10)
 
     def scenario() -> Scenario:
         def rendezvous(_: KindCluster, __: str) -> None:
-            together_now.wait()  # breaks where fewer run at the same time
+            together_now.wait()  # times out if fewer run concurrently
 
         return rendezvous
 
@@ -62,7 +62,7 @@ def test_as_many_run_at_once_as_are_allowed_and_the_others_follow() -> None:
         running.result_of(each)
 
 
-def test_on_a_busy_machine_one_begins_when_the_one_before_it_has_ended() -> None:
+def test_scenarios_run_sequentially_on_a_busy_machine() -> None:
     looks, happened = threading.Semaphore(0), []
 
     def busy() -> bool:
@@ -82,7 +82,7 @@ def test_on_a_busy_machine_one_begins_when_the_one_before_it_has_ended() -> None
     assert happened == ["the first ends", "the second begins"]
 
 
-def test_what_a_scenario_raises_is_raised_in_its_own_test_and_its_artefacts_are_kept(collected: list[str]) -> None:
+def test_scenario_error_is_raised_in_its_own_test_and_artefacts_are_kept(collected: list[str]) -> None:
     def bad(_: KindCluster, __: str) -> None:
         raise ValueError("no pod came")
 
@@ -96,7 +96,7 @@ def test_what_a_scenario_raises_is_raised_in_its_own_test_and_its_artefacts_are_
     assert collected == ["bad"]
 
 
-def test_a_test_made_of_a_scenario_has_its_name_and_asks_for_the_others() -> None:
+def test_generated_test_has_the_scenario_name_and_requests_the_shared_fixture() -> None:
     def named(_: KindCluster, __: str) -> None:
         """Says what it is."""
 

@@ -1,4 +1,4 @@
-"""Settings on the wire."""
+"""Serialization of settings to `tuning.json` and to the status."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ GENERATIONS = st.integers(1, 2**53 - 1)
 
 
 @given(SETTINGS, GENERATIONS)
-def test_what_is_written_keeps_the_contract_and_is_read_back(settings: Settings, generation: int) -> None:
+def test_file_follows_the_contract_and_round_trips(settings: Settings, generation: int) -> None:
     file = settings_file.text(settings, generation)
     jsonschema.validate(json.loads(file), SCHEMA)
     assert settings_file.settings_of(file) == settings
@@ -47,7 +47,7 @@ def test_status_holds_the_settings_exactly(settings: Settings, generation: int) 
     assert settings_file.from_status(settings_file.to_status(settings, generation)) == (settings, generation)
 
 
-def test_every_value_stands_in_the_contract_and_in_status() -> None:
+def test_every_setting_is_in_the_contract_and_the_status() -> None:
     whole = Settings(1, 1, Cache(*[1] * len(fields(Cache))), Breaker(*[1] * len(fields(Breaker))), calls=1)
     jsonschema.validate(json.loads(settings_file.text(whole, 1)), SCHEMA)
     api.Settings.model_validate(settings_file.to_status(whole, 1))
@@ -56,7 +56,7 @@ def test_every_value_stands_in_the_contract_and_in_status() -> None:
     )
 
 
-def test_the_file_is_the_one_of_the_contract_without_blanks() -> None:
+def test_file_is_the_compact_form_of_the_contract_example() -> None:
     settings = Settings(9, 12, Cache(256 * MEBIBYTE, 900), Breaker(50, 30, 60, 10, 2))
     assert settings_file.text(settings, 7) == (
         '{"generation":7,"workers":{"maxConcurrent":12},"cache":{"maxBytes":268435456,"ttlSeconds":900},'
@@ -66,7 +66,7 @@ def test_the_file_is_the_one_of_the_contract_without_blanks() -> None:
     assert settings_file.text(Settings(9), 1) == '{"generation":1}'
 
 
-def test_the_share_of_a_pod_is_written_read_back_and_shown() -> None:
+def test_calls_per_pod_round_trip_and_appear_in_the_status() -> None:
     settings = Settings(0, 4, calls=7)
     file = settings_file.text(settings, 2)
     assert file == '{"generation":2,"workers":{"maxConcurrent":4},"providers":{"maxConcurrentCalls":7}}'
@@ -88,7 +88,7 @@ def test_the_share_of_a_pod_is_written_read_back_and_shown() -> None:
         '{"generation":1,"workers":{"maxConcurrent":"3"},"cache":[]}',
     ],
 )
-def test_any_other_text_is_not_ours(file: str) -> None:
+def test_text_not_written_by_the_operator_is_rejected(file: str) -> None:
     assert settings_file.settings_of(file) is None
 
 
@@ -106,12 +106,12 @@ def settings(workers: int | None, cache: int | None) -> Settings:
         (settings(None, 100), settings(8, 50), settings(8, 50)),
     ],
 )
-def test_what_frees_memory_goes_before_what_uses_it(live: Settings, wanted: Settings, first: Settings) -> None:
+def test_reductions_are_delivered_before_increases(live: Settings, wanted: Settings, first: Settings) -> None:
     assert settings_file.frees_first(live, wanted) == first
 
 
 @given(st.integers(1, 64), st.integers(0, 2**30), st.integers(1, 64), st.integers(0, 2**30))
-def test_two_steps_reach_what_is_wanted_and_never_exceed_either_end(a: int, b: int, c: int, d: int) -> None:
+def test_two_steps_reach_the_target_without_exceeding_either_end(a: int, b: int, c: int, d: int) -> None:
     live, wanted = settings(a, b), settings(c, d)
     first = settings_file.frees_first(live, wanted)
     assert settings_file.frees_first(first, wanted) == wanted
@@ -120,6 +120,6 @@ def test_two_steps_reach_what_is_wanted_and_never_exceed_either_end(a: int, b: i
     assert first == wanted or (first.workers <= min(a, c) and first.cache.max_bytes <= min(b, d))
 
 
-def test_settings_that_say_nothing_are_told_from_those_that_do() -> None:
+def test_empty_settings_are_detected() -> None:
     assert not settings_file.has_any(Settings(3))
     assert settings_file.has_any(replace(Settings(3), breaker=Breaker(wait_duration_in_open_state_seconds=5)))

@@ -1,4 +1,4 @@
-"""Running work without a gauge of it: out of what has ended, so that it rises at once and falls late."""
+"""Concurrency derived from completed runs, for agents without a gauge. It rises at once and falls late."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_load_by_pod_follows_the_available_metrics(
 
 @dataclass
 class Waves:
-    """A service whose runs come together and take a minute; Prometheus sees each when it has ended."""
+    """A service whose runs arrive in waves and take a minute. Prometheus sees a run only after it has ended."""
 
     derived: bool = True
     users: int = 24
@@ -88,7 +88,7 @@ class Waves:
     sizes: list[tuple[float, int]] = field(default_factory=list)
 
     def play(self, seconds: float, *, busy: bool = True) -> None:
-        """Decide each 5 s for so long; `busy`: waves go on."""
+        """Decide every 5 s for this long. Waves continue while `busy` is true."""
         policy = replace(without_hold(), workers=WorkerPolicy(mode=Mode.OFF, initial=8))
         until, wave = self.now + seconds, self.now
         while self.now < until:
@@ -117,16 +117,16 @@ class Waves:
         return min(size for at, size in self.sizes if since <= at < until)
 
 
-def test_a_service_is_not_shrunk_while_runs_of_a_minute_go_on() -> None:
+def test_no_scale_in_while_long_runs_continue() -> None:
     service = Waves()
     service.play(1800)
-    assert service.least(300, 1800) >= 3, "24 runs at a time, 8 in a pod"
+    assert service.least(300, 1800) >= 3, "24 concurrent runs, 8 per pod"
     trusting = Waves(derived=False)
     trusting.play(1800)
-    assert trusting.least(300, 1800) < 3, "a gauge that said so would be believed"
+    assert trusting.least(300, 1800) < 3, "the same values from a gauge would be trusted"
 
 
-def test_a_service_shrinks_once_no_run_has_ended_for_longer_than_runs_take() -> None:
+def test_scale_in_follows_once_no_run_has_ended_for_a_run_duration() -> None:
     service = Waves()
     service.play(1800)
     quiet = max(service.ends)

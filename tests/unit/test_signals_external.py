@@ -1,4 +1,4 @@
-"""Demand templates: what a tenant writes chooses a value, and never changes the query."""
+"""Demand templates: a tenant's parameters select values, and can never change the query."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ def test_a_template_costs_one_query_whatever_the_number_of_objects() -> None:
     assert sum(query.promql.count('"signal"') for query in due) == 3
 
 
-def test_a_server_that_takes_no_long_queries_gets_several() -> None:
+def test_long_query_is_split_for_a_server_with_a_length_limit() -> None:
     requests = [wanting("queue", number, queue=f"q{number}") for number in range(500)]
     (whole,) = external.queries(SERVER, ("queue",), requests)
     parts = external.queries(SERVER, ("queue",), requests, replace(ALL, long_queries=False))

@@ -125,7 +125,7 @@ def test_container_override_falls_back_to_the_whole_pod() -> None:
     assert "container=" not in whole_pods
 
 
-def test_a_missing_metric_of_the_preset_leaves_its_rows_out() -> None:
+def test_metric_missing_from_the_preset_has_no_rows() -> None:
     empty = Metrics(**{name: None for name in Metrics.__dataclass_fields__ if name not in {"memory", "cpu"}})  # type: ignore[arg-type]  # None suits all but the two
     made = plan(SERVER, empty, [asked(0)])
     assert {row for query in made.quick for row in query.rows} == {"targets", "targetsUp", "lost", "copies"}
@@ -161,7 +161,7 @@ def test_opentelemetry_names_are_quoted() -> None:
     assert 'by ("k8s.namespace.name","k8s.pod.name",obj)' in dialect.per_pod("x")
 
 
-def test_an_old_server_is_not_sent_what_it_cannot_read() -> None:
+def test_old_server_gets_no_unsupported_syntax() -> None:
     old = dataclasses.replace(ALL, native_histograms=False, quoted_names=False)
     made = plan(SERVER, GENERIC, [asked(0, queue_wait_target_seconds=3.0)], old)
     assert not [
@@ -171,7 +171,7 @@ def test_an_old_server_is_not_sent_what_it_cannot_read() -> None:
         made.dialect.select(Metric("a.b", MetricKind.GAUGE))
 
 
-def test_a_query_is_left_wide_where_its_namespaces_would_make_it_too_long() -> None:
+def test_namespace_matcher_is_omitted_if_the_query_would_be_too_long() -> None:
     namespaces = [f"a-team-with-a-long-name-{number}" for number in range(80)]
     for capabilities, all_narrowed in ((ALL, True), (dataclasses.replace(ALL, long_queries=False), False)):
         made = plan(SERVER, GENERIC, [asked(0)], capabilities)
@@ -190,7 +190,7 @@ def test_a_query_is_left_wide_where_its_namespaces_would_make_it_too_long() -> N
         (12_500_000.0, {"12500000", "12500000.0", "1.25e+07", "1.25E7"}),
     ],
 )
-def test_the_bound_of_a_bucket_is_known_in_every_spelling(bound: float, spelled: set[str]) -> None:
+def test_bucket_bound_matches_every_notation(bound: float, spelled: set[str]) -> None:
     assert set(spellings(bound)) == spelled
 
 
@@ -203,7 +203,7 @@ def test_every_signal_is_queried() -> None:
     queries = (query for preset in PRESETS.values() for query in plan(SERVER, preset.metrics, [everything]).quick)
     rows = {row.partition(":")[0] for query in queries for row in query.rows}
     assert set(CATALOGUE) == set(SignalName)
-    assert set(SignalName) - rows == {SignalName.EXTERNAL_DEMAND}  # whose template is the administrator's
+    assert set(SignalName) - rows == {SignalName.EXTERNAL_DEMAND}  # it needs the administrator's template
 
 
 def test_overrides_of_a_resource_are_read() -> None:

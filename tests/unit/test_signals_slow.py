@@ -1,4 +1,4 @@
-"""What is read once a minute is spread over the ticks, and stays with its own objects."""
+"""Queries that run once a minute are spread over the passes, and their results are cached per object."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_each_namespace_is_read_once_a_minute_and_not_all_in_one_tick() -> None:
     everyone = [f"team-{number}" for number in range(30)]
     reads: Counter[str] = Counter()
     most = 0
-    for tick in range(121):  # 5 s each, every namespace is due in each
+    for tick in range(121):  # passes of 5 s, each with all namespaces due
         due = results.due([SATURATION], {0: everyone}, clock := tick * 5.0)
         for query, namespaces in due:
             results.take(query, namespaces, Slow(clock))
@@ -53,7 +53,7 @@ def test_only_due_objects_are_queried_oldest_first() -> None:
     assert results.due([Query(1, frozenset(), "own")], {0: ["team-0"]}, 120.0) == []
 
 
-def test_results_stay_for_five_minutes_and_count_for_their_own_query() -> None:
+def test_results_are_cached_for_five_minutes_per_query() -> None:
     results = SlowResults()
     results.take(SATURATION, {"team-0"}, answer(0.0))
     results.due([], {}, FORGOTTEN_SECONDS - 1)

@@ -1,4 +1,4 @@
-"""A service's history as a load: what came, how long it ran, what is not known."""
+"""Converting a service's history into a load: arrivals, durations and gaps."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NAN = float("nan")
 
 
 def history(minutes: int = 60, **values: Any) -> History:
-    """Two runs a second of ten seconds on three pods; values are for all minutes, or one for each."""
+    """Return 2 runs/s of 10 s on three pods. Each value is a constant or a list with one item per minute."""
     plain: dict[str, Any] = {
         "completed": 2.0,
         "in_flight": 20.0,
@@ -58,7 +58,7 @@ def test_queue_growth_counts_as_arrivals() -> None:
     assert (counts[9], counts[10], counts[20]) == (120, 180, 60)
 
 
-def test_gauges_that_lag_the_counters_lose_and_invent_no_run() -> None:
+def test_gauges_that_lag_the_counters_preserve_the_number_of_runs() -> None:
     rng = np.random.default_rng(3)
     in_flight = 20.0 + rng.normal(0, 15, 60).clip(-20, 40)
     in_flight[0] = in_flight[-1] = 20.0
@@ -74,7 +74,7 @@ def test_capacity_rejections_count_as_arrivals_but_breaker_rejections_do_not() -
     assert len(trace(history(refused_by_breaker=50.0), Span(0, 60), seed=1)) == 2 * 3600
 
 
-def test_the_same_seed_draws_the_same_and_another_one_does_not() -> None:
+def test_arrivals_depend_only_on_the_seed() -> None:
     first, again, other = (trace(history(), Span(0, 60), seed=seed) for seed in (1, 1, 2))
     assert first.service_seconds is not None
     assert other.service_seconds is not None
@@ -86,7 +86,7 @@ def test_the_same_seed_draws_the_same_and_another_one_does_not() -> None:
 @pytest.mark.parametrize(
     "durations", [(), ((1.0, 0.1), (5.0, 0.4), (20.0, 0.9), (60.0, 1.0)), ((5.0, 0.5), (30.0, 0.8))]
 )
-def test_durations_have_the_measured_mean_of_their_time(durations: tuple[tuple[float, float], ...]) -> None:
+def test_durations_have_the_measured_mean_of_their_step(durations: tuple[tuple[float, float], ...]) -> None:
     made = history(minutes=120, durations=durations, service_seconds=[10.0] * 60 + [20.0] * 60)
     found = trace(made, Span(0, 120), seed=1)
     assert found.service_seconds is not None
@@ -129,7 +129,7 @@ def test_a_history_without_runs_is_skipped() -> None:
     assert judged(history(completed=0.0, in_flight=0.0)) == []
 
 
-def test_only_pods_of_the_known_time_count_as_used() -> None:
+def test_actual_replica_hours_exclude_gaps() -> None:
     assert with_hole(30, 60).replica_hours == pytest.approx(1.5)
 
 
@@ -166,7 +166,7 @@ def a_row(**values: Any) -> Row:
     return Row(**(plain | {"outages": False, "cost_ratio": None} | values))
 
 
-def test_pieces_weigh_by_their_requests_and_hours() -> None:
+def test_spans_are_weighted_by_requests_and_hours() -> None:
     rows = [
         a_row(offered=100, late_percent=4.0, replica_hours=2.0, cost_ratio=2.0, actions_per_hour=9.0, oom_kills=1),
         a_row(offered=300, late_percent=0.0, replica_hours=4.0, cost_ratio=1.0, actions_per_hour=1.0, oom_kills=2),
@@ -177,7 +177,7 @@ def test_pieces_weigh_by_their_requests_and_hours() -> None:
     assert together([rows[0], a_row(offered=1)], [1.0, 1.0])["cost_ratio"] is None
 
 
-def test_joined_pieces_have_nothing_between_them() -> None:
+def test_joined_spans_are_empty_in_the_gaps() -> None:
     n = 8
     names = [name for name in Steps.__dataclass_fields__ if name != "step_seconds"]
     piece = Steps(step_seconds=15.0, **{name: np.ones(n) for name in names})

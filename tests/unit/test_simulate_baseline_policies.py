@@ -1,4 +1,4 @@
-"""The baselines as policies: what they make of what Prometheus and the API server show."""
+"""The baseline autoscalers as policies, given what Prometheus and the API server report."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OLD = -10_000.0
 
 @dataclass
 class Shown:
-    """A view that a test sets by hand: `busy` runs and `cores` on `pods` of which all answered the last scrape."""
+    """A synthetic view with `busy` runs and `cores` on `pods`, all of which were scraped."""
 
     busy: float = 0.0
     cores: float = 0.0
@@ -79,13 +79,13 @@ def act(policy: Policy, shown: Shown, now: float = 0.0) -> int:
     return policy.act(cast("View", shown), now).replicas
 
 
-def test_the_hpa_asks_for_pods_as_full_as_its_target() -> None:
+def test_hpa_scales_to_its_target_utilization() -> None:
     hpa = begun(hpa_inflight(), 10)
     assert act(hpa, Shown(busy=80, pods=pods(10))) == 15  # all 8 workers busy, 5.6 wanted: 10 / 0.7, rounded up
     assert act(hpa, Shown(busy=60, pods=pods(10))) == 10  # 7 % over its target
 
 
-def test_pods_that_start_count_as_idle_while_the_hpa_grows() -> None:
+def test_starting_pods_count_as_idle_in_an_hpa_scale_out() -> None:
     hpa = begun(hpa_inflight(), 10)
     assert act(hpa, Shown(busy=80, pods=pods(10, starting=4))) == 14
     assert act(hpa, Shown(busy=80, pods=pods(10, starting=2))) == 15
@@ -93,7 +93,7 @@ def test_pods_that_start_count_as_idle_while_the_hpa_grows() -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.0, 60.0, 300.0])
-def test_the_hpa_gives_up_nothing_before_its_stabilization_ends(seconds: float) -> None:
+def test_hpa_does_not_scale_in_during_stabilization(seconds: float) -> None:
     hpa = begun(hpa_inflight(stabilization_seconds=seconds), 10)
     shrunk = next(
         now for now in np.arange(0.0, 1000.0, 15.0).tolist() if act(hpa, Shown(busy=28, pods=pods(10)), now) < 10
@@ -101,7 +101,7 @@ def test_the_hpa_gives_up_nothing_before_its_stabilization_ends(seconds: float) 
     assert shrunk == seconds
 
 
-def test_the_hpa_on_cpu_sees_no_more_than_the_workers_use() -> None:
+def test_cpu_hpa_is_capped_by_the_usage_of_the_workers() -> None:
     hpa = begun(hpa_cpu(), 10)
     full = 10 * 8 * 0.13
     assert act(hpa, Shown(cores=full, pods=pods(10))) == 13
@@ -117,19 +117,19 @@ def test_no_policy_scales_without_a_scrape() -> None:
     assert act(begun(kpa(), 4), Shown(pods=pods(4))) == 4
 
 
-def test_keda_asks_for_the_sum_over_its_threshold() -> None:
+def test_keda_divides_the_sum_by_its_threshold() -> None:
     scaler = begun(keda(), 10)
     assert act(scaler, Shown(busy=80, pods=pods(10))) == 15
     assert act(scaler, Shown(busy=80, pods=pods(14))) == 14  # 2 % above 80 / 14
-    assert act(scaler, Shown(busy=80, pods=pods(10, starting=10))) == 15  # the sum knows no readiness
+    assert act(scaler, Shown(busy=80, pods=pods(10, starting=10))) == 15  # the sum does not depend on readiness
 
 
-def test_keda_takes_an_empty_answer_for_no_load() -> None:
+def test_keda_treats_an_empty_result_as_no_load() -> None:
     scaler = begun(keda(stabilization_seconds=0), 4)
     assert act(scaler, Shown(busy=20, pods=pods(0, starting=4))) == 1
 
 
-def test_the_kpa_panics_at_twice_its_pods_and_shrinks_nothing_then() -> None:
+def test_kpa_panics_at_twice_its_pods_and_does_not_scale_in() -> None:
     scaler = begun(kpa(), 1)
     calm, burst = [5.5] * 60, [5.5] * 54 + [55.0] * 6
     assert act(scaler, Shown(pods=pods(1), seconds=calm)) == 1
@@ -149,7 +149,7 @@ def test_a_fixed_pair_sets_its_workers_and_sizes_pods_for_them(name: str) -> Non
     assert getattr(policy, "fixed_pair", False)
 
 
-def test_every_baseline_is_known_by_its_name() -> None:
+def test_every_baseline_is_registered() -> None:
     for name in ("hpa-cpu", "hpa-inflight", "keda", "kpa"):
         assert policies.make(name).name == name
     assert policies.make("kpa").interval_seconds == 2.0

@@ -104,7 +104,7 @@ def test_the_hpa_computes_what_upstream_expects(row: Row) -> None:
 
 
 @rows(CALCULATOR["groups"])
-def test_the_hpa_counts_a_pod_where_upstream_does(row: Row) -> None:
+def test_hpa_groups_pods_as_upstream_does(row: Row) -> None:
     sampled = row["sampled"]
     pod = PodFacts(
         pending=row.get("pending", False),
@@ -135,7 +135,7 @@ def events(row: Row) -> list[Change]:
 
 
 @rows(HORIZONTAL["limits"])
-def test_the_hpas_policies_let_through_what_upstream_expects(row: Row) -> None:
+def test_hpa_policies_limit_as_upstream_expects(row: Row) -> None:
     got = limited(
         row["current"],
         row["desired"],
@@ -150,7 +150,7 @@ def test_the_hpas_policies_let_through_what_upstream_expects(row: Row) -> None:
 
 
 @rows(HORIZONTAL["rates"])
-def test_the_narrowest_policy_counts_where_it_is_selected(row: Row) -> None:
+def test_min_select_policy_uses_the_strictest_policy(row: Row) -> None:
     up = "up" in row
     rule = rules(row["up" if up else "down"], HPA_SCALE_UP, SelectPolicy.MIN)
     assert rate_limit(row["current"], rule, (), NOW, up=up) == row["expect"]
@@ -191,7 +191,7 @@ def test_the_hpa_stabilizes_as_upstream_expects(row: Row) -> None:
 
 
 @rows(HORIZONTAL["passes"])
-def test_a_pass_of_the_hpas_controller_ends_where_upstream_expects(row: Row) -> None:
+def test_hpa_controller_pass_matches_upstream(row: Row) -> None:
     controller = Controller(row["min"], row["max"], up=rules(row.get("up"), HPA_SCALE_UP))
     if row.get("log") == "empty":
         controller.recommendations.append(Sample(LONG_AGO, 0.0))
@@ -209,12 +209,12 @@ def test_a_pass_of_the_hpas_controller_ends_where_upstream_expects(row: Row) -> 
 
 
 @rows(HORIZONTAL["combined"])
-def test_a_metric_that_failed_blocks_shrinking_only(row: Row) -> None:
+def test_failed_metric_blocks_only_scale_in(row: Row) -> None:
     assert combined(row["current"], row["proposals"]) == row["expect"]
 
 
 @rows(KPA["rows"])
-def test_the_kpa_wants_what_upstream_expects(row: Row) -> None:
+def test_kpa_desired_scale_matches_upstream(row: Row) -> None:
     decider = Decider(
         row["target"],
         panic_threshold=row.get("panic_threshold", 2.0),
@@ -267,7 +267,7 @@ def test_keda_falls_back_as_upstream_expects(row: Row) -> None:
     assert (fallback_value(replicas, row["target"]) if fails else None) == row["expect"]
 
 
-def test_there_are_as_many_facts_as_promised() -> None:
+def test_fixtures_have_the_expected_number_of_cases() -> None:
     hpa = sum(len(CALCULATOR[name]) for name in ("rows", "groups"))
     hpa += sum(len(HORIZONTAL[name]) for name in ("limits", "rates", "changes", "stabilized", "passes", "combined"))
     kpa = sum(len(row["steps"]) for row in KPA["rows"])

@@ -1,4 +1,4 @@
-"""Caches of pods: least recently used first, cold at a start, and what they spare."""
+"""Simulated pod caches: LRU eviction, cold starts and the tokens that hits save."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ VARIANT = Variant(cache_bytes=int(3 * MEGABYTE), cache_item_mb=ITEM_MB)
 
 
 def asking(*items: Sequence[int]) -> Workload:
-    """One request every ten seconds that looks up these blocks of 512 tokens."""
+    """Return one request every ten seconds, each of which looks up these blocks of 512 tokens."""
     given = workload([10.0 * i for i in range(len(items))], 1.0)
     given.requests["items"] = np.array([item for each in items for item in each], np.int64)
     given.requests["item_offsets"] = np.concatenate([[0], np.cumsum([len(each) for each in items])]).astype(np.int64)
@@ -34,7 +34,7 @@ def counted(w: World, counter: int) -> int:
     return int(w.state.counters[:, counter].sum())
 
 
-def test_leading_blocks_that_are_held_are_spared() -> None:
+def test_cached_prefix_blocks_save_tokens() -> None:
     w = world(asking([0, 1], [0, 1, 2], [3, 1]), 1, VARIANT)
     w.advance(100.0)
     # The third request finds 1, but its first block is new, so its prompt shares no prefix.
@@ -46,7 +46,7 @@ def test_leading_blocks_that_are_held_are_spared() -> None:
 def test_the_least_recently_used_item_is_evicted() -> None:
     w = world(asking([0], [1], [2], [0], [3], [0], [1]), 1, VARIANT)
     w.advance(100.0)
-    # 3 pushes 1 out, since 0 was used again; at the end 1 pushes 2 out.
+    # 3 evicts 1, because 0 was used again. At the end, 1 evicts 2.
     assert (counted(w, c.CACHE_HITS), counted(w, c.CACHE_EVICTIONS)) == (2, 2)
     assert w.view().gauge("cache_bytes") == pytest.approx(3 * ITEM_MB)
 
@@ -59,7 +59,7 @@ def test_a_smaller_cache_applies_on_delivery() -> None:
     assert (counted(w, c.CACHE_EVICTIONS), counted(w, c.CACHE_HITS)) == (2, 1)
 
 
-def test_a_pod_that_starts_has_nothing() -> None:
+def test_new_pod_has_an_empty_cache() -> None:
     w = world(asking([0], [0], [0], [0], [0], [0], [0]), 1, VARIANT)
     w.advance(5.0)
     w.order(Orders(0))
@@ -68,7 +68,7 @@ def test_a_pod_that_starts_has_nothing() -> None:
     assert (counted(w, c.CACHE_HITS), counted(w, c.CACHE_MISSES)) == (5, 1)
 
 
-def test_sessions_stay_where_they_are_known() -> None:
+def test_sticky_sessions_return_to_their_pod() -> None:
     turns = [[0], [1]] * 10
     loose, sticky = (world(asking(*turns), 2, replace(VARIANT, sticky=each)) for each in (False, True))
     for w in (loose, sticky):
@@ -78,7 +78,7 @@ def test_sessions_stay_where_they_are_known() -> None:
     assert sticky.state.world[c.TOKENS_CACHED] == 18 * 512
 
 
-def test_a_cache_fills_memory_and_spares_tokens() -> None:
+def test_cache_uses_memory_and_saves_tokens() -> None:
     rng, n = np.random.default_rng(1), 2000
     blocks = rng.zipf(1.5, n).clip(max=400)
     trace = Trace(

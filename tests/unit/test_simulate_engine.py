@@ -1,4 +1,4 @@
-"""The simulated service, one law at a time."""
+"""The simulated service, one mechanism at a time."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def poisson(requests: int, rate: float, mean: float, seed: int = 1) -> Trace:
 
 
 class Chaos:
-    """Orders at random."""
+    """A policy that requests random settings."""
 
     name = "chaos"
     interval_seconds = 15.0
@@ -69,7 +69,7 @@ def test_queued_requests_time_out_after_a_minute() -> None:
     assert w.state.ints[c.VIOLATIONS] == 2
 
 
-def test_a_pod_serves_after_its_start_up_and_is_billed_from_its_order() -> None:
+def test_pod_serves_after_startup_and_is_billed_from_its_creation() -> None:
     w = world(workload([0.0, 1.0], [100.0, 5.0], start_up=30.0), 1, ONE_SLOT)
     w.advance(10.0)
     w.order(Orders(2))
@@ -91,7 +91,7 @@ def test_runs_are_lost_at_the_end_of_the_grace_period() -> None:
     assert w.state.world[c.LOST_SECONDS] == pytest.approx(130.0)
 
 
-def test_a_run_that_ends_in_time_ends_the_pod() -> None:
+def test_draining_pod_exits_with_its_last_run() -> None:
     w = world(workload([0.0], [40.0]), 1, ONE_SLOT)
     w.advance(10.0)
     w.order(Orders(0))
@@ -108,7 +108,7 @@ def test_idle_first_scale_in() -> None:
     assert fates(w) == [c.RUNNING] * 3
 
 
-def test_a_pod_above_its_limit_is_killed_with_all_its_runs_and_starts_again() -> None:
+def test_pod_above_its_limit_is_oom_killed_and_restarts() -> None:
     # 150 + 3 x 210 MB fit into 1 GiB; with one run at its peak of 700 MB they do not.
     given = workload([0.0, 0.0, 0.0, 60.0], [20.0, 20.0, 20.0, 1.0], peak=[700.0, 210.0, 210.0, 210.0], peak_start=0.5)
     w = world(given, 1, Variant(memory_limit_bytes=GIBIBYTE))
@@ -163,12 +163,12 @@ def test_calls_that_hang_hold_their_worker_for_half_a_minute() -> None:
     assert w.state.wait[1] == pytest.approx(29.0)
 
 
-def test_a_breaker_refuses_after_failures_and_closes_after_a_good_trial() -> None:
+def test_breaker_opens_after_failures_and_closes_after_a_successful_trial() -> None:
     arrivals = [0.0, 2.0, 4.0, 6.0, 8.0, 10.0, 30.0, 40.0]
     given = workload(arrivals, 1.0, outages=[(0.0, 20.0, 1.0)], fail_draw=0.0)
     w = world(given, 1, breaker=EAGER)
     w.advance(100.0)
-    # Four failed calls open it at 7 s; what comes at 8 and 10 s is refused, what comes at 30 s is the trial.
+    # Four failed calls open it at 7 s. The requests at 8 s and 10 s are rejected, and the one at 30 s is the trial.
     assert fates(w) == [c.FAILED] * 4 + [c.REFUSED] * 2 + [c.DONE] * 2
     assert w.state.ints[c.HEALTHY_REFUSALS] == 0
 
@@ -192,7 +192,7 @@ def test_pods_may_have_queues_of_their_own() -> None:
     variant = replace(ONE_SLOT, routing=Routing.LEAST_LOADED)
     w = world(workload([0.0, 0.0, 1.0, 2.0], [10.0, 20.0, 5.0, 1.0]), 2, variant)
     w.advance(100.0)
-    # The third joins one queue, the fourth the other one, though the first pod is free again before.
+    # The third request joins one queue and the fourth the other, although the first pod becomes free earlier.
     assert sorted(w.state.wait[2:]) == pytest.approx([9.0, 18.0])
 
 
@@ -249,13 +249,13 @@ def test_an_unscraped_pod_does_not_rank_as_idle() -> None:
     w.advance(8.0)
     w.order(Orders(3))
     w.advance(41.0)
-    # The pod that came at 38 s took the last run and has not been scraped; of the two others one is known to be idle.
+    # The pod that started at 38 s took the last run and has not been scraped. One of the other two is known to be idle.
     w.order(Orders(2))
     assert fates(w) == [c.RUNNING, c.DONE, c.DONE, c.RUNNING]
     assert w.state.ints[c.LIVE] == 2
 
 
-def test_live_statistics_leave_out_pods_that_leave() -> None:
+def test_live_statistics_exclude_terminating_pods() -> None:
     w = world(workload([0.0, 0.0], [60.0, 60.0]), 2, ONE_SLOT, live=True)
     w.advance(10.0)
     w.order(Orders(1))

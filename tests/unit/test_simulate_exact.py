@@ -1,4 +1,4 @@
-"""The engine against a few plain lines that say the same: waits to the microsecond."""
+"""The engine's waits match a minimal reference queue to the microsecond."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CALM = Variant(model=ServiceModel(cpu_limit_cores=1e9), memory_limit_bytes=2**50
 
 
 def waits(arrivals: Floats, service: Floats, workers: int) -> Floats:
-    """First come, first served; who would wait more than a minute gives up after it."""
+    """Simulate a FIFO queue whose requests time out after waiting a minute."""
     free = [0.0] * workers
     waited = np.empty(len(arrivals))
     for i, (came, seconds) in enumerate(zip(arrivals, service, strict=True)):
@@ -42,7 +42,7 @@ def test_waits_in_the_engine_are_those_of_a_plain_queue(load: str, pods: int) ->
     assert world.billed_seconds() == pytest.approx(pods * (trace.duration_seconds + 60))
 
 
-def test_fewer_workers_a_pod_wait_like_fewer_pods() -> None:
+def test_halving_workers_is_equivalent_to_halving_pods() -> None:
     trace = synthetic.trace("step", seed=4).first(900)
     four = replace(CALM, model=replace(CALM.model, workers=4))
     worlds = [World(draw(trace, variant, 4), variant, replicas=pods) for variant, pods in ((CALM, 3), (four, 6))]

@@ -17,8 +17,8 @@ def row(*, violations: float, hours: float) -> Row:
 
 def test_the_busiest_level_within_the_slo_wins() -> None:
     def run(pair: Pair) -> Row:
-        late = max(0.0, pair.level - 0.45 * pair.limit)  # below 1.7 to 2.2 slots a run bursts break through
-        memory = 2.0 if pair.level > 17 else 0.0  # and more runs than that kill the pod
+        late = max(0.0, pair.level - 0.45 * pair.limit)  # bursts overflow below 1.7 to 2.2 slots per run
+        memory = 2.0 if pair.level > 17 else 0.0  # more runs cause OOM kills
         return row(violations=late + memory, hours=100 / pair.level)
 
     assert best_pair(run) == Pair(40, 17)
@@ -41,7 +41,7 @@ def test_few_runs_are_made() -> None:
     assert len(set(seen)) == len(seen)
 
 
-def test_a_pair_that_does_not_hold_elsewhere_gives_way_to_the_next_cheapest() -> None:
+def test_pair_that_fails_validation_is_replaced_by_the_next_cheapest() -> None:
     def run(pair: Pair) -> Row:
         return row(violations=0.0 if pair.level <= pair.limit * 0.9 else 2.0, hours=100 / pair.level)
 

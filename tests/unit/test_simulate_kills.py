@@ -1,4 +1,4 @@
-"""Pods that die of memory all at once, in virtual time: what waits for them must not kill them again for ever."""
+"""When all simulated pods are OOMKilled at once, the backlog must not kill them again indefinitely."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ SECONDS = 3600
 RATE = 2.0
 
 
-def test_pods_that_die_with_the_workers_they_start_with_soon_live_with_fewer() -> None:
-    """Eight runs need 1.8 GB, and a pod may hold one."""
+def test_pods_oom_killed_at_their_initial_workers_recover_with_fewer() -> None:
+    """Eight runs need 1.8 GB, and the memory limit is 1 GiB."""
     times = arrivals.poisson(np.full(SECONDS, RATE), 1.0, np.random.default_rng(1))
     trace = Trace("steady", times, float(SECONDS), service_seconds=np.full(len(times), 6.0))
     case = prepare(trace, Variant(workers=Workers.FREE, memory_limit_bytes=GIBIBYTE), 0, reference=False)
@@ -27,6 +27,6 @@ def test_pods_that_die_with_the_workers_they_start_with_soon_live_with_fewer() -
     assert max(timeline.workers[settled:]) <= 4
     kills = np.array(timeline.oom_kills)
     assert 0 < kills[settled] < 30
-    assert kills[-1] - kills[settled] <= 10, "few runs may be lost with them"
+    assert kills[-1] - kills[settled] <= 10, "few kills occur after the workers have settled"
     done = world.state.ints[c.DONE_N] / len(times)
     assert done > 0.9

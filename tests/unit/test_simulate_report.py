@@ -1,4 +1,4 @@
-"""The course of a run, what is said of its worst minutes, and the report's file."""
+"""The time series of a simulation, the explanation of its worst minutes, and the HTML report."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ BAD = ("late", "timed_out", "failed", "killed", "refused", "unavoidable", "oom_k
 
 
 def steady(minutes: int = 10, *, rate: float = 1.0, **values: Any) -> Steps:
-    """A steady load. What went wrong is given as {minute: requests}, gauges as one value or one for each minute."""
+    """Return a steady load. Failures are given as {minute: requests}, and gauges as a constant or per minute."""
     n = minutes * PER_MINUTE
     gauges: dict[str, Any] = {"running": 6, "queued": 0, "ordered": 1, "ready": 1, "existing": 1, "workers": 8}
     gauges |= {"outage": 0.0} | {name: value for name, value in values.items() if name not in BAD}
@@ -136,7 +136,7 @@ def figures_of(html: str) -> list[dict[str, Any]]:
     return [json.loads(text) for text in re.findall(r'class="figure">(.*?)</script>', html)]
 
 
-def test_the_report_is_one_file_that_loads_nothing_and_holds_plotly_once() -> None:
+def test_report_is_self_contained_and_includes_plotly_once() -> None:
     runs = {"agentscaler": steady(late={1: 1}), "hpa-cpu": steady(late={1: 2}, ready=2)}
     rows = [row(), row("hpa-cpu", violation_percent=2.0, cost_ratio=1.6)]
     html = Report("A title & more", rows, [Course("day", runs)], ["five seeds"]).html()
@@ -149,10 +149,10 @@ def test_the_report_is_one_file_that_loads_nothing_and_holds_plotly_once() -> No
     assert "<td class=bad>2</td>" in head
     assert "Worst minutes of hpa-cpu (2 violations in total)" in head
     for figure in figures_of(html):
-        plotly.graph_objects.Figure(figure)  # it refuses what plotly does not know
+        plotly.graph_objects.Figure(figure)  # raises on unknown properties
 
 
-def test_a_name_of_a_trace_cannot_end_the_script() -> None:
+def test_trace_name_is_escaped() -> None:
     name = "</script><b>"
     html = Report("t", [row(trace=name)], [Course(name, {"agentscaler": steady()})]).html()
     assert name not in html

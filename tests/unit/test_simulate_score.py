@@ -1,4 +1,4 @@
-"""What runs are worth, and what the clairvoyant pays."""
+"""Scoring of simulations, and the cost of the clairvoyant baseline."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def trace(rate: float = 2.0, seconds: float = 1800.0, service: float = 8.0) -> T
 
 
 class Alternating:
-    """One pod more, one pod less."""
+    """A policy that alternately adds and removes one pod."""
 
     name = "alternating"
 
@@ -45,8 +45,8 @@ def test_the_clairvoyant_lies_between_the_fluid_bound_and_the_best_constant() ->
     assert fluid_hours(case.workload, MODEL) < case.clairvoyant_hours <= constant
 
 
-def test_the_clairvoyant_needs_its_pods_a_start_up_ahead() -> None:
-    # Nothing, then at once 80 calls of a minute: ten pods that have to be there half a minute before.
+def test_clairvoyant_requests_pods_one_startup_time_ahead() -> None:
+    # After no load, 80 one-minute calls arrive at once. They need ten pods, requested half a minute earlier.
     arrivals = np.concatenate([np.arange(0.0, 600.0, 20.0), np.full(80, 600.0)])
     burst = Trace("burst", arrivals, 900.0, service_seconds=np.where(arrivals == 600.0, 60.0, 1.0))
     hours = clairvoyant_hours(prepare(burst, Variant(), 0, reference=False).workload, MODEL)
@@ -82,7 +82,7 @@ def test_actions_reversals_and_worker_changes_are_counted_per_hour() -> None:
     assert slow.reversals == 0
 
 
-def test_a_reversal_goes_back_within_five_minutes() -> None:
+def test_reversal_is_an_opposite_change_within_five_minutes() -> None:
     assert Actions([(0.0, 2), (100.0, -1)]).reversals == 1
     assert Actions([(0.0, 2), (300.0, -1)]).reversals == 0
     assert Actions([(0.0, 2), (100.0, 1), (200.0, -1), (250.0, -1)]).reversals == 2

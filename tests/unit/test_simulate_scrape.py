@@ -1,4 +1,4 @@
-"""What a policy sees: Prometheus' windows, worked out by hand."""
+"""The metrics that a policy sees, compared with Prometheus results that were calculated separately."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from agentscaler.simulate.scrape import histogram_quantile
 from agentscaler.simulate.world import Orders
 from tests.simulated import workload, world
 
-# One run of 1 s begins every 2 s: by 15 k seconds 7.5 k have ended.
+# A run of 1 s starts every 2 s, so 7.5 k runs have ended after 15 k seconds.
 STEADY = [2.0 * i for i in range(200)]
 
 
@@ -73,7 +73,7 @@ def test_scrapes_may_be_faster_than_decisions() -> None:
     assert (view.observed_at, view.gauge("in_flight")) == (20.0, 1.0)
 
 
-def test_gauges_of_pods_that_leave_count_until_they_are_gone() -> None:
+def test_gauges_of_terminating_pods_count_until_they_exit() -> None:
     w = world(workload([0.0, 0.0], [60.0, 60.0]), 2, Variant().with_workers(1))
     w.advance(10.0)
     w.order(Orders(1))

@@ -1,4 +1,4 @@
-"""The simulator gives the core what the core reads: else the benchmarks would judge another decision than ours."""
+"""The simulator supplies every signal that the core reads. Otherwise, benchmarks would measure different decisions."""
 
 from __future__ import annotations
 

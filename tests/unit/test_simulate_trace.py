@@ -71,7 +71,7 @@ def test_each_rate_column_is_a_trace_of_its_own(tmp_path: Path) -> None:
         load(path, seed=1)
 
 
-def test_a_gzipped_file_of_requests_keeps_tokens_beside_their_request(tmp_path: Path) -> None:
+def test_gzipped_request_file_keeps_the_tokens_of_each_request(tmp_path: Path) -> None:
     path = tmp_path / "calls.csv.gz"
     path.write_bytes(gzip.compress(b"t_seconds,input_tokens,output_tokens\n0.5,10,1\n0.5,20,2\n7.25,30,3\n"))
     trace = load(path, seed=1)
@@ -112,7 +112,7 @@ def test_sessions_without_a_common_clock_start_at_drawn_times(tmp_path: Path) ->
     assert not np.array_equal(one.arrivals_seconds, load(write(tmp_path, text), seed=2).arrivals_seconds)
 
 
-def test_the_beginning_of_a_trace_is_a_trace(tmp_path: Path) -> None:
+def test_trace_can_be_truncated(tmp_path: Path) -> None:
     trace = load(write(tmp_path, rates(1, [5.0] * 300)), seed=1)
     head = trace.first(60)
     assert head.duration_seconds == 60
@@ -174,7 +174,7 @@ BAD = {
 
 
 @pytest.mark.parametrize(("text", "row", "problem", "remedy"), BAD.values(), ids=BAD.keys())
-def test_a_bad_file_is_named_with_its_row_and_its_remedy(
+def test_invalid_file_error_names_the_row_and_the_remedy(
     tmp_path: Path, text: str, row: int | None, problem: str, remedy: str
 ) -> None:
     path = write(tmp_path, text)
@@ -188,7 +188,7 @@ def test_a_bad_file_is_named_with_its_row_and_its_remedy(
     assert "\n" not in str(error)
 
 
-def test_a_file_that_is_no_text_a_cut_archive_and_no_file_are_named(tmp_path: Path) -> None:
+def test_binary_truncated_and_missing_files_are_reported(tmp_path: Path) -> None:
     (tmp_path / "picture.csv").write_bytes(b"\x89PNG\xff\xfe")
     whole = gzip.compress(b"t_seconds,rps\n" + b"0,1\n" * 1000)
     (tmp_path / "cut.csv.gz").write_bytes(whole[: len(whole) // 2])
@@ -202,7 +202,7 @@ def test_a_file_that_is_no_text_a_cut_archive_and_no_file_are_named(tmp_path: Pa
 
 
 @pytest.mark.parametrize("scale", [0.0, -1.0, float("nan"), float("inf")])
-def test_a_scale_that_means_nothing_is_refused(tmp_path: Path, scale: float) -> None:
+def test_invalid_scale_is_rejected(tmp_path: Path, scale: float) -> None:
     with pytest.raises(TraceError, match="above 0"):
         load(write(tmp_path, rates(1, [1, 1])), seed=1, scale=scale)
 

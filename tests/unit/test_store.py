@@ -134,7 +134,7 @@ def test_a_record_knows_its_target() -> None:
 def test_resync_repairs_lost_duplicate_and_late_events(
     data: st.DataObject,
 ) -> None:
-    """A world of objects that come, change and go; the watch shows any part of it in any order, some of it too late."""
+    """Objects are created, changed and deleted. The watch delivers any subset of the events, in any order."""
     history: list[tuple[str, dict[str, Any]]] = []
     world: dict[str, dict[str, Any]] = {}
     for version in range(1, data.draw(st.integers(1, 25)) + 1):

@@ -37,7 +37,7 @@ def adopting(name: str) -> AgentDeploymentRecord:
 
 
 class Api:
-    """A namespace with one object of ours, in which single kinds cannot be read."""
+    """A fake API client for a namespace with one managed object. Reads of single kinds can be made to fail."""
 
     def __init__(self) -> None:
         stored = {"uid": "u", "resourceVersion": "7", "generation": 1}
@@ -65,7 +65,7 @@ class World:
         self.api = Api()
         self.targets = Targets(self.api)  # type: ignore[arg-type]  # it only lists
 
-    async def look(self, *records: AgentDeploymentRecord) -> LiveState:
+    async def read(self, *records: AgentDeploymentRecord) -> LiveState:
         asked = records or (record(),)
         return (await self.targets.list(asked, now=0.0))[asked[0].uid]
 
@@ -74,26 +74,26 @@ class World:
 async def test_last_known_state_is_used_while_a_read_fails(kind: Resource) -> None:
     world = World()
     world.api.refuse(kind)
-    first = await world.look()
-    assert (first.known, first.deployment) == (False, None), "half of it would be taken for all"
+    first = await world.read()
+    assert (first.known, first.deployment) == (False, None), "a partial read is not used as the live state"
     world.api.errors.clear()
-    seen = await world.look()
+    seen = await world.read()
     assert (seen.known, seen.unread) == (True, "")
     world.api.refuse(kind)
-    then = await world.look()
+    then = await world.read()
     assert (then.deployment, then.configmap, then.problems) == (seen.deployment, seen.configmap, ())
     assert (then.unread, then.target(restart_delivery=False).remembered) == ("Try later.", True)
     world.api.refuse(kind, Forbidden)
-    assert not (await world.look()).known, "a missing right is told at once"
+    assert not (await world.read()).known, "a missing permission is reported at once"
 
 
 async def test_deleted_objects_do_not_reappear_when_a_read_fails() -> None:
     world = World()
-    await world.look()
+    await world.read()
     world.api.bodies.clear()
-    assert (await world.look()).deployment is None
+    assert (await world.read()).deployment is None
     world.api.refuse(DEPLOYMENTS)
-    assert not (await world.look()).known
+    assert not (await world.read()).known
 
 
 async def test_stored_conflict_is_kept_until_autoscalers_are_listed() -> None:
@@ -101,17 +101,17 @@ async def test_stored_conflict_is_kept_until_autoscalers_are_listed() -> None:
     world, conflicting = World(), record(status={"conditions": [told]})
     world.api.refuse(HPAS)
     for _ in range(3):
-        live = await world.look(conflicting)
+        live = await world.read(conflicting)
         assert live.conflict is not None
         assert (live.conflict.reason, live.conflict.message) == (Reason.FOREIGN_AUTOSCALER, "HPA x")
         assert live.unread
     world.api.errors.clear()
-    live = await world.look(conflicting)
+    live = await world.read(conflicting)
     assert (live.conflict, live.unread) == (None, "")
 
 
 async def test_first_read_detects_a_target_that_keda_scaled_to_zero() -> None:
-    """The HPA of KEDA's says of a target without pods that its scaling is not active: the ScaledObject tells."""
+    """KEDA's HPA reports ScalingActive=False for a target without pods, so only the ScaledObject shows the conflict."""
     world = World()
     scaled = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "one"}}
     hpa = {
@@ -121,33 +121,33 @@ async def test_first_read_detects_a_target_that_keda_scaled_to_zero() -> None:
     }
     world.api.bodies[HPAS.plural] = [hpa]
     world.api.bodies[SCALED_OBJECTS.plural] = [{"metadata": {"namespace": "ns", "name": "queue"}, "spec": scaled}]
-    live = await world.look()
+    live = await world.read()
     assert live.conflict is not None
     assert "ScaledObject ns/queue" in live.conflict.message
 
 
 async def test_a_template_may_rename_its_container() -> None:
-    """The Deployment gets it by a write that no problem forbids; until then limits are those of the old one."""
+    """No problem may block the write that renames it. Until that write, the old container's limits apply."""
     world, spec = World(), owned()
     spec["template"]["spec"]["containers"][0]["name"] = "renamed"
     renamed = record(spec=spec)
-    live = await world.look(renamed)
+    live = await world.read(renamed)
     assert (live.container, live.settings_mounted, live.problems) == ("agent", True, ())
     made = deployment(renamed, replicas=2)
     made["metadata"] |= {"uid": "u", "resourceVersion": "8", "generation": 2}
     world.api.bodies[DEPLOYMENTS.plural] = [made]
-    live = await world.look(renamed)
+    live = await world.read(renamed)
     assert (live.container, live.settings_mounted, live.problems) == ("renamed", True, ())
 
 
 @pytest.mark.parametrize(("count", "lists"), [(20, 20), (21, 1)])
 async def test_few_adopted_deployments_are_read_by_name(count: int, lists: int) -> None:
     world = World()
-    await world.look(*(adopting(f"a{number}") for number in range(count)))
+    await world.read(*(adopting(f"a{number}") for number in range(count)))
     asked = [how for kind, how in world.api.asked if kind == DEPLOYMENTS.plural and "label_selector" not in how]
     assert len(asked) == lists
     if lists == 1:
-        assert asked == [{"resource_version": ""}], "by pages"
+        assert asked == [{"resource_version": ""}], "a paginated list"
     else:
         assert {how["field_selector"] for how in asked} == {f"metadata.name=of-a{number}" for number in range(count)}
 
@@ -155,7 +155,7 @@ async def test_few_adopted_deployments_are_read_by_name(count: int, lists: int) 
 async def test_labeled_objects_without_an_agent_deployment_are_not_parsed() -> None:
     world = World()
     world.api.bodies[CONFIG_MAPS.plural].append({"metadata": {"namespace": "ns", "name": "unrelated"}})
-    assert (await world.look()).configmap is not None
+    assert (await world.read()).configmap is not None
 
 
 async def test_failed_read_by_name_concerns_only_its_object() -> None:

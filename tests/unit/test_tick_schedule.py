@@ -25,14 +25,14 @@ def due_ticks(due: Due, interval: float, ticks: int, tick: float = 5.0) -> list[
 
 
 @pytest.mark.parametrize("interval", [5, 15, 60])
-def test_an_object_keeps_its_pace(interval: int) -> None:
+def test_object_keeps_its_interval(interval: int) -> None:
     found = due_ticks(Due(phase=0.7), interval, 200)
     assert {b - a for a, b in itertools.pairwise(found[1:])} == {interval // 5}
 
 
 @pytest.mark.parametrize("sizes", [[100] * 10, [1] * 900, [300, 10, 10, 300, 290], [7] * 3])
 @pytest.mark.parametrize("offset", [0.0, 1.3, 4.9])
-def test_as_many_objects_are_due_in_each_tick(sizes: list[int], offset: float) -> None:
+def test_objects_are_spread_evenly_over_the_ticks(sizes: list[int], offset: float) -> None:
     groups = [f"namespace-{number}" for number, size in enumerate(sizes) for _ in range(size)]
     phase_of = phases(groups)
     dues = [Due(phase=phase_of[group]) for group in groups]
@@ -51,7 +51,7 @@ def test_a_new_object_hardly_moves_the_phases() -> None:
     assert max(abs(before[group] - after[group]) for group in before) < 0.002
 
 
-def test_objects_of_one_group_are_due_together_whenever_they_came() -> None:
+def test_objects_of_one_group_are_due_together() -> None:
     early, late = Due(phase=0.4), Due(phase=0.4)
     early.decided(START, 15, None, 5)
     early.decided(early.at, 15, None, 5)
@@ -59,7 +59,7 @@ def test_objects_of_one_group_are_due_together_whenever_they_came() -> None:
     assert abs(early.at - late.at) % 15 == 0
 
 
-def test_decisions_move_to_just_behind_the_sample() -> None:
+def test_decisions_shift_to_just_after_the_sample() -> None:
     due = Due(phase=0.7)
     due.decided(START, 15, None, 5)
     due.at = START
@@ -76,7 +76,7 @@ def test_decisions_that_follow_the_samples_keep_doing_so() -> None:
     assert due.at == followed + 15
 
 
-def test_fresh_samples_leave_the_pace_alone() -> None:
+def test_fresh_samples_do_not_shift_decisions() -> None:
     with_samples, without = Due(phase=0.7), Due(phase=0.7)
     with_samples.decided(START, 15, START - 2, 5)
     without.decided(START, 15, None, 5)
@@ -91,12 +91,12 @@ def test_missed_decisions_are_not_caught_up() -> None:
     assert late + 2.5 < due.at <= late + 17.5
 
 
-def test_a_single_fast_object_is_looked_at_just_behind_its_sample() -> None:
+def test_single_fast_object_is_reconciled_just_after_its_sample() -> None:
     shift = best_shift([START - 3.0], START, 5.0)
     assert (START + shift - (START - 3.0) - 0.5) % 5.0 == pytest.approx(0.0, abs=1e-6)
 
 
-def test_little_gain_and_many_objects_shift_nothing() -> None:
+def test_ticks_are_not_shifted_for_a_small_gain_or_many_objects() -> None:
     assert best_shift([START - 0.7], START, 5.0) == 0.0
     assert best_shift([START - n / 7 for n in range(100)], START, 5.0) == 0.0
     assert best_shift([], START, 5.0) == 0.0

@@ -1,4 +1,4 @@
-"""Files as people save them, read as kubectl reads them."""
+"""YAML files in any common encoding are read as kubectl reads them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ spec:
 
 @pytest.mark.parametrize(
     ("written", "meant"),
-    [  # the right side is what sigs.k8s.io/yaml makes of it
+    [  # the expected values are those of sigs.k8s.io/yaml
         ("010", 8),
         ("0o17", 15),
         ("0x1F", 31),
@@ -51,7 +51,7 @@ spec:
         ("0.5Gi", "0.5Gi"),
     ],
 )
-def test_a_scalar_means_what_it_means_to_kubectl(written: str, meant: object) -> None:
+def test_scalars_are_parsed_as_by_kubectl(written: str, meant: object) -> None:
     (document,) = documents(f"a: {written}\n")
     assert document == {"a": meant}
     assert type(document["a"]) is type(meant)
@@ -80,7 +80,7 @@ def as_list(text: str) -> str:
     ],
     ids=["plain", "windows", "utf-16", "utf-16-be", "list", "several", "json-with-tabs", "json-after-json"],
 )
-def test_a_manifest_that_kubectl_takes_is_read(tmp_path: Path, content: bytes) -> None:
+def test_manifest_that_kubectl_accepts_is_read(tmp_path: Path, content: bytes) -> None:
     file = tmp_path / "agent.yaml"
     file.write_bytes(content)
     replicas = policy_of(read_manifest(file)).replicas
@@ -97,7 +97,7 @@ def test_a_manifest_that_kubectl_takes_is_read(tmp_path: Path, content: bytes) -
         (b"kind: List\nitems:\n", ["expected exactly one AgentDeployment", "none"]),
     ],
 )
-def test_a_file_that_cannot_be_read_says_where_and_why(tmp_path: Path, content: bytes, words: list[str]) -> None:
+def test_unreadable_file_error_names_the_position_and_cause(tmp_path: Path, content: bytes, words: list[str]) -> None:
     file = tmp_path / "agent.yaml"
     file.write_bytes(content)
     with pytest.raises(CliError) as caught:

@@ -11,14 +11,14 @@ namespace Agentscaler.Tests
         {
             var defaults = new Settings(maxConcurrent: 8, cacheMaxBytes: 64 << 20, cacheTtlSeconds: 900);
             var watcher = new SettingsWatcher<(long Workers, TimeSpan Lifetime)>(
-                "testdata", defaults, "appsettings.json", // no file of your own: null
+                "testdata", defaults, "appsettings.json", // null if there is no such file
                 bind: (common, own) => (
                     own.Count("ParallelToolExecutor:MaxConcurrency", 1) ?? common.MaxConcurrent,
                     own.Span("ResponseCache:DefaultExpiration") ?? TimeSpan.FromSeconds(common.CacheTtlSeconds)),
-                apply: settings => Console.WriteLine(settings)); // here: resize your pool, return when it is done
+                apply: settings => Console.WriteLine(settings)); // resize your pool here, and return when it is done
             watcher.Poll(); // load the current settings before the first run
             Console.WriteLine(watcher.Metrics()); // serve this with your own metrics
-            await watcher.Run(stop); // polls on; leave it out where only a start can take settings
+            await watcher.Run(stop); // keeps polling; omit it if settings apply only at startup
         }
     }
 }

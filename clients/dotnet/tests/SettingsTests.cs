@@ -12,11 +12,11 @@ namespace Agentscaler.Tests
     {
         private static readonly Settings Defaults = new Settings(3, 1000, 60, 40, 30, 60, 10, 2);
 
-        public void EveryKeyOfTheSchemaIsReadWithinItsBoundsAndNoOther()
+        public void EverySchemaKeyIsAcceptedOnlyWithinItsBounds()
         {
             var schema = AppSettings.Parse(File.ReadAllText("../../docs/tuning.schema.json"));
             Tests.Equal("1", schema.Text("properties:generation:minimum"));
-            // One of them, of `providers`, is for gates and agents that bound their calls; this library passes it over.
+            // This library ignores the key under `providers`, which is for gates and agents that limit their calls.
             Tests.Equal(10, File.ReadAllText("../../docs/tuning.schema.json").Split(new[] { "\"maximum\"" }, 0).Length - 1, "keys");
             Tests.Equal(8, Tuning.Keys.Length);
             foreach (var key in Tuning.Keys)
@@ -28,10 +28,10 @@ namespace Agentscaler.Tests
                     Tests.Equal(value, Read(key.Path, value.ToString()).Settings.Values[Array.IndexOf(Tuning.Keys, key)], key.Path);
                 foreach (var value in new object[]
                     { key.Minimum - 1, key.Maximum + 1, "1.5", "\"12\"", "true", "null", "[1]", "{}", "1e400", "01", "+1", "NaN" })
-                    Tests.Refused($"{key.Path} {value}", () => Read(key.Path, value.ToString()));
+                    Tests.Rejected($"{key.Path} {value}", () => Read(key.Path, value.ToString()));
             }
             foreach (var value in new[] { "0", "-1", "9007199254740992", "1.5", "null" })
-                Tests.Refused("generation " + value, () => Tuning.Parse("{\"generation\": " + value + "}", Defaults));
+                Tests.Rejected("generation " + value, () => Tuning.Parse("{\"generation\": " + value + "}", Defaults));
         }
 
         public void EachPropertyHasTheValueOfItsKey()
@@ -45,7 +45,7 @@ namespace Agentscaler.Tests
             }
         }
 
-        public void AnAbsentKeyMeansTheAgentsOwnDefault()
+        public void AbsentKeyKeepsTheDefault()
         {
             var tuning = Tuning.Parse("{\"generation\": 2, \"cache\": {\"ttlSeconds\": 5.0}}", Defaults);
             Tests.Equal(2L, tuning.Generation);
@@ -53,7 +53,7 @@ namespace Agentscaler.Tests
             Tests.Equal(60L, Defaults.CacheTtlSeconds);
         }
 
-        public void UnknownKeysAreToldAndHaveNoEffect()
+        public void UnknownKeysAreReportedAndIgnored()
         {
             var tuning = Tuning.Parse(
                 "{\"generation\": 1, \"colour\": null, \"cache\": {\"MaxBytes\": 1, \"weight\": []}, \"workers.maxConcurrent\": 9, "
@@ -63,7 +63,7 @@ namespace Agentscaler.Tests
             Tests.Equal("3,1000,60,40,30,60,10,2", string.Join(",", tuning.Settings.Values));
         }
 
-        public void WhatIsNotOneObjectOfJsonIsRefused()
+        public void AnythingButOneJsonObjectIsRejected()
         {
             foreach (var text in new[]
             {
@@ -76,10 +76,10 @@ namespace Agentscaler.Tests
                 "{\"generation\": 1}" + new string(' ', 64 * 1024), new string('[', 60000),
                 "{\"generation\": 1, \"a\": " + new string('[', 100) + new string(']', 100) + "}",
             })
-                Tests.Refused(text.Substring(0, Math.Min(40, text.Length)), () => Tuning.Parse(text, Defaults));
+                Tests.Rejected(text.Substring(0, Math.Min(40, text.Length)), () => Tuning.Parse(text, Defaults));
         }
 
-        public void TextOfJsonIsReadWithItsEscapes()
+        public void JsonStringEscapesAreDecoded()
         {
             var read = AppSettings.Parse("{\"a\": \"\\u0041\\n\\\"\\\\\\/ü\\ud83d\\ude00\", \"\\u0062\": [1.5, {\"c\": true}], \"d\": -1e2}");
             Tests.Equal("A\n\"\\/ü\ud83d\ude00", read.Text("a"));
@@ -98,14 +98,14 @@ namespace Agentscaler.Tests
             Tests.Equal(7, read.Count("Performance:MaxConcurrentAgents", 1).Value);
         }
 
-        public void ValuesOfTheWrongKindAreRefused()
+        public void ValuesOfTheWrongTypeAreRejected()
         {
             foreach (var text in new[] { "\"many\"", "1.5", "0", "-3", "3000000000", "true", "\"\"", "\"1 2\"" })
-                Tests.Refused(text, () => AppSettings.Parse("{\"a\": " + text + "}").Count("a", 1));
+                Tests.Rejected(text, () => AppSettings.Parse("{\"a\": " + text + "}").Count("a", 1));
             foreach (var text in new[] { "90", "\"90\"", "\"-00:01:00\"", "\"25:00:00\"", "\"1h\"" })
-                Tests.Refused(text, () => AppSettings.Parse("{\"a\": " + text + "}").Span("a"));
-            Tests.Refused("two spellings", () => AppSettings.Parse("{\"a\": 1, \"A\": 2}"));
-            Tests.Refused("no object", () => AppSettings.Parse("[1]"));
+                Tests.Rejected(text, () => AppSettings.Parse("{\"a\": " + text + "}").Span("a"));
+            Tests.Rejected("two spellings", () => AppSettings.Parse("{\"a\": 1, \"A\": 2}"));
+            Tests.Rejected("no object", () => AppSettings.Parse("[1]"));
         }
 
         public void NumbersAreReadTheSameInEveryCulture()
@@ -128,12 +128,12 @@ namespace Agentscaler.Tests
             var body = string.Join("\n", lines.Select(line => line.Substring(Math.Min(12, line.Length))));
             Tests.Equal(true, body.Length > 300 && File.ReadAllText("README.md").Contains("```csharp\n" + body + "\n```"), "in the README");
             var console = Console.Out;
-            var said = new StringWriter();
-            Console.SetOut(said);
+            var output = new StringWriter();
+            Console.SetOut(output);
             Example.Run(new CancellationToken(true)).Wait();
             Console.SetOut(console);
-            Tests.Equal("(12, 00:15:00)", said.ToString().Split('\n')[0]);
-            Tests.Equal(true, said.ToString().Contains("\nagent_tuning_applied_generation 7\n"), "reported");
+            Tests.Equal("(12, 00:15:00)", output.ToString().Split('\n')[0]);
+            Tests.Equal(true, output.ToString().Contains("\nagent_tuning_applied_generation 7\n"), "reported");
         }
 
         private static Tuning Read(string path, string value)

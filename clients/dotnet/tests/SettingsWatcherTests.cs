@@ -33,7 +33,7 @@ namespace Agentscaler.Tests
                 Directory.Delete(directory, true);
         }
 
-        public void EachSwapOfAConfigMapVolumeIsAppliedOnceAndWhole()
+        public void EachVolumeSwapIsAppliedOnceAndAtomically()
         {
             Expect(null, 0, 0);
             for (var generation = 1; generation <= 3; generation++)
@@ -44,7 +44,7 @@ namespace Agentscaler.Tests
             }
         }
 
-        public void ABrokenFileOfTheTwoChangesNothingAndCountsOnce()
+        public void OneInvalidFileBlocksBothAndCountsOnce()
         {
             Swap(TuningFile(1, 5), "{\"Own\": 1}");
             Expect("5 1", 1, 0);
@@ -57,7 +57,7 @@ namespace Agentscaler.Tests
             Expect("7 2", 3, 2);
         }
 
-        public void AFileThatGoesAwayChangesNothing()
+        public void RemovedFileKeepsItsLastContent()
         {
             Swap(TuningFile(1, 5), "{\"Own\": 1}");
             Expect("5 1", 1, 0);
@@ -67,7 +67,7 @@ namespace Agentscaler.Tests
             Expect(null, 2, 0);
         }
 
-        public void AFileThatCannotBeReadIsToldOnceAndRecovers()
+        public void UnreadableFileIsReportedOnceAndRecovers()
         {
             var path = Path.Combine(directory, "tuning.json");
             Directory.CreateDirectory(path);
@@ -75,9 +75,9 @@ namespace Agentscaler.Tests
             Expect(null, 0, 1);
             Directory.Delete(path);
             File.WriteAllText(path, "");
-            Expect(null, 0, 2); // empty is broken, and not missing
+            Expect(null, 0, 2); // an empty file is invalid, not missing
             var text = System.Text.Encoding.ASCII.GetBytes("{\"generation\": 3, \"?\": 1}");
-            text[Array.IndexOf(text, (byte)'?')] = 0xff; // no UTF-8
+            text[Array.IndexOf(text, (byte)'?')] = 0xff; // invalid UTF-8
             File.WriteAllBytes(path, text);
             Expect(null, 0, 3);
             File.WriteAllText(path, TuningFile(4, 9));
@@ -98,8 +98,8 @@ namespace Agentscaler.Tests
                 var running = watcher.Run(stop.Token);
                 Directory.CreateDirectory(directory);
                 Swap(TuningFile(1, 5), null);
-                var patience = DateTime.UtcNow.AddMinutes(1);
-                while (!watcher.Metrics().Contains("generation 1\n") && DateTime.UtcNow < patience)
+                var deadline = DateTime.UtcNow.AddMinutes(1);
+                while (!watcher.Metrics().Contains("generation 1\n") && DateTime.UtcNow < deadline)
                     Thread.Sleep(20);
                 stop.Cancel();
                 running.Wait();
@@ -107,7 +107,7 @@ namespace Agentscaler.Tests
             Tests.Equal("5 ", string.Join("|", applied));
         }
 
-        // Writes a ConfigMap volume as the kubelet does: a new directory, and ..data swapped over to it.
+        // Writes a ConfigMap volume as the kubelet does: it creates a directory and points ..data to it.
         private void Swap(string tuning, string own)
         {
             var name = $"..version_{++version}";
@@ -124,7 +124,7 @@ namespace Agentscaler.Tests
                 Directory.Delete(Path.Combine(directory, $"..version_{version - 1}"), true);
         }
 
-        // Polls once and compares what was applied (null: nothing), the generation reported and the errors counted.
+        // Polls once and checks the applied settings (null for none), the reported generation and the error count.
         private void Expect(string settings, int generation, int errors, bool mayBeZero = false)
         {
             applied.Clear();

@@ -4,8 +4,8 @@ using System.Reflection;
 
 namespace Agentscaler.Tests
 {
-    /// <summary>Runs every public method of the classes named ...Tests; 1 when one of them failed. Its working directory is
-    /// that of the library.</summary>
+    /// <summary>Runs every public method of the classes named ...Tests, and exits with 1 if one fails. It must run in
+    /// the library's directory.</summary>
     internal static class Tests
     {
         public static int Main()
@@ -37,8 +37,8 @@ namespace Agentscaler.Tests
                 throw new InvalidOperationException($"{what} is {found}, not {expected}");
         }
 
-        /// <summary>Fails unless it is refused as broken.</summary>
-        public static void Refused(string what, Action read)
+        /// <summary>Fails unless the action rejects its input.</summary>
+        public static void Rejected(string what, Action read)
         {
             try
             {

@@ -32,7 +32,7 @@ pub struct Cache {
     pub ttl_seconds: u64,
 }
 
-/// Says when upstream calls stop and resume. The names follow resilience4j.
+/// Determines when upstream calls stop and resume. The names follow resilience4j.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CircuitBreaker {
     /// Share of failed calls in the window at which the breaker opens.
@@ -64,7 +64,7 @@ pub type Broken = Box<dyn Error + Send + Sync>;
 /// Reads a `tuning.json`. Absent keys keep their defaults.
 ///
 /// # Errors
-/// The content is not JSON or breaks the schema.
+/// The content is not JSON or violates the schema.
 pub fn parse(content: &[u8], defaults: &Settings) -> Result<Tuning, Broken> {
     if content.len() > MAX_FILE_BYTES {
         return Err(format!("tuning.json is larger than {MAX_FILE_BYTES} bytes").into());

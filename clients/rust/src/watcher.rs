@@ -46,7 +46,7 @@ pub struct Watcher<N> {
 impl<N> Watcher<N> {
     /// Prepares a watcher and registers `agent_tuning_applied_generation` and `agent_tuning_errors_total`.
     ///
-    /// Without a directory it looks where `AGENTSCALER_SETTINGS_DIR` points, else in `/etc/agentscaler`. `apply` gets
+    /// The default directory is `AGENTSCALER_SETTINGS_DIR`, or else `/etc/agentscaler`. `apply` gets
     /// the settings of both files together and returns after applying them. It gets `None` if there is no native file.
     ///
     /// # Errors
@@ -87,7 +87,7 @@ impl<N> Watcher<N> {
         let outcome = readable.and_then(|()| self.parse(&contents));
         self.seen = contents;
         match outcome {
-            Ok((tuning, native)) => self.put_in_force(&tuning, native.as_ref()),
+            Ok((tuning, native)) => self.apply_and_report(&tuning, native.as_ref()),
             Err(error) => {
                 self.errors.inc();
                 log::error!("Cannot apply the settings, so the previous ones are kept: {error}");
@@ -104,7 +104,7 @@ impl<N> Watcher<N> {
         Ok((tuning, native.map(|(native, content)| (native.parse)(content)).transpose()?))
     }
 
-    fn put_in_force(&mut self, tuning: &Tuning, native: Option<&N>) {
+    fn apply_and_report(&mut self, tuning: &Tuning, native: Option<&N>) {
         if !tuning.unknown.is_empty() {
             log::warn!("Ignoring unknown keys in tuning.json: {}", tuning.unknown.join(", "));
         }

@@ -15,14 +15,14 @@ const DEFAULTS: Settings = Settings {
     },
 };
 
-/// Every key of the schema as section (empty: none), key, lowest and highest value.
+/// Returns every key of the schema as section (empty at the top level), key, minimum and maximum.
 fn schema() -> Vec<(String, String, i64, i64)> {
     let text = include_str!("../../../docs/tuning.schema.json");
     let root: Value = serde_json::from_str(text).unwrap();
     let bounds = |leaf: &Value| (leaf["minimum"].as_i64().unwrap(), leaf["maximum"].as_i64().unwrap());
     let mut leaves = Vec::new();
     let sections = root["properties"].as_object().unwrap().iter();
-    // `providers` is for gates and agents that bound their calls; this library passes it over.
+    // `providers` is for gates and agents that limit their calls, so this library ignores it.
     for (section, below) in sections.filter(|(name, _)| *name != "providers") {
         match below["properties"].as_object() {
             Some(keys) => leaves.extend(keys.iter().map(|(key, leaf)| {
@@ -60,7 +60,7 @@ fn written(tuning: &Tuning) -> Value {
 }
 
 #[test]
-fn every_key_of_the_schema_is_read_within_its_bounds_and_no_other_value() {
+fn every_schema_key_is_accepted_only_within_its_bounds() {
     let leaves = schema();
     assert!(leaves.len() >= 9, "{leaves:?}");
     for (section, key, minimum, maximum) in leaves {
@@ -80,14 +80,14 @@ fn every_key_of_the_schema_is_read_within_its_bounds_and_no_other_value() {
 }
 
 #[test]
-fn an_absent_key_means_the_agents_own_default() {
+fn absent_key_keeps_the_default() {
     let tuning = parse(br#"{"generation": 2, "cache": {"ttlSeconds": 5.0}}"#, &DEFAULTS).unwrap();
     let cache = Cache { ttl_seconds: 5, ..DEFAULTS.cache };
     assert_eq!(tuning, Tuning { generation: 2, settings: Settings { cache, ..DEFAULTS }, unknown: vec![] });
 }
 
 #[test]
-fn unknown_keys_are_told_and_have_no_effect() {
+fn unknown_keys_are_reported_and_ignored() {
     let content = br#"{"generation": 1, "colour": null, "cache": {"MaxBytes": 1, "weight": []},
         "workers.maxConcurrent": 9, "Workers": 1, "providers": {"maxConcurrentCalls": 2}}"#;
     let mut tuning = parse(content, &DEFAULTS).unwrap();
@@ -98,7 +98,7 @@ fn unknown_keys_are_told_and_have_no_effect() {
 }
 
 #[test]
-fn what_is_not_one_object_of_json_is_refused() {
+fn anything_but_one_json_object_is_rejected() {
     let large = format!(r#"{{"generation": 1}}{}"#, " ".repeat(64 * 1024));
     for content in [
         &b""[..],

@@ -22,7 +22,7 @@ const DEFAULTS: Settings = Settings {
     },
 };
 
-/// Workers, what the native file says, and the generation that was reported when they were given.
+/// The workers, the native file's content, and the generation that was reported when they were applied.
 type Applied = (u64, Option<String>, i64);
 
 struct Stage {
@@ -41,7 +41,7 @@ impl Stage {
         let native = Native {
             name: "native.txt",
             parse: |content| match String::from_utf8_lossy(content) {
-                text if text.contains("broken") => Err("it says so".into()),
+                text if text.contains("broken") => Err("invalid content".into()),
                 text => Ok(text.into_owned()),
             },
         };
@@ -56,7 +56,7 @@ impl Stage {
         Self { directory, watcher, applied, registry, version: 0, generation: 0 }
     }
 
-    /// Writes a ConfigMap volume as the kubelet does: a new directory, and `..data` swapped over to it.
+    /// Writes a ConfigMap volume as the kubelet does: it creates a directory and points `..data` to it.
     fn swap(&mut self, files: &[(&str, &str)]) {
         self.version += 1;
         let root = self.directory.path();
@@ -74,7 +74,7 @@ impl Stage {
         }
     }
 
-    /// Polls once and compares what was applied (`None`: nothing), the generation reported and the errors counted.
+    /// Polls once and checks the applied settings (`None` for none), the reported generation and the error count.
     fn expect(&mut self, wanted: Option<(u64, Option<&str>)>, generation: i64, errors: i64) {
         self.watcher.poll();
         let wanted = wanted.map(|(workers, native)| (workers, native.map(str::to_owned), self.generation));
@@ -97,7 +97,7 @@ fn tuning(generation: u32, workers: u32) -> String {
 }
 
 #[test]
-fn each_swap_of_a_configmap_volume_is_applied_once_and_whole() {
+fn each_volume_swap_is_applied_once_and_atomically() {
     let mut stage = Stage::new();
     stage.expect(None, 0, 0);
     for generation in 1..=3 {
@@ -109,7 +109,7 @@ fn each_swap_of_a_configmap_volume_is_applied_once_and_whole() {
 }
 
 #[test]
-fn a_broken_file_of_the_two_changes_nothing_and_counts_once() {
+fn one_invalid_file_blocks_both_and_counts_once() {
     let mut stage = Stage::new();
     stage.swap(&[("tuning.json", &tuning(1, 5)), ("native.txt", "good")]);
     stage.expect(Some((5, Some("good"))), 1, 0);
@@ -134,7 +134,7 @@ fn a_generation_is_not_reported_while_a_part_of_it_needs_a_restart() {
 }
 
 #[test]
-fn a_file_that_goes_away_changes_nothing() {
+fn removed_file_keeps_its_last_content() {
     let mut stage = Stage::new();
     stage.swap(&[("tuning.json", &tuning(1, 5)), ("native.txt", "good")]);
     stage.expect(Some((5, Some("good"))), 1, 0);
@@ -145,7 +145,7 @@ fn a_file_that_goes_away_changes_nothing() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_told_once_and_recovers() {
+fn unreadable_file_is_reported_once_and_recovers() {
     let mut stage = Stage::new();
     let path = stage.directory.path().join("tuning.json");
     fs::create_dir(&path).unwrap();
@@ -153,7 +153,7 @@ fn a_file_that_cannot_be_read_is_told_once_and_recovers() {
     stage.expect(None, 0, 1);
     fs::remove_dir(&path).unwrap();
     fs::write(&path, "").unwrap();
-    stage.expect(None, 0, 2); // empty is broken, and not missing
+    stage.expect(None, 0, 2); // an empty file is invalid, not missing
     fs::write(&path, tuning(4, 9)).unwrap();
     stage.expect(Some((9, None)), 4, 2);
 }
