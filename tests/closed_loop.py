@@ -52,6 +52,8 @@ class Agent:
     """The working set of a pod, if it is not `base + per_run * runs`."""
     grace: float = 600
     timeout: float = 120
+    cancels: bool = True
+    """Whether the agent stops a run when its client times out. A synchronous server, such as gunicorn, does not."""
     error_ratio: float = 0.0
     """Share of the runs that fail for reasons of their own, which only the metrics show."""
     image: str = "agent:1"
@@ -74,6 +76,8 @@ class Replica:
     was_ready: bool = False
     running: list[Run] = field(default_factory=list)
     queue: deque[Run] = field(default_factory=deque)
+    abandoned: list[Run] = field(default_factory=list)
+    """Runs that the agent still works on although their clients have left. The gate does not see them."""
     peak_runs: int = 0
     served: int = 0
     sampled_mib: float = 0.0
@@ -234,13 +238,15 @@ class Service:
             pod.next_sample = self.now + (self.memory_lag and self.memory_lag * self._chance.uniform(0.67, 1.33))
 
     def _work(self, pod: Replica, shared_speed: float) -> None:
-        agent, busy = self.agent, int(min(len(pod.running), self.agent.pool))
+        runs = sorted(pod.abandoned + pod.running, key=lambda run: run.started)
+        agent, busy = self.agent, int(min(len(runs), self.agent.pool))
         if not busy:
             return
         progress = self.step * min(shared_speed, min(agent.cores, agent.cpu_limit or inf) / (busy * agent.cpu))
         self._counters["cpu"] += busy * agent.cpu * progress
-        for run in pod.running[:busy]:
+        for run in runs[:busy]:
             run.remaining -= progress
+        pod.abandoned = [run for run in pod.abandoned if run.remaining > self.step / 2]
         for run in [run for run in pod.running if run.remaining <= self.step / 2 or self._timed_out(run)]:
             pod.running.remove(run)
             pod.served += 1
@@ -256,6 +262,8 @@ class Service:
             for name, amount in counted.items():
                 self._counters[name] += amount
             self._end(run, "ok" if ok else "timed out")
+            if not ok and not agent.cancels:
+                pod.abandoned.append(run)
 
     def _drain(self, pod: Replica) -> None:
         if pod.terminating is not None and (
@@ -273,7 +281,7 @@ class Service:
     def _lose(self, pod: Replica, outcome: str) -> None:
         for run in (*pod.running, *pod.queue):
             self._end(run, outcome)
-        pod.running, pod.queue = [], deque()
+        pod.running, pod.queue, pod.abandoned = [], deque(), []
 
     def _scrape(self) -> None:
         self._next_scrape += SCRAPE_SECONDS

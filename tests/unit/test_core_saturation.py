@@ -70,6 +70,20 @@ def test_a_service_that_starts_overloaded_gets_a_trial_with_the_default_grace_pe
     assert service.memory.capacity.ceiling in {3, 4, 5, 6}
 
 
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize(
+    ("agent", "rate"),
+    [(Agent(pool=4, seconds=3, timeout=30, cancels=False), 3.5), (Agent(pool=8, timeout=60, cancels=False), 6)],
+    ids=["4 sync workers", "8 sync workers"],
+)
+def test_the_backlog_of_the_first_pod_does_not_distort_the_ceiling(agent: Agent, rate: float, seed: int) -> None:
+    """A light load rises at once. The first pod works through abandoned runs long after the added pods keep up."""
+    light = 0.5 * agent.pool / agent.seconds
+    service = NewService(replace(agent, grace=30), rate=lambda at: light if at < 150 else rate, pods=1, seed=seed)
+    assert 0.8 * agent.pool <= (service.run(900).memory.capacity.ceiling or 0) <= 1.5 * agent.pool
+    assert service.figures(600).failed_percent == 0
+
+
 def test_clients_that_wait_for_their_response_get_pods_without_a_latency_objective() -> None:
     service = Service(Agent(pool=4), spec(), clients=40, pods=1).run(1500)
     assert service.figures(900).p50 < 6

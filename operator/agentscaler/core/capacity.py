@@ -106,17 +106,19 @@ def _sample(ctx: DecisionContext) -> Measurement | None:
     # The rate covers a minute, so the gauges are averaged over the same minute.
     minute = [each for each in work if work[-1].at - each.at < RATE_SECONDS]
     first = minute[0] if len(minute) > 1 else work[0]
+    running, busiest = fmean(each.running for each in minute), ctx.amount(SignalName.IN_FLIGHT_MAX)
     return Measurement(
         started_at=ctx.now - RATE_SECONDS,
         seconds=RATE_SECONDS,
         pods=fmean(each.pods for each in minute),
-        running=fmean(each.running for each in minute),
+        running=running,
         queued=fmean(each.queued for each in minute),
         throughput=throughput,
         growth=(work[-1].running - first.running) / max(work[-1].at - first.at, 1.0),
         error_ratio=min(ctx.amount(SignalName.ERROR_RATIO), 1.0),
         latency_seconds=ctx.amount(SignalName.LATENCY),
-        busiest=ctx.amount(SignalName.IN_FLIGHT_MAX),
+        # Only the last scrape shows the busiest pod. It is the one whose runs change, so the others are kept as seen.
+        busiest=busiest and max(running - (work[-1].running - busiest), 0.0),
         rate_seconds=ctx.observation.rate_seconds,
     )
 
@@ -166,7 +168,11 @@ def _judge(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> C
     if not measured.running or not measured.throughput:
         return capacity
     if not capacity.baseline_seconds:
-        first = replace(capacity, baseline_seconds=measured.run_seconds, doubtful=False)
+        # A light load has so few runs in flight that chance can make them look fast. The ended runs correct that.
+        ended = min(
+            ctx.amount(SignalName.SERVICE_TIME), measured.run_seconds * measured.noise(capacity.dispersion) ** 2
+        )
+        first = replace(capacity, baseline_seconds=max(measured.run_seconds, ended), doubtful=False)
         return (trials.begin(ctx, first, measured) or first) if capacity.doubtful else _prove(ctx, first, measured)
     slowdown, noise = measured.run_seconds / capacity.baseline_seconds, measured.noise(capacity.dispersion)
     overdue, missed = trials.is_overdue(measured, capacity), trials.misses_latency(ctx, measured)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from math import sqrt
 
 from agentscaler.core.observation import NOISE_SIGMAS, RATE_SECONDS
+from agentscaler.core.values import replace
 
 SCRAPES_PER_RATE = 4
 """The window of a rate holds about this many scrapes, each an independent sample of the runs in flight."""
@@ -40,6 +41,12 @@ class Measurement:
         weight = seconds / (self.seconds + seconds)
         means = {name: old + weight * (getattr(sample, name) - old) for name, old in vars(self).items()}
         return Measurement(**means | {"started_at": self.started_at, "seconds": self.seconds + seconds})
+
+    def without_busiest(self) -> Measurement:
+        """Return this measurement with the busiest pod replaced by an average one of the others."""
+        others = max(self.running - self.busiest, 0.0) / max(self.pods - 1.0, 1.0)
+        arriving = max(self.throughput + self.growth, 0.0)  # the busiest pod completes more while it catches up
+        return replace(self, running=others * self.pods, busiest=others, throughput=arriving, growth=0.0)
 
     @property
     def completed(self) -> float:

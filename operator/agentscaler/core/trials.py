@@ -42,6 +42,11 @@ REMAINING_LOAD = 0.25
 """A trial ends without a result if both concurrency and throughput fall below this share of their earlier values."""
 DRAINING = 0.4
 """A backlog is draining while the runs in flight fall by more than this share of their mean within a measurement."""
+MAX_HIDDEN_CAPACITY = 1.5
+"""A pod is assumed to deliver at most this multiple of what it has been seen to deliver. A ceiling that is too high is
+corrected by the next consolidation, but one that is too low costs pods until the next retest."""
+MIN_SHARE = 0.25
+"""Pods with less than this part of the runs that their share of the load would cause are taken to get no traffic."""
 FAILING_SHARE = 0.05
 """Share of failed runs from which a slow service counts as overloaded: timeouts hide the real run time."""
 PAUSE_SECONDS, FIRST_RETEST_SECONDS, MAX_LATENCY_PAUSE_SECONDS = 300.0, 1800.0, 43200.0
@@ -154,6 +159,9 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
     """Compare the service before and after a trial added pods. Return None if more samples are needed."""
     if after.growth * after.seconds < -DRAINING * after.running:
         return capacity  # the backlog inside the old pods is still draining, so the measurement starts again
+    if _has_straggler(after, capacity):
+        after = after.without_busiest()
+    trial = replace(trial, best_goodput=max(trial.best_goodput, _hidden_goodput(capacity, trial.before, after)))
     before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(ctx, capacity, after)
     speedup = before.run_seconds / after.run_seconds if after.run_seconds else 1.0
     if speedup < SLOW and _is_lopsided(after) and _is_slow(after, capacity):
@@ -164,10 +172,12 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
     capacity = replace(capacity, trial=None)
     if speedup >= max(SLOW, noise):
         # Pods that deliver as much as before, or are still slow, may be saturated and have a lower ceiling still.
-        again = after.pod_throughput * MIN_TRIAL > before.pod_throughput or _is_slow(after, capacity)
+        delivered = max(before.pod_throughput, trial.best_goodput)
+        again = after.pod_throughput * MIN_TRIAL > delivered or _is_slow(after, capacity)
         capacity = replace(capacity, proven_concurrency=min(capacity.proven_concurrency, after.concurrency))
         # A provider that recovers looks the same. If the pods were the cause, consolidation provokes it again.
-        if again or not trial.unprovoked:
+        load_rose = after.throughput > SMALL_TRIAL * max(before.throughput, capacity.verified_goodput * before.pods)
+        if again or load_rose or not trial.unprovoked:
             capacity = _with_ceiling(ctx, capacity, trial, after)
     elif _needs_more_pods(ctx, capacity, before, after):
         capacity, again = replace(capacity, bottleneck=None), True
@@ -218,6 +228,22 @@ def _with_ceiling(ctx: DecisionContext, capacity: Capacity, trial: Trial, after:
         retest_interval=0.0,
         trial_at=ctx.now + PAUSE_SECONDS,
     )
+
+
+def _hidden_goodput(capacity: Capacity, before: Measurement, after: Measurement) -> float:
+    """Estimate what a pod delivers if the measurement before a trial could not show it. Otherwise return 0.
+
+    That measurement only shows it if all pods were full all the time, and no runs timed out. Once the added pods keep
+    up, a pod delivers at least their share of the load, and less than the share that overloaded the earlier pods.
+    """
+    onset, partial = before.running < before.growth * before.seconds, _has_straggler(before, capacity)
+    # A baseline that was taken under overload cannot show whether the pods keep up.
+    keeps_up = before.run_seconds >= SLOW * capacity.baseline_seconds and not _is_slow(after, capacity)
+    if not keeps_up or not (onset or partial or before.error_ratio >= FAILING_SHARE):
+        return 0.0
+    low = max(before.pod_goodput, after.pod_throughput)
+    high = after.throughput / (1.0 if partial else max(before.pods, 1.0))
+    return min(sqrt(low * high), MAX_HIDDEN_CAPACITY * low)
 
 
 def _with_bottleneck(ctx: DecisionContext, capacity: Capacity) -> Capacity:
@@ -289,6 +315,16 @@ def _load_has_left(ctx: DecisionContext, before: Measurement) -> bool:
 def _is_lopsided(measured: Measurement) -> bool:
     """Return whether the busiest pod has so much of the load that the added pods cannot have got their share."""
     return measured.busiest - NOISE_SIGMAS * sqrt(measured.busiest) > LARGE_TRIAL * measured.concurrency
+
+
+def _has_straggler(measured: Measurement, capacity: Capacity) -> bool:
+    """Return whether one pod has a backlog while the others get their share of the load.
+
+    A pod that was overloaded before others were added needs minutes to catch up, because it still gets its share.
+    """
+    others = measured.without_busiest()
+    stands_out = measured.busiest - NOISE_SIGMAS * sqrt(measured.busiest) > LARGE_TRIAL * others.concurrency
+    return measured.pods >= 2 and stands_out and others.run_seconds > MIN_SHARE * capacity.baseline_seconds
 
 
 def _with_fewer_workers(ctx: DecisionContext, capacity: Capacity, trial: Trial, measured: Measurement) -> Capacity:
