@@ -277,6 +277,27 @@ spec:
                           maxLength: 256
                           minLength: 1
                           type: string
+                  shareQueue:
+                    type: boolean
+                    description: 'If true, a gate whose workers are all busy passes new runs to a pod with a free worker,
+                      and requests that belong to a session reach the pod that holds the session. Leave it off if a load balancer
+                      keeps clients on their pods by other means, such as a cookie. The operator creates the headless Service
+                      `<name>-peers`, and the pods must be able to reach each other on the gate''s port. Requires a gate image
+                      that supports it. Effective default: false.'
+                  sessionHeaders:
+                    maxItems: 4
+                    minItems: 1
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'a header of the connection or the body cannot identify a session: name one such as X-Session-Id'
+                      rule: self.all(name, !name.matches('(?i)^(host|connection|keep-alive|te|trailer|transfer-encoding|upgrade|expect|(content|proxy|agentscaler)-.*)$'))
+                    description: 'HTTP headers that identify a session, in addition to Mcp-Session-Id, for example X-Session-Id.
+                      With shareQueue, all requests with the same value reach the same pod. Without it, sessions are only
+                      counted. Scale-in removes pods with live sessions last. Effective default: none.'
+                    items:
+                      maxLength: 64
+                      pattern: ^[A-Za-z][A-Za-z0-9_-]*$
+                      type: string
                   providers:
                     maxItems: 8
                     minItems: 1
@@ -1079,7 +1100,7 @@ spec:
                 type: integer
                 description: The metadata.generation that this status describes.
               conditions:
-                maxItems: 16
+                maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -1143,8 +1164,8 @@ spec:
                     maxLength: 512
                     type: string
                     description: Gate image of new pods. By default it is updated to the operator's image with the next change
-                      of the pod template. For an adopted Deployment without a gate, it is the image that `agentscaler gate
-                      --patch` would add.
+                      of the pod template. For an adopted Deployment that needs `agentscaler gate --patch`, it is the image
+                      in that patch.
               settings:
                 description: Settings that are applied or being delivered to the pods.
                 type: object

@@ -229,6 +229,11 @@ CASES: tuple[Case, ...] = (
         "spec.gate.runs.paths: each path must start with '/'",
     ),
     Case("a negative drain time", owned(gate={"drainSeconds": -1}), "spec.gate.drainSeconds"),
+    Case("a shared queue", owned(gate={"shareQueue": True, "sessionHeaders": ["X-Session-Id", "Tenant"]})),
+    *(
+        Case(f"session header {name}", owned(gate={"sessionHeaders": [name]}), "spec.gate.sessionHeaders")
+        for name in ("HOST", "Content-Type", "X Session", "$(HOME)")
+    ),
     Case("a gate at no port", owned(gate={"port": 0}), "spec.gate.port"),
     Case("state in memory", owned(statefulness="inMemory", delivery={"mode": "Hot"})),
     Case(

@@ -8,6 +8,7 @@ import pytest
 import pytest_asyncio
 
 from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.signals.derived import SESSION_RUNS
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request
 
@@ -31,6 +32,13 @@ def url() -> Iterator[str]:
             stage.counter("agent_provider_calls_total", 0.5, {**at, "provider": provider, "outcome": "success"})
         stage.counter("agent_calls_outside_runs_total", 0.25, at)
         stage.counter("agent_early_responses_total", 0.125, at)
+        for state, peers in (("ready", 1), ("unreachable", 3), ("incompatible", 4), ("pending", 5)):
+            stage.gauge("agent_peers", peers, {**at, "state": state})
+        stage.gauge("agent_peer_discovery_failing", 1, at)
+        for direction in ("sent", "received"):
+            stage.counter("agent_peer_runs_total", 0.375, {**at, "direction": direction})
+        stage.counter("agent_sessions_created_total", 0.75, at)
+        stage.gauge("agent_sessions", 2 * (pod == PODS[0]), at)
     stage.gauge("agent_background_work", 5, at)  # only the second pod has a gate that exports it
     prometheus = Prometheus()
     prometheus.backfill(stage.text)
@@ -77,6 +85,13 @@ EXPECTED = {
     SignalName.PROVIDER_CALL_RATE: 2.0,
     SignalName.OUTSIDE_CALL_RATE: 0.5,
     SignalName.EARLY_RESPONSE_RATE: 0.25,
+    SignalName.PEER_LINKS: 2.0,
+    SignalName.PEERS_UNREACHABLE: 3.0,
+    SignalName.PEERS_INCOMPATIBLE: 4.0,
+    SignalName.PEER_DISCOVERY_FAILING: 1.0,
+    SignalName.SHARED_RUN_RATE: 0.75,
+    SignalName.SESSIONS: 2.0,
+    SignalName.SESSION_RATE: 1.5,
     SignalName.MEMORY_MAX_BYTES: 4e8,
     SignalName.MEMORY_MEAN_BYTES: 3e8,
     SignalName.CPU_CORES: 1.0,
@@ -111,7 +126,9 @@ def test_the_distribution_of_run_durations_is_read(seen: Observation) -> None:
     assert [share for _, share in seen.service_buckets] == pytest.approx([0.2, 0.6, 0.9, 1.0])
 
 
-async def test_background_work_counts_towards_the_load_of_a_pod(url: str) -> None:
+async def test_background_work_and_sessions_count_towards_the_load_of_a_pod(url: str) -> None:
     signals = collector(url)
-    assert await signals.pods_in_flight("main", "generic", "agents", "researcher", NOW) == {PODS[0]: 6, PODS[1]: 4 + 5}
+    load = await signals.pods_in_flight("main", "generic", "agents", "researcher", NOW)
+    assert load == {PODS[0]: 6 + 2 * SESSION_RUNS, PODS[1]: 4 + 5}
+    assert load[PODS[0]] > load[PODS[1]], "the pod with sessions is removed last, although it has less work"
     await signals.close()

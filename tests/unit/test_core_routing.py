@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.memory import Routing
+from agentscaler.core.observation import Health
 from agentscaler.core.policy import ReplicaPolicy, WorkerPolicy
 from agentscaler.core.routing import SEPARATE_QUEUES
 from tests.closed_loop import HOUR, Agent, Service, least_loaded
-from tests.worlds import POLICY, Loop, condition
+from tests.worlds import POLICY, TARGET, Loop, condition, without_hold
 
 SPEC = {"tuning": {"replicas": {"max": 20}}}
 
@@ -53,3 +56,68 @@ def test_pods_that_are_idle_behind_an_open_breaker_say_nothing_about_routing(
     for queued in range(12):
         loop.tick(in_flight=6.0, in_flight_max=4.0, queue_depth=queued, breaker_state=breaker_state)
     assert (loop.memory.routing.stranded_share >= SEPARATE_QUEUES) is separate
+
+
+SHARING: dict[str, Any] = {"peer_links": 12.0, "shared_run_rate": 0.5, "sessions": 0.0}
+"""Four gates that all reach each other."""
+
+
+def four_pods(stranded: float = 0.0) -> Loop:
+    policy = replace(POLICY, replicas=ReplicaPolicy(min=4, max=4), workers=WorkerPolicy(min=4, max=4))
+    loop = Loop(policy, replace(TARGET, replicas=4, ready_replicas=4))
+    loop.ticks(2)
+    loop.memory = replace(loop.memory, routing=Routing(stranded))
+    return loop
+
+
+def is_separate(loop: Loop) -> bool:
+    return loop.memory.routing.stranded_share >= SEPARATE_QUEUES
+
+
+def test_failing_sharing_adds_headroom_before_any_run_waits() -> None:
+    def replicas(links: float) -> int:
+        policy = replace(without_hold(), replicas=ReplicaPolicy(min=4, max=20), workers=WorkerPolicy(min=4, max=4))
+        loop = Loop(policy, replace(TARGET, replicas=4, ready_replicas=4))
+        load = {"in_flight": 9.0, "in_flight_max": 3.0, "service_time": 60.0, "request_rate_60": 0.15}
+        loop.ticks(5, **load, **SHARING)
+        return loop.ticks(4, **load, **SHARING | {"peer_links": links}).settings.replicas
+
+    assert replicas(links=12.0) == 4
+    assert replicas(links=0.0) > 4
+
+
+def test_a_brief_gap_in_the_links_changes_nothing() -> None:
+    loop = four_pods()
+    loop.ticks(2, **SHARING | {"peer_links": 0.0})
+    assert not is_separate(loop)
+
+
+def test_gates_of_starting_pods_are_not_missing_links() -> None:
+    loop = four_pods()
+    loop.ticks(20, **SHARING, pods_reporting=8.0)
+    assert not is_separate(loop)
+
+
+@pytest.mark.parametrize(
+    ("changes", "separate"),
+    [
+        ({}, False),
+        ({"shared_run_rate": 0.0}, True),
+        ({"sessions": 3.0}, True),
+        ({"peer_links": 6.0}, True),
+        ({"peer_links": Health.ERROR}, True),
+    ],
+)
+def test_headroom_for_separate_queues_is_released_only_while_sharing_works(
+    changes: dict[str, float | Health], separate: bool
+) -> None:
+    loop = four_pods(stranded=0.6)
+    loop.ticks(40, **SHARING | changes)
+    assert is_separate(loop) is separate
+
+
+def test_runs_that_wait_despite_sharing_count_as_separate_queues() -> None:
+    loop = four_pods()
+    for queued in range(6):
+        loop.tick(in_flight=6.0, in_flight_max=4.0, queue_depth=queued, **SHARING)
+    assert is_separate(loop)

@@ -20,6 +20,9 @@ from agentscaler.simulate.run import Timeline, play, prepare
 NOT_SIMULATED = {
     SignalName.LATENCY: "no objective of the simulated service is about it",
     SignalName.EXTERNAL_DEMAND: "all work comes as requests",
+    SignalName.PEER_LINKS: "simulated pods have no gates that pass runs to each other",
+    SignalName.SHARED_RUN_RATE: "it counts only together with the links between gates",
+    SignalName.SESSIONS: "it counts only together with the links between gates",
 }
 
 

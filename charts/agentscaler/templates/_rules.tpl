@@ -27,6 +27,10 @@
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, patch]
+# The headless <name>-peers Services, through which gates with spec.gate.shareQueue find each other.
+- apiGroups: [""]
+  resources: [services]
+  verbs: [get, create, patch, delete]
 # Events report its decisions and problems.
 - apiGroups: [events.k8s.io]
   resources: [events]

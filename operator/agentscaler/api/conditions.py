@@ -63,6 +63,14 @@ class ConditionType(StrEnum):
     RUNS_IN_BACKGROUND = "RunsInBackground"
     """True when the agent responds at once and does its work in the background, where the gate cannot limit or measure
     it. Present only when `spec.gate` is set."""
+    QUEUE_SHARED = "QueueShared"
+    """True when all gates reach each other, so that they share their queue and route sessions. While it is False,
+    scaling continues and the affected gates work alone. The operator emits a Warning event when it becomes False and a
+    Normal event when it clears. Present only when `spec.gate.shareQueue` is true."""
+    SESSIONS_AT_RISK = "SessionsAtRisk"
+    """True when clients use sessions, more than one replica is allowed and `spec.gate.shareQueue` is not true. The
+    operator emits a Warning event when it becomes True and a Normal event when it clears. Absent until it is first
+    True."""
 
 
 class Reason(StrEnum):
@@ -420,10 +428,47 @@ class Reason(StrEnum):
     needed."""
     PINNED_CLIENTS = "PinnedClients"
     """On `UnevenLoad` (True), on `ScalingLimited` (True), and on decisions. Runs stay queued at some pods while others
-    are idle, usually because clients keep their connections or the Service has session affinity. Limit the lifetime of
-    client connections, turn session affinity off, or use a load balancer that balances requests."""
+    are idle, usually because clients keep their connections or the Service has session affinity. Set
+    `spec.gate.shareQueue` to true if any pod can serve any run. Otherwise limit the lifetime of client connections,
+    turn session affinity off, or use a load balancer that balances requests."""
     BALANCED = "Balanced"
     """On `UnevenLoad` (False). No pod has a persistent queue while other pods are idle. No action is needed."""
+
+    # Shared queue and sessions
+    PEERS_CONNECTED = "PeersConnected"
+    """On `QueueShared` (True). Every gate reaches all others. No action is needed."""
+    WAITING_FOR_PEERS = "WaitingForPeers"
+    """On `QueueShared` (Unknown). The gates have not reported their peers yet. If this persists, check the
+    `MetricsAvailable` condition."""
+    PEERS_UNREACHABLE = "PeersUnreachable"
+    """On `QueueShared` (False). Some gates have not reached all of their peers for a minute. Check for pods or nodes
+    that are down, and that NetworkPolicies allow traffic between the pods on the port in the message."""
+    PEERS_INCOMPATIBLE = "PeersIncompatible"
+    """On `QueueShared` (False). Some pods run a gate that does not share its queue, because a rollout has not finished
+    or the gate is of an older version. Check the rollout, and remove or update `spec.gate.image`."""
+    PEER_DISCOVERY_FAILED = "PeerDiscoveryFailed"
+    """On `QueueShared` (False). Some gates cannot resolve the name of the peer Service. Check that the pods use the
+    cluster's DNS and that no NetworkPolicy blocks it."""
+    PEER_SERVICE_FORBIDDEN = "PeerServiceForbidden"
+    """On `QueueShared` (False). The operator lacks an RBAC permission for the peer Service. Upgrade the Helm chart, or
+    add the rule in the message."""
+    PEER_SERVICE_FAILED = "PeerServiceFailed"
+    """On `QueueShared` (False). Another Service has the name of the peer Service, or a quota or admission policy
+    rejects it. Fix the cause in the message. The operator retries by itself."""
+    GATE_NOT_PATCHED = "GateNotPatched"
+    """On `QueueShared` (False). An adopted Deployment has no gate with the current `spec.gate.shareQueue` and
+    `spec.gate.sessionHeaders`. Run the `agentscaler gate --patch` command in the message."""
+    SESSIONS_NOT_ROUTED = "SessionsNotRouted"
+    """On `SessionsAtRisk` (True). A request can reach a pod that does not hold its session. Set `spec.gate.shareQueue`
+    to true, or allow only one replica. No action is needed if the pods share their session state or a load balancer
+    keeps each session on its pod."""
+    SESSIONS_ROUTED = "SessionsRouted"
+    """On `SessionsAtRisk` (False). With `spec.gate.shareQueue`, the gates route each session to its pod. Check that
+    `QueueShared` is True."""
+    SINGLE_REPLICA = "SingleReplica"
+    """On `SessionsAtRisk` (False). Only one replica is allowed. No action is needed."""
+    NO_SESSIONS = "NoSessions"
+    """On `SessionsAtRisk` (False). The gates have seen no session for ten minutes. No action is needed."""
 
     # No longer emitted; kept so that stored decision records can be read
     CREDITED = "Credited"

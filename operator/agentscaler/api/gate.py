@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Annotated, Any
 
@@ -14,6 +15,25 @@ _KubernetesObject = Annotated[dict[str, Any], Checked(schema=(("x-kubernetes-pre
 _Providers = Annotated[
     tuple[Annotated[str, Field(pattern=r"^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$")], ...],
     Field(strict=False, min_length=1, max_length=8),
+]
+
+
+_NOT_A_SESSION = (
+    "(?i)^(host|connection|keep-alive|te|trailer|transfer-encoding|upgrade|expect|(content|proxy|agentscaler)-.*)$"
+)
+"""Headers that describe the connection or the body, or that the gates use among themselves."""
+_SessionHeaders = Annotated[
+    tuple[Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9_-]*$", max_length=64)], ...],
+    Field(strict=False, min_length=1, max_length=4),
+    Checked(
+        rules=(
+            Rule(
+                f"self.all(name, !name.matches('{_NOT_A_SESSION}'))",
+                "a header of the connection or the body cannot identify a session: name one such as X-Session-Id",
+                lambda names: not any(re.match(_NOT_A_SESSION, name) for name in names),
+            ),
+        )
+    ),
 ]
 
 
@@ -89,6 +109,15 @@ class Gate(Model):
     the gate takes over only the port's name, and Services must use that name as targetPort. Effective default: none."""
     runs: GateRuns | None = None
     """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
+    share_queue: bool | None = None
+    """If true, a gate whose workers are all busy passes new runs to a pod with a free worker, and requests that belong
+    to a session reach the pod that holds the session. Leave it off if a load balancer keeps clients on their pods by
+    other means, such as a cookie. The operator creates the headless Service `<name>-peers`, and the pods must be able
+    to reach each other on the gate's port. Requires a gate image that supports it. Effective default: false."""
+    session_headers: _SessionHeaders | None = None
+    """HTTP headers that identify a session, in addition to Mcp-Session-Id, for example X-Session-Id. With shareQueue,
+    all requests with the same value reach the same pod. Without it, sessions are only counted. Scale-in removes pods
+    with live sessions last. Effective default: none."""
     written_providers: Annotated[_Providers | None, Field(alias="providers")] = None
     """Model providers whose calls go through the gate's egress proxy. The proxy holds and retries calls during a
     provider outage, and counts calls and tokens. Each entry is openai, anthropic, google, or the name of an environment
@@ -134,6 +163,8 @@ def pod_fields(gate: Mapping[str, Any]) -> dict[str, Any]:
     """Return the part of a raw `spec.gate` that the template hash covers.
 
     `maxConcurrentCalls` is left out because it reaches running pods through their settings. `providers` is hashed under
-    its original name, `line`, so that neither an operator upgrade nor renaming the field rolls the pods.
+    its original name, `line`, so that neither an operator upgrade nor renaming the field rolls the pods. Neither does
+    writing out the default of `shareQueue`.
     """
+    gate = {key: value for key, value in gate.items() if (key, value) != ("shareQueue", False)}
     return {"line" if key == "providers" else key: value for key, value in gate.items() if key != "maxConcurrentCalls"}

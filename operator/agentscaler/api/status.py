@@ -80,7 +80,7 @@ class GateStatus(Model):
 
     image: Annotated[str, Field(max_length=512)] | None = None
     """Gate image of new pods. By default it is updated to the operator's image with the next change of the pod
-    template. For an adopted Deployment without a gate, it is the image that `agentscaler gate --patch` would add."""
+    template. For an adopted Deployment that needs `agentscaler gate --patch`, it is the image in that patch."""
 
 
 class CapacityStatus(Model):
@@ -132,7 +132,7 @@ class AgentDeploymentStatus(Model):
 
     observed_generation: int | None = None
     """The metadata.generation that this status describes."""
-    conditions: Annotated[tuple[Condition, ...], Field(strict=False, max_length=16), _list_map("type")] | None = None
+    conditions: Annotated[tuple[Condition, ...], Field(strict=False, max_length=32), _list_map("type")] | None = None
     """Current conditions. Ready summarizes the service's health, and Stalled is True when user action is needed."""
     replicas: int | None = None
     """Number of pods of the target Deployment. Used by the scale subresource."""

@@ -3,6 +3,8 @@
 With one shared queue, or least-loaded routing, a run waits only if every worker is busy. A Kubernetes Service picks a
 pod at random, so runs wait at one pod while others have idle workers, and each pod needs headroom of its own. Clients
 that keep their connections may not reach new pods at all, and then more pods do not help.
+
+Gates that share their queue report whether they reach each other. That is evidence too, and it needs no run to wait.
 """
 
 from __future__ import annotations
@@ -46,8 +48,10 @@ def learn_routing(ctx: DecisionContext) -> ControllerState:
     spare = slots - max(work.running, last.running) >= max(IDLE_SHARE * slots, 1.0)
     # A queue that only persists may be left over from a time when every pod was full.
     informative = work.queued > last.queued or (work.queued < 1 and ctx.amount(SignalName.IN_FLIGHT_MAX) >= workers)
-    if settled and spare and informative:
-        stranded += EVIDENCE_WEIGHT * ((work.queued >= 1) - stranded)
+    waited = float(work.queued >= 1) if spare and informative else None
+    evidence = [each for each in (waited, _sharing_evidence(ctx, work.pods, stranded)) if each is not None]
+    if settled and evidence:
+        stranded += EVIDENCE_WEIGHT * (max(evidence) - stranded)
     since = old.stuck
     if not workers or idle < workers or not work.surge or work.queued < max(workers / 2, work.running / 4):
         since = None
@@ -58,8 +62,22 @@ def learn_routing(ctx: DecisionContext) -> ControllerState:
     return replace(ctx.memory, routing=Routing(stranded, since, uneven, work.at))
 
 
+def _sharing_evidence(ctx: DecisionContext, pods: float, stranded: float) -> float | None:
+    """Return the share of the links between gates that are missing, or None if that says nothing about queues.
+
+    Missing links always count against a shared queue. Intact links count for it only while runs move between pods and
+    there are no sessions, whose runs cannot move. Otherwise only the observed waits can lower the headroom.
+    """
+    links = ctx.value(SignalName.PEER_LINKS)
+    if links is None or pods < 2 or pods > ctx.target.ready_replicas:  # starting and draining gates have fewer links
+        return None
+    missing = max(1.0 - links / (pods * (pods - 1)), 0.0)
+    moves_runs = ctx.amount(SignalName.SHARED_RUN_RATE) > 0 and ctx.value(SignalName.SESSIONS) == 0
+    return missing if missing > stranded or moves_runs else None
+
+
 def has_separate_queues(ctx: DecisionContext) -> bool:
-    """Return whether runs have been seen to wait at one pod while others had idle workers."""
+    """Return whether runs have been seen to wait at one pod while others had idle workers, or sharing fails."""
     return ctx.memory.routing.stranded_share >= SEPARATE_QUEUES
 
 

@@ -53,7 +53,19 @@ def histogram(name: str, *matchers: tuple[str, str], scale: float = 1.0) -> Metr
     return Metric(name, MetricKind.HISTOGRAM, matchers, scale)
 
 
-OF_GATES: Final = frozenset({"bypassing", "provider_calls", "outside_calls", "early_responses", "background_work"})
+OF_PEERS: Final = frozenset(
+    {"ready_peers", "unreachable_peers", "incompatible_peers", "failing_discovery", "shared_runs"}
+)
+"""The fields of `Metrics` that only a gate with a shared queue exports."""
+OF_GATES: Final = OF_PEERS | {
+    "bypassing",
+    "provider_calls",
+    "outside_calls",
+    "early_responses",
+    "background_work",
+    "sessions",
+    "created_sessions",
+}
 """The fields of `Metrics` that only the gate exports, for any framework."""
 OF_CONTAINERS: Final = frozenset({"memory", "cpu"})
 """The fields of `Metrics` that every process and container has."""
@@ -100,6 +112,13 @@ class Metrics:
     outside_calls: Metric | None = None
     early_responses: Metric | None = None
     background_work: Metric | None = None
+    ready_peers: Metric | None = None
+    unreachable_peers: Metric | None = None
+    incompatible_peers: Metric | None = None
+    failing_discovery: Metric | None = None
+    shared_runs: Metric | None = None
+    sessions: Metric | None = None
+    created_sessions: Metric | None = None
     otherwise: Metrics | None = None
     """Alternative metrics. They are used, signal by signal, for an object that has no series of the ones above."""
     unavailable: Mapping[str, str] = field(default_factory=dict)

@@ -17,6 +17,8 @@ from agentscaler.signals.readings import Reading
 from agentscaler.signals.templates import ANSWERING, BACKGROUND, REQUEST_RATES
 
 _KNOWN: Final = {Health.FRESH, Health.PARTIAL}
+SESSION_RUNS: Final = 1e6
+"""What a live session counts as, in runs. A drain finishes the runs of a pod, but its sessions end with it."""
 
 
 def derive(signals: dict[SignalName, Signal], readings: Mapping[SignalName, Reading]) -> None:
@@ -57,7 +59,8 @@ def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:
 def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict[str, float]:
     """Return the runs in flight of each pod, from its gauge or else from completed runs. Unknown pods are omitted.
 
-    Background work that a gate reports counts as runs, so that scale-in does not take such a pod for idle.
+    Background work that a gate reports counts as runs, so that scale-in does not take such a pod for idle. A live
+    session outweighs any number of runs, so that pods with sessions are removed last.
 
     Args:
         found: The rows of `templates.work_by_pod`, by pod.
@@ -65,7 +68,11 @@ def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict
     """
     gauge, ended = (found.get(name, {}) for name in (SignalName.IN_FLIGHT, SignalName.SERVICE_TIME))
     background = found.get(BACKGROUND, {})  # absent without a gate, and with an older one
-    known = {pod: runs + background.get(pod, 0.0) for pod, runs in {**ended, **gauge}.items()}
+    sessions = found.get(SignalName.SESSIONS, {})
+    known = {
+        pod: runs + background.get(pod, 0.0) + SESSION_RUNS * sessions.get(pod, 0.0)
+        for pod, runs in {**ended, **gauge}.items()
+    }
     if gauge and not late:
         return known  # A pod that lacks a gauge that other pods have is unknown, not idle.
     # Without a gauge, a first run is visible only after it has ended, so these pods are removed last.

@@ -104,6 +104,8 @@ def work_by_pod(m: Metrics, d: Dialect) -> list[Item]:
         items.append(Item(S.IN_FLIGHT, frozenset({"in_flight"}), d.per_pod(d.fresh(m.in_flight, young))))
     if m.background_work:
         items.append(Item(BACKGROUND, frozenset({"background_work"}), d.per_pod(d.fresh(m.background_work, young))))
+    if m.sessions:
+        items.append(Item(S.SESSIONS, frozenset({"sessions"}), d.per_pod(d.fresh(m.sessions, young))))
     if m.duration:
         took = d.per_pod(d.histogram_part(m.duration, "sum", _window(d, S.SERVICE_TIME)))
         sampled = d.per_pod(d.sample_time(m.duration), within="max")

@@ -38,6 +38,7 @@ LEASES = Resource("coordination.k8s.io", "v1", "leases")
 PODS = Resource("", "v1", "pods")
 REPLICA_SETS = Resource("apps", "v1", "replicasets")
 SCALED_OBJECTS = Resource("keda.sh", "v1alpha1", "scaledobjects")
+SERVICES = Resource("", "v1", "services")
 
 
 @dataclass(frozen=True, slots=True)

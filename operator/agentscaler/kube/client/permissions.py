@@ -38,6 +38,7 @@ RULES: Final = (
     Rule("apps", "replicasets", ("list",)),
     Rule("", "configmaps", ("get", "list", "create", "patch")),
     Rule("", "pods", ("list", "patch")),
+    Rule("", "services", ("get", "create", "patch", "delete"), required=False, why="gate.shareQueue does not work"),
     Rule("events.k8s.io", "events", ("create",), required=False, why="no events are emitted"),
     Rule(
         "autoscaling", "horizontalpodautoscalers", ("list",), required=False, why="conflicts with HPAs are not detected"

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from agentscaler.api.agent import agent
 from agentscaler.api.gate import pod_fields
+from agentscaler.kube.manifests.gate_peers import sidecar_of, with_peer_args
 from agentscaler.kube.manifests.gate_sidecar import add_gate
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
@@ -157,11 +158,16 @@ def mount_advice(record: AgentDeploymentRecord, container: str) -> str:
 
 def gate_advice(record: AgentDeploymentRecord) -> str:
     """Return the instruction for adding the gate to an adopted Deployment."""
-    which = f"deployment/{record.target_name} --namespace {record.namespace}"
     return (
         f"Deployment {record.target_name} has no gate, and the operator never edits adopted templates. Run "
-        f"`agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin`."
+        f"`{patch_command(record)}`."
     )
+
+
+def patch_command(record: AgentDeploymentRecord) -> str:
+    """Return the shell command that adds the gate to an adopted Deployment."""
+    which = f"deployment/{record.target_name} --namespace {record.namespace}"
+    return f"agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin"
 
 
 def _template(record: AgentDeploymentRecord, restart_generation: int | None, gate_image: str) -> Body:
@@ -198,6 +204,8 @@ def equip(pod: Body, agent: Body, record: AgentDeploymentRecord, gate_image: str
     if gate is not None:
         _add_volume(pod, settings_name(record))
         add_gate(pod, agent, gate, gate.image or gate_image, dict(_SETTINGS_MOUNT))
+        sidecar = sidecar_of(pod)
+        sidecar["args"] = with_peer_args(sidecar["args"], record)
 
 
 def _mount(pod: Body, container: Body, name: str) -> None:

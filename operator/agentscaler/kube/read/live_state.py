@@ -77,6 +77,10 @@ class DeploymentFacts:
     """`spec.paused`: pods keep their current template, and the Deployment still scales."""
     images: Mapping[str, str] = field(default_factory=dict)
     """Image of each container in the pod template, by container name."""
+    gate_args: tuple[str, ...] = ()
+    """Arguments of the gate sidecar; empty without one."""
+    selected_labels: Mapping[str, str] = field(default_factory=dict)
+    """The pod labels that the selector refers to, for a Service, whose selector cannot have expressions."""
 
     def agent(self, settings: str) -> str:
         """Return the agent container of an adopted Deployment, for a spec that does not name it.

@@ -11,6 +11,7 @@ from typing import Any
 from kubernetes.utils.quantity import parse_quantity
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
+from agentscaler.kube.manifests.gate_peers import sidecar_of
 from agentscaler.kube.manifests.gate_sidecar import image_of
 from agentscaler.kube.manifests.owned_objects import (
     DELETION_COST,
@@ -92,9 +93,18 @@ def deployment_facts(body: Body) -> DeploymentFacts:
         grace_seconds=grace_seconds(pod_spec),
         max_surge=_max_surge(spec.get("strategy") or {}),
         template_annotations=MappingProxyType(dict(template_annotations)),
+        gate_args=tuple(sidecar_of(pod_spec).get("args") or ()),
+        selected_labels=MappingProxyType(_selected_labels(spec.get("selector") or {}, template)),
         paused=bool(spec.get("paused")),
         images=MappingProxyType({container["name"]: container.get("image") or "" for container in containers}),
     )
+
+
+def _selected_labels(selector: Body, template: Body) -> dict[str, str]:
+    """Return the template's labels that the selector refers to, or all of them if it only excludes other pods."""
+    labels = (template.get("metadata") or {}).get("labels") or {}
+    keys = {*(selector.get("matchLabels") or ()), *(each["key"] for each in selector.get("matchExpressions") or ())}
+    return {key: value for key, value in labels.items() if key in keys} or dict(labels)
 
 
 def config_map_facts(body: Body) -> ConfigMapFacts:

@@ -1,6 +1,6 @@
 """Applies a decision, in an order that is safe if the operator stops after any step.
 
-1. The ConfigMap, so that starting pods find their settings.
+1. The peer Service, if gates share their queue, and the ConfigMap, so that starting pods find both.
 2. The Deployment, if it comes from `spec.template`: create, update or restart it.
 3. The pod annotation that makes running pods see the settings within a second.
 4. The replica count. A scale-in is recorded in status first: an unrecorded one could let a rate policy remove too many
@@ -21,11 +21,12 @@ from agentscaler.kube.manifests.owned_objects import settings_name
 from agentscaler.kube.read.live_state import DeploymentFacts
 from agentscaler.kube.stored import settings_file
 from agentscaler.kube.watch.store import Store
-from agentscaler.kube.write import status_conditions
+from agentscaler.kube.write import sharing_conditions, status_conditions
 from agentscaler.kube.write.calls_per_pod import calls_of_a_pod
 from agentscaler.kube.write.deployment_writer import DeploymentWriter
 from agentscaler.kube.write.events import Events
 from agentscaler.kube.write.gate_conditions import lacks_gate
+from agentscaler.kube.write.peer_service import PeerService
 from agentscaler.kube.write.reconciliation import Delivered, Event, Inputs, Outcome
 from agentscaler.kube.write.scale import Scaled, Scaler, is_user_requested
 from agentscaler.kube.write.scale_in_holds import WORKERS_PENDING, decide_again, waits_for_workers
@@ -42,6 +43,7 @@ class Actuator:
         self._delivery = SettingsDelivery(api)
         self._volume_refresh = VolumeRefresh(api)
         self._deployment_writer = DeploymentWriter(api, gate_image)
+        self._peer_service = PeerService(api)
         self._scaler = Scaler(api)
         self._status = StatusWriter(api, store)
         self._events = Events(api)
@@ -60,8 +62,13 @@ class Actuator:
         elif inputs.decision is None:
             outcome = Outcome(_stored_delivery(inputs), inputs.before, replicas=_live_replicas(inputs))
         else:
-            outcome = await self._apply(inputs, inputs.decision, progress)
-        if lacks_gate(inputs.record, inputs.live):
+            decision = inputs.decision
+            written = not inputs.live.unread and await self._peer_service.ensure(inputs, progress.peers)
+            noted = (*inputs.live.problems, *sharing_conditions.conditions(inputs, progress.peers))
+            inputs = replace(inputs, live=replace(inputs.live, problems=noted))
+            outcome = await self._apply(inputs, decision, progress)
+            outcome = replace(outcome, writes=(*outcome.writes, "service")) if written else outcome
+        if lacks_gate(inputs.record, inputs.live) or sharing_conditions.lacks_peer_args(inputs):
             outcome = replace(outcome, gate_image=self._gate_image)
         return await self._report(outcome.revised or inputs, outcome, progress)
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import Any, Final
 
-from agentscaler.kube.manifests.gate_sidecar import GateError, image_of
+from agentscaler.kube.manifests.gate_peers import sidecar_of, with_peer_args
+from agentscaler.kube.manifests.gate_sidecar import GateError
 from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
 from agentscaler.kube.read.live_state_parser import deployment_facts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -23,10 +24,15 @@ def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> B
         image: The gate image to use unless the spec names one.
 
     Raises:
-        GateError: The Deployment cannot have a gate, or already has one.
+        GateError: The Deployment cannot have a gate, or already has one with the spec's peers and sessions.
     """
     before = deployment["spec"]["template"]["spec"]
-    if image_of(before):
+    if sidecar := sidecar_of(before):
+        args = with_peer_args(sidecar.get("args") or (), record)
+        if set(args) != set(sidecar.get("args") or ()):
+            # An older gate exits on these arguments, so the image is updated with them.
+            updated = {"name": sidecar["name"], "image": image, "args": args}
+            return {"spec": {"template": {"spec": {"initContainers": [updated]}}}}
         raise GateError(
             f"Deployment {record.target_name} already has a gate. To change the gate, first remove it by applying your "
             "own manifest again or by running `kubectl rollout undo`."

@@ -107,7 +107,7 @@ class Outcome:
     unowned: tuple[str, ...] = ()
     """Objects on which the API server refuses to set an ownerReference."""
     gate_image: str = ""
-    """Image of the gate that an adopted Deployment still lacks."""
+    """The gate image for the patch that an adopted Deployment still needs."""
     revised: Inputs | None = None
     """The inputs with the decision that replaced a held scale-in; None if the first decision was kept."""
 

@@ -13,6 +13,7 @@ from agentscaler.kube.read.live_state import DeploymentFacts
 from agentscaler.kube.write import native_settings
 from agentscaler.kube.write.calls_per_pod import too_many_pods
 from agentscaler.kube.write.reconciliation import Inputs, Outcome
+from agentscaler.kube.write.sharing_conditions import with_sharing_advice
 
 MAX_MESSAGE_LENGTH = 1024
 
@@ -117,6 +118,8 @@ def conditions(inputs: Inputs, outcome: Outcome) -> tuple[Condition, ...]:
         ConditionType.RECONCILING: _reconciling(inputs, outcome, stalled),
     }
     found[ConditionType.READY] = _ready(inputs, outcome, found)
+    if uneven := found.get(ConditionType.UNEVEN_LOAD):
+        found[ConditionType.UNEVEN_LOAD] = with_sharing_advice(uneven, inputs)
     limited = found.get(ConditionType.SCALING_LIMITED)
     if limited is not None and not limited.status:
         found[ConditionType.SCALING_LIMITED] = too_many_pods(inputs, outcome.replicas) or limited

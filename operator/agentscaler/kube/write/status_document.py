@@ -166,7 +166,7 @@ def _before(inputs: Inputs) -> list[Mapping[str, Any]]:
 def _gate(inputs: Inputs, outcome: Outcome) -> dict[str, Any] | None:
     if inputs.live.deployment is None:
         return inputs.record.status.get("gate")
-    image = inputs.live.deployment.gate_image or outcome.gate_image
+    image = outcome.gate_image or inputs.live.deployment.gate_image
     return {"image": image} if image else None
 
 
@@ -246,9 +246,10 @@ def _within_size(status: dict[str, Any]) -> dict[str, Any]:
     for key in ("signals", "effective", "recommended"):
         if _size(status) > MAX_STATUS_BYTES:
             status.pop(key, None)
-    for condition in status.get("conditions") or ():
-        if _size(status) > MAX_STATUS_BYTES:
-            condition["message"] = condition["message"][:256]
+    for length in (256, 128, 64):
+        for condition in status.get("conditions") or ():
+            if _size(status) > MAX_STATUS_BYTES:
+                condition["message"] = condition["message"][:length]
     return status
 
 

@@ -22,6 +22,8 @@ WARNING_STATUS = {
     ConditionType.METRICS_AVAILABLE: "False",
     ConditionType.OBJECTIVE_UNREACHABLE: "True",
     ConditionType.UNEVEN_LOAD: "True",
+    ConditionType.QUEUE_SHARED: "False",
+    ConditionType.SESSIONS_AT_RISK: "True",
 }
 
 

@@ -22,6 +22,21 @@ _CACHE_LAG_SECONDS = 15.0
 
 
 @dataclass(slots=True)
+class PeerProgress:
+    """The state of the peer Service and of the gates that use it."""
+
+    service: Mapping[str, Any] | None = None
+    """The Service that was wanted at the last check; None if it should not exist."""
+    checked_at: float = -1e9
+    problem: Problem | None = None
+    """Why the Service is not as wanted, if the user must act."""
+    retry: bool = False
+    """Whether the last check failed for a transient reason."""
+    failing_since: float | None = None
+    """Since when the gates have not all seen each other."""
+
+
+@dataclass(slots=True)
 class WriteProgress:
     """The write state of one object. Losing it in a restart may cost a repeated write or a short delay, no more."""
 
@@ -69,6 +84,7 @@ class WriteProgress:
     transient_problem_since: float = 0.0
     metrics_missing_since: float | None = None
     """Since when the required metrics have been unavailable; None while they are available."""
+    peers: PeerProgress = field(default_factory=PeerProgress)
     _replicas: int | None = None
     """The replica count of the last write to the Deployment, if that write went to `/scale`."""
     _config_map: ConfigMapFacts | None = None

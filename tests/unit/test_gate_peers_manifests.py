@@ -1,0 +1,65 @@
+"""The gate arguments and the Service for a shared queue."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agentscaler.kube.manifests import owned_objects
+from agentscaler.kube.manifests.gate_peers import service_name
+from agentscaler.kube.manifests.gate_sidecar import GateError
+from agentscaler.kube.read.live_state_parser import deployment_facts
+from agentscaler.kube.write.gate_patch import gate_patch
+from tests.api_corpus import TEMPLATE
+from tests.unit.test_gate_patch import adopting, deployment
+from tests.unit.test_manifests import record
+
+GATE = {"name": "agentscaler-gate", "image": "gate:1", "args": ["gate", "--door=:8000"]}
+
+
+@pytest.mark.parametrize(("more", "port"), [({}, 15080), ({"portVariable": "PORT"}, 8000)])
+def test_peers_are_contacted_on_the_listen_port(more: dict[str, str], port: int) -> None:
+    sharing = record(TEMPLATE, gate={"port": 8000, "shareQueue": True, "sessionHeaders": ["X-Chat"], **more})
+    (sidecar,) = owned_objects.deployment(sharing, gate_image="gate:1")["spec"]["template"]["spec"]["initContainers"]
+    peers = f"--peers={sharing.name}-peers.{sharing.namespace}.svc:{port}"
+    assert sidecar["args"][-2:] == [peers, "--session-header=X-Chat"]
+
+
+def test_writing_out_the_default_rolls_no_pods() -> None:
+    absent, off = (record(TEMPLATE, gate={"port": 8000, **more}) for more in ({}, {"shareQueue": False}))
+    assert owned_objects.deployment(absent, gate_image="gate:1") == owned_objects.deployment(off, gate_image="gate:1")
+
+
+def test_service_name_starts_with_a_letter() -> None:
+    assert service_name(replace(record(TEMPLATE), name="4o")) == "agent-4o-peers"
+
+
+def test_patch_switches_sharing_on_and_off_in_an_existing_gate() -> None:
+    def patched(gate: dict[str, Any], **spec: Any) -> dict[str, Any]:
+        patch = gate_patch(adopting(gate=spec), deployment(initContainers=[gate]), "gate:2")
+        (changed,) = patch["spec"]["template"]["spec"]["initContainers"]
+        return dict(changed)
+
+    sharing = patched(GATE, shareQueue=True)
+    peers = f"--peers={service_name(adopting())}.{adopting().namespace}.svc:8000"
+    assert sharing == {"name": GATE["name"], "image": "gate:2", "args": [*GATE["args"], peers]}
+    assert patched(sharing)["args"] == GATE["args"]
+    with pytest.raises(GateError, match="already has a gate"):
+        patched(sharing, shareQueue=True)
+
+
+@pytest.mark.parametrize(
+    ("selector", "selected"),
+    [
+        ({"matchLabels": {"app": "a"}}, {"app": "a"}),
+        ({"matchExpressions": [{"key": "app", "operator": "In", "values": ["a", "b"]}]}, {"app": "a"}),
+        ({"matchExpressions": [{"key": "canary", "operator": "DoesNotExist"}]}, {"app": "a", "version": "7"}),
+    ],
+)
+def test_service_selects_the_pods_of_an_adopted_deployment(selector: dict[str, Any], selected: dict[str, str]) -> None:
+    body = deployment()
+    body["spec"]["selector"] = selector
+    body["spec"]["template"]["metadata"] = {"labels": {"app": "a", "version": "7"}}
+    assert deployment_facts(body).selected_labels == selected
