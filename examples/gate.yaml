@@ -8,6 +8,8 @@ spec:
     port: 8000              # the agent's port; default: the first port that its container declares
     portVariable: PORT      # the agent reads its port from this variable, so the Service can use the port number
     runs: {methods: [POST], paths: ["/run"]}                 # other requests are not limited; default: every POST
+    shareQueue: true        # pods with a free worker take queued runs, and sessions reach their pod; default: false
+    sessionHeaders: [X-Session-Id]                           # in addition to Mcp-Session-Id; default: none
     providers: [openai]     # the gate proxies calls to OpenAI and holds them during an outage; default: none
     maxConcurrentCalls: 40  # across all pods: this service's share of the account's limit; default: no limit
     resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 128Mi}}

@@ -23,7 +23,7 @@ GATE = {"name": "agentscaler-gate", "image": "gate:1", "args": ["gate", "--door=
 def test_peers_are_contacted_on_the_listen_port(more: dict[str, str], port: int) -> None:
     sharing = record(TEMPLATE, gate={"port": 8000, "shareQueue": True, "sessionHeaders": ["X-Chat"], **more})
     (sidecar,) = owned_objects.deployment(sharing, gate_image="gate:1")["spec"]["template"]["spec"]["initContainers"]
-    peers = f"--peers={sharing.name}-peers.{sharing.namespace}.svc:{port}"
+    peers = f"--peers={sharing.name}-peers:{port}"
     assert sidecar["args"][-2:] == [peers, "--session-header=X-Chat"]
 
 
@@ -43,7 +43,7 @@ def test_patch_switches_sharing_on_and_off_in_an_existing_gate() -> None:
         return dict(changed)
 
     sharing = patched(GATE, shareQueue=True)
-    peers = f"--peers={service_name(adopting())}.{adopting().namespace}.svc:8000"
+    peers = f"--peers={service_name(adopting())}:8000"
     assert sharing == {"name": GATE["name"], "image": "gate:2", "args": [*GATE["args"], peers]}
     assert patched(sharing)["args"] == GATE["args"]
     with pytest.raises(GateError, match="already has a gate"):

@@ -49,6 +49,6 @@ def with_peer_args(args: Sequence[str], record: AgentDeploymentRecord) -> list[s
     if gate is None:
         return result
     if gate.share_queue:
-        # The pod's DNS search path supplies the cluster domain.
-        result.append(f"--peers={service_name(record)}.{record.namespace}.svc:{listen_port(args)}")
+        # The first entry of the pod's DNS search path completes this name, so each lookup takes one query.
+        result.append(f"--peers={service_name(record)}:{listen_port(args)}")
     return [*result, *(f"--session-header={name}" for name in gate.session_headers or ())]
