@@ -494,13 +494,13 @@ async def test_nobody_gets_in_once_the_agent_may_go_until_the_drain_is_taken_bac
     with closing(writer):
         writer.write(b"POST /plain HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
         await kept.readuntil(b"POST 1")
-        await until(caller, f"{gate.admin_url}/drain", 200)
+        assert (await caller.post(f"{gate.admin_url}/drain")).status == 200
         for _ in range(2):  # a hook may run more than once
             assert await until(caller, f"{gate.admin_url}/drained", 200) == "drained\n"
         with pytest.raises(ClientConnectorError):
             await caller.post(f"{gate.url}/plain")
         assert await asyncio.wait_for(kept.read(), PATIENCE_SECONDS) == b""
-    await until(caller, f"{gate.admin_url}/resume", 200)
+    assert (await caller.post(f"{gate.admin_url}/resume")).status == 200
     async with caller.post(f"{gate.url}/plain", data=b"2") as answer:
         assert await answer.text() == "POST 2"
 

@@ -20,6 +20,7 @@ the gate's hook has to start a process, which takes seconds on a busy node. A wa
 runs. A long wait only delays a liveness restart."""
 _OF_THE_POD: Final = ("127.0.0.1", "::1")
 """Not all of 127.0.0.0/8, because a service mesh proxy forwards requests of other pods from 127.0.0.6."""
+_OF_BROWSER_OR_PROXY: Final = ("Origin", "Forwarded", "X-Forwarded-For")
 _POLL_SECONDS: Final = 0.1
 
 log = logging.getLogger(__name__)
@@ -28,7 +29,7 @@ log = logging.getLogger(__name__)
 class Admin:
     """Handles requests to the admin port, which is open to every client that can reach the pod.
 
-    `/drain` starts a drain and `/resume` cancels it. Only processes in the same pod may call them.
+    `/drain` starts a drain and `/resume` cancels it. They require a POST from a process in the same pod.
 
     `/drained` responds when all work has finished. As the agent's `preStop` hook, it delays SIGTERM until then. The
     hook also runs when a liveness probe restarts only the agent, so `/drained` also responds if no drain starts.
@@ -60,6 +61,11 @@ class Admin:
     async def _drain(self, request: web.BaseRequest, *, begins: bool) -> web.Response:
         if request.remote not in _OF_THE_POD:
             return web.Response(status=403, text="Only a process in the same pod can start or cancel a drain.\n")
+        # An agent's tools fetch URLs and run browsers from inside the pod, and a prompt can choose the URL.
+        if request.method != "POST":
+            return web.Response(status=405, headers={"Allow": "POST"}, text="Use POST to start or cancel a drain.\n")
+        if any(name in request.headers for name in _OF_BROWSER_OR_PROXY):
+            return web.Response(status=403, text="A browser or a proxy cannot start or cancel a drain.\n")
         if begins:
             self._runtime.drain()
         else:

@@ -6,14 +6,17 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Final, Self
 
-from aiohttp import ClientConnectorError, ClientError, ClientResponse, ConnectionTimeoutError, web
+from aiohttp import ClientConnectorError, ClientError, ClientResponse, ConnectionTimeoutError, HttpVersion11, web
+from aiohttp.http import RawResponseMessage
 from yarl import URL
 
-from agentscaler.gate.http import end_to_end, reason, session
+from agentscaler.gate.http import end_to_end, head, reason, session
 from agentscaler.gate.request_body import RequestBody
+from agentscaler.gate.upstream_protocol import on_interim
 
 KEPT_SECONDS: Final = 1.0
 """Maximum idle time of a reused connection. Servers close idle connections after 2 s (gunicorn) or 5 s (uvicorn, Node),
@@ -35,6 +38,8 @@ class Agent:
 
     def __init__(self, url: URL) -> None:
         self._url = url
+        # A server that listens on `::` may accept no IPv4, as is the case with uvicorn.
+        self._candidates = (url, url.with_host("::1")) if url.host == "127.0.0.1" else (url,)
         self._listens = False
         self._patience_seconds = PATIENCE_SECONDS
         self._away_since = time.monotonic()
@@ -55,7 +60,8 @@ class Agent:
         self._patience_seconds = 0.0
 
     async def __aenter__(self) -> Self:
-        self._session = session(kept_seconds=KEPT_SECONDS, connect_seconds=_CONNECT_SECONDS)
+        local = self._url.host in ("127.0.0.1", "::1", "localhost")
+        self._session = session(kept_seconds=KEPT_SECONDS, connect_seconds=_CONNECT_SECONDS, local=local)
         self._look_out()
         return self
 
@@ -86,9 +92,10 @@ class Agent:
         came_by = headers.popall("X-Forwarded-For", [])
         headers["X-Forwarded-For"] = ", ".join([*came_by, request.remote or "unknown"])
         headers.setdefault("X-Forwarded-Proto", "http")
-        # Concatenate, so that the agent gets the path unchanged and a leading `//` is not parsed as a host.
-        url = URL(f"{self._url.origin()}{_target(request.raw_path)}", encoded=True)
+        on_interim.set(partial(_pass_interim, request))
         while True:
+            # Concatenate, so that the agent gets the path unchanged and a leading `//` is not parsed as a host.
+            url = URL(f"{self._url.origin()}{_target(request.raw_path)}", encoded=True)
             data = body.chunks() if request.body_exists else None
             try:
                 opened = await self._session.request(
@@ -124,25 +131,32 @@ class Agent:
             self._lookout = asyncio.create_task(self._wait_until_it_listens())
 
     async def _wait_until_it_listens(self) -> None:
-        told = False
-        while True:
-            try:
-                _, writer = await asyncio.wait_for(
-                    asyncio.open_connection(self._url.host, self._url.port), _CONNECT_SECONDS
+        logged = False
+        while (url := await self._listening_url()) is None:
+            if not logged and not self.worth_waiting:
+                log.warning(
+                    "The agent at %s is still not accepting connections, so runs are rejected. "
+                    "Check that the agent is running and listens on this port.",
+                    self._url,
                 )
-            except (OSError, TimeoutError):
-                if not told and not self.worth_waiting:
-                    log.warning(
-                        "The agent at %s is still not accepting connections, so runs are rejected. "
-                        "Check that the agent is running and listens on this port.",
-                        self._url,
-                    )
-                    told = True
-                await asyncio.sleep(_LOOK_EVERY_SECONDS)
-            else:
+                logged = True
+            await asyncio.sleep(_LOOK_EVERY_SECONDS)
+        self._url, self._listens = url, True
+
+    async def _listening_url(self) -> URL | None:
+        for url in self._candidates:
+            with suppress(OSError, TimeoutError):
+                _, writer = await asyncio.wait_for(asyncio.open_connection(url.host, url.port), _CONNECT_SECONDS)
                 writer.close()
-                self._listens = True
-                return
+                return url
+        return None
+
+
+def _pass_interim(request: web.BaseRequest, response: RawResponseMessage) -> None:
+    """Forward an interim response (RFC 9110, section 15.2), unless the client is not reading."""
+    transport = request.transport
+    if request.version >= HttpVersion11 and transport is not None and not request.protocol.writing_paused:
+        transport.write(head(f"HTTP/1.1 {response.code} {response.reason}", end_to_end(response.headers)))
 
 
 def _target(asked: str) -> str:

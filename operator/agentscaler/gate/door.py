@@ -13,6 +13,7 @@ from aiohttp import ClientError, ClientResponse, web
 from agentscaler.gate.agent import Agent, AgentAwayError
 from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.progress import Progress
+from agentscaler.gate.queued import watched_in_queue
 from agentscaler.gate.request_body import RequestBody
 from agentscaler.gate.socket_activity import SocketActivity
 from agentscaler.gate.sse_sessions import SseSession
@@ -81,7 +82,8 @@ class Door:
         answer = exchange.answer
         try:
             async with exchange.worker:
-                run = exchange.run = await exchange.worker.enter_async_context(self._runtime.run())
+                async with watched_in_queue(exchange.request):
+                    run = exchange.run = await exchange.worker.enter_async_context(self._runtime.run())
                 answer.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
                 try:
                     given = await self._pass(exchange)
@@ -139,7 +141,7 @@ class Door:
                 progress.completed()
                 return answer
         except asyncio.CancelledError:
-            if self._agent.listens:  # otherwise the request was never sent
+            if self._agent.listens and exchange.body.forwarded:  # otherwise the agent never got the whole request
                 progress.client_left()
             raise
         except AgentAwayError:

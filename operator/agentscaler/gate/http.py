@@ -7,6 +7,7 @@ import json
 import math
 import socket
 from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
 from types import MappingProxyType
 from typing import Final
 
@@ -23,13 +24,17 @@ from aiohttp import (
 )
 from multidict import CIMultiDict
 
+from agentscaler.gate.sockets import configure
+from agentscaler.gate.upstream_protocol import UpstreamProtocol, UpstreamResponse
+
 LONGEST_HEADER: Final = 65_536
 """Maximum header size in bytes. It is generous, so that the gate rejects no request that the agent would accept."""
 MOST_HEADERS: Final = 2_000
 PIECE_BYTES: Final = 32_768
-"""Read buffer size. It is small because a hundred uploads may be queued, each holding a few buffers."""
+"""Maximum size of one read from a socket."""
+BUFFER_BYTES: Final = 16_384
+"""Reading from a connection pauses when more than twice this much has not been forwarded."""
 
-_TCP_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPALIVE": 60, "TCP_KEEPINTVL": 60, "TCP_KEEPCNT": 5}
 _OF_ONE_CONNECTION: Final = frozenset(
     {
         "connection",
@@ -45,25 +50,26 @@ _OF_ONE_CONNECTION: Final = frozenset(
 )
 
 
-def _probing_socket(address: AddrInfoType) -> socket.socket:
-    """Create a socket with TCP keep-alive. NAT gateways drop a connection that is silent during a long call."""
-    made = socket.socket(*address[:3])
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in _TCP_KEEP_ALIVE.items():
-        if hasattr(socket, name):  # macOS calls the idle time TCP_KEEPALIVE
-            made.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
-    return made
-
-
-def session(*, kept_seconds: float, connect_seconds: float) -> ClientSession:
+def session(*, kept_seconds: float, connect_seconds: float, local: bool = False) -> ClientSession:
     """Return a client session that adds nothing to requests and changes nothing in responses.
 
     Args:
         kept_seconds: How long an idle connection may be reused.
         connect_seconds: Timeout for opening a connection.
+        local: Whether the server is on the same host.
     """
+
+    def new_socket(address: AddrInfoType) -> socket.socket:
+        sock = socket.socket(*address[:3])
+        configure(sock, local=local)
+        return sock
+
+    connector = TCPConnector(limit=0, keepalive_timeout=kept_seconds, socket_factory=new_socket)
+    factory = partial(UpstreamProtocol, loop=asyncio.get_running_loop())
+    connector._factory = factory  # type: ignore[assignment]  # noqa: SLF001 (there is no public hook)
     made = ClientSession(
-        connector=TCPConnector(limit=0, keepalive_timeout=kept_seconds, socket_factory=_probing_socket),
+        connector=connector,
+        response_class=UpstreamResponse,
         # A response may take hours and be silent for as long. Only the client knows when to give up.
         timeout=ClientTimeout(total=None, sock_connect=connect_seconds),
         cookie_jar=DummyCookieJar(),
@@ -72,7 +78,7 @@ def session(*, kept_seconds: float, connect_seconds: float) -> ClientSession:
         max_line_size=LONGEST_HEADER,
         max_field_size=LONGEST_HEADER,
         max_headers=MOST_HEADERS,
-        read_bufsize=PIECE_BYTES,
+        read_bufsize=BUFFER_BYTES,
     )
     # aiohttp retries GET, PUT and DELETE after a closed connection, which could make the agent do the work twice.
     made._retry_connection = False  # noqa: SLF001 (there is no other way)
@@ -95,7 +101,13 @@ def end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
     made = CIMultiDict(headers)
     named = {name.strip().lower() for value in made.getall("Connection", ()) for name in value.split(",")}
     dropped = _OF_ONE_CONNECTION | named
-    return CIMultiDict((name, value) for name, value in made.items() if name.lower() not in dropped)
+    # Repeated headers get one spelling, because aiohttp's client keeps only the last of `X-A` and `x-a`.
+    spellings: dict[str, str] = {}
+    return CIMultiDict(
+        (spellings.setdefault(lower, name), value)
+        for name, value in made.items()
+        if (lower := name.lower()) not in dropped
+    )
 
 
 def ask_for_body(request: web.BaseRequest) -> None:
@@ -111,15 +123,18 @@ async def body_of(request: web.BaseRequest) -> AsyncIterator[bytes]:
         yield chunk
 
 
+def error_body(message: str) -> str:
+    """Return the JSON body of an error that the gate generates itself."""
+    return json.dumps({"error": {"message": message, "type": "agentscaler_gate"}})
+
+
 def refusal(
-    status: int, what: str, retry_after_seconds: float, headers: Mapping[str, str] = MappingProxyType({})
+    status: int, what: str, retry_after_seconds: float | None, headers: Mapping[str, str] = MappingProxyType({})
 ) -> web.Response:
-    """Return a retryable error response that the gate generates itself."""
+    """Return an error response that the gate generates itself. It is retryable unless the delay is None."""
+    retry = {} if retry_after_seconds is None else {"Retry-After": str(max(1, math.ceil(retry_after_seconds)))}
     return web.Response(
-        status=status,
-        text=json.dumps({"error": {"message": what, "type": "agentscaler_gate"}}),
-        content_type="application/json",
-        headers={"Retry-After": str(max(1, math.ceil(retry_after_seconds))), **headers},
+        status=status, text=error_body(what), content_type="application/json", headers={**retry, **headers}
     )
 
 
@@ -130,6 +145,8 @@ class Answer(web.StreamResponse):
         assert self._req is not None
         if self._req.version < HttpVersion11 and self.content_length is None:
             self.force_close()  # an HTTP/1.0 client has no other way to detect the end of the body
+        if self.status >= 400 and not self._req.content.is_eof():
+            self.force_close()  # tells the client to stop sending a body that was rejected
         # aiohttp adds default headers to every response. A proxied response needs only the framing headers.
         added = {"Server", "Date", "Content-Type"} - self.headers.keys()
         await super()._prepare_headers()
@@ -165,9 +182,13 @@ async def pass_on(
     """
     closed = _closed(theirs)
     await answer.prepare(request)
-    async for chunk in theirs.content.iter_any():
+    writer = request.writer
+    while chunk := await theirs.content.readany():
         read(chunk)
-        await answer.write(chunk)
+        await writer.write(chunk, drain=False)  # type: ignore[call-arg]  # the abstract writer lacks the option
+        del chunk  # otherwise every open stream holds its last chunk while it waits
+        if request.protocol.writing_paused:
+            await writer.drain()
     if closed is not None and closed.done():
         closed.result()
     await answer.write_eof()

@@ -4,38 +4,48 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, Self
+from typing import Final, Self, cast
 
 from aiohttp import web
 
 from agentscaler.gate.address import Address
-from agentscaler.gate.http import LONGEST_HEADER, MOST_HEADERS, PIECE_BYTES
+from agentscaler.gate.budget import Budget
+from agentscaler.gate.connection import Connection, Limits
+from agentscaler.gate.cors import Cors
+from agentscaler.gate.sockets import configure
 
-KEEPALIVE_SECONDS: Final = 620.0
-"""Longer than the idle timeout of load balancers (ten minutes at most), so that the gate never closes a connection just
-as a request arrives."""
 _REQUEST_FOLLOWS_SECONDS: Final = 1.0
 """Time that a client that has just connected gets to send its request."""
 
 
-class Port:
-    """Serves requests for the duration of its async context."""
+Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
-    def __init__(self, handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]], address: Address) -> None:
+
+class _Server(web.Server):
+    def __init__(self, handler: Handler, limits: Limits, budget: Budget) -> None:
+        super().__init__(handler, handler_cancellation=True)
+        self._limits = limits
+        self._budget = budget
+
+    def __call__(self) -> Connection:
+        return Connection(self, self._limits, self._budget)
+
+
+class Port:
+    """Serves requests for the duration of its async context.
+
+    Args:
+        handler: Handles the requests that are within the limits.
+        address: The address to listen on.
+        budget: The memory that the connections may use.
+        limits: The size limits and timeouts.
+    """
+
+    def __init__(self, handler: Handler, address: Address, budget: Budget, limits: Limits) -> None:
         self._handler = handler
         self._address = address
-        self._busy: set[asyncio.BaseProtocol] = set()
-        self._server = web.Server(
-            self._handle,
-            access_log=None,
-            auto_decompress=False,
-            handler_cancellation=True,
-            keepalive_timeout=KEEPALIVE_SECONDS,
-            max_line_size=LONGEST_HEADER,
-            max_field_size=LONGEST_HEADER,
-            max_headers=MOST_HEADERS,
-            read_bufsize=PIECE_BYTES,
-        )
+        self._cors = Cors()
+        self._server = _Server(self._handle, limits, budget)
         self._runner = web.ServerRunner(self._server)
 
     async def __aenter__(self) -> Self:
@@ -58,7 +68,10 @@ class Port:
             OSError: The port is in use.
         """
         if not self.is_open:
-            await web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024).start()
+            site = web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024)
+            await site.start()
+            for each in cast("asyncio.Server", site._server).sockets:  # noqa: SLF001 (there is no public access)
+                configure(each)
 
     async def shut(self) -> None:
         """Refuse new connections and close idle ones. Requests in progress continue.
@@ -69,12 +82,17 @@ class Port:
             await site.stop()
         await asyncio.sleep(_REQUEST_FOLLOWS_SECONDS)
         for connection in self._server.connections:
-            if connection not in self._busy:
+            if not cast("Connection", connection).busy:
                 connection.force_close()
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        self._busy.add(request.protocol)
-        try:
-            return await self._handler(request)
-        finally:
-            self._busy.discard(request.protocol)
+        connection = cast("Connection", request.protocol)
+        response: web.StreamResponse | None = connection.begin(request)
+        if response is None:
+            try:
+                response = await self._handler(request)
+            finally:
+                connection.end()
+        if (origin := request.headers.get("Origin")) is not None:
+            (self._cors.learn if response.prepared else self._cors.apply)(origin, response)
+        return response

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from aiohttp import web
@@ -23,6 +24,8 @@ class RequestBody:
         self._request = request
         self._prefix = b""
         self._asked = False
+        self.forwarded = not request.body_exists
+        """Whether the whole body has been passed on."""
 
     async def messages(self) -> tuple[json_rpc.Message, ...]:
         """Return the JSON-RPC messages in the body. Read no more than is needed to recognize them."""
@@ -36,18 +39,27 @@ class RequestBody:
                 async with asyncio.timeout(_PREFIX_SECONDS):
                     while json_rpc.needs_more(self._prefix) and (chunk := await request.content.readany()):
                         self._prefix += chunk
-        return json_rpc.read_messages(self._prefix, mcp=json_rpc.is_mcp(request.headers.get))
+        messages = json_rpc.read_messages(self._prefix, mcp=json_rpc.is_mcp(request.headers.get))
+        return tuple(map(_without_payload, messages))
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the whole body, including the part that was examined."""
         self._ask()
-        if self._prefix:
-            yield self._prefix
-            self._prefix = b""
-        async for chunk in self._request.content.iter_any():
+        content = self._request.content
+        chunk, self._prefix = self._prefix, b""
+        while chunk := chunk or await content.readany():
+            self.forwarded = content.at_eof()
             yield chunk
+            chunk = b""
+        self.forwarded = True
 
     def _ask(self) -> None:
         if not self._asked:
             self._asked = True
             ask_for_body(self._request)
+
+
+def _without_payload(message: json_rpc.Message) -> json_rpc.Message:
+    """Drop the parameters, except the ID of a canceled request. Parsed JSON can be far larger than its text."""
+    canceled = message.params.get("requestId") if isinstance(message.params, dict) else None
+    return replace(message, params={"requestId": canceled} if isinstance(canceled, str | int) else None)

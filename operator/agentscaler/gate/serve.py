@@ -6,7 +6,6 @@ import asyncio
 import logging
 import signal
 import traceback
-from asyncio import selector_events
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -20,8 +19,9 @@ from agentscaler.gate.address import Address
 from agentscaler.gate.admin import Admin
 from agentscaler.gate.agent import Agent
 from agentscaler.gate.door import Door
-from agentscaler.gate.http import PIECE_BYTES, head
+from agentscaler.gate.http import head
 from agentscaler.gate.line import PROVIDERS, Line
+from agentscaler.gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_budgets
 from agentscaler.gate.port import Port
 from agentscaler.gate.work import Work
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
@@ -46,6 +46,8 @@ class Options:
     line: Address | None = None
     """Address of the egress proxy, or None to disable it."""
     providers: Mapping[str, URL] = field(default_factory=lambda: PROVIDERS)
+    memory_limit_bytes: int | None = None
+    """The memory that the gate may use, or None for the limit of its container."""
 
 
 async def serve(options: Options) -> None:
@@ -56,7 +58,6 @@ async def serve(options: Options) -> None:
     """
     logging.getLogger("aiohttp.server").addFilter(_quotes_nothing)
     http_writer._serialize_headers = head  # noqa: SLF001 (aiohttp's own leaves out bytes that are no UTF-8)
-    selector_events._SelectorTransport.max_size = PIECE_BYTES  # type: ignore[attr-defined]  # noqa: SLF001 (else 256 KiB)
     agent = Agent(options.agent)
     runtime = Runtime(
         settings_directory=options.settings_dir,
@@ -75,11 +76,17 @@ async def serve(options: Options) -> None:
         await stack.enter_async_context(agent)
         await stack.enter_async_context(runtime)
         await stack.enter_async_context(bypass.watched(options.agent, runtime.metrics.registry))
-        door = await stack.enter_async_context(Port(Door(runtime, agent, options.runs, work).handle, options.door))
-        await stack.enter_async_context(Port(Admin(runtime, agent, door, work).handle, options.admin))
+        budget, admin_budget = await stack.enter_async_context(
+            enforced_budgets(runtime.metrics.registry, options.memory_limit_bytes)
+        )
+        inbound = Door(runtime, agent, options.runs, work)
+        door = await stack.enter_async_context(Port(inbound.handle, options.door, budget, INBOUND))
+        await stack.enter_async_context(
+            Port(Admin(runtime, agent, door, work).handle, options.admin, admin_budget, ADMIN)
+        )
         if options.line is not None:
             line = await stack.enter_async_context(Line(runtime, options.providers))
-            await stack.enter_async_context(Port(work.counting_calls(line.handle), options.line))
+            await stack.enter_async_context(Port(work.counting_calls(line.handle), options.line, budget, EGRESS))
             log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.line)
         log.info("Listening on %s and forwarding to %s.", options.door, options.agent)
         await told.wait()

@@ -9,9 +9,7 @@ from typing import Any
 from aiohttp import ClientResponse, StreamReader, web
 from aiohttp.base_protocol import BaseProtocol
 
-from agentscaler.gate.http import head
-
-_BUFFER_BYTES = 65_536
+from agentscaler.gate.http import BUFFER_BYTES, head
 
 
 class _Bytes:
@@ -19,7 +17,7 @@ class _Bytes:
 
     def __init__(self, protocol: BaseProtocol) -> None:
         # StreamReader pauses the connection when the receiver is slower than the sender.
-        self.stream = StreamReader(protocol, _BUFFER_BYTES, loop=asyncio.get_running_loop())
+        self.stream = StreamReader(protocol, BUFFER_BYTES, loop=asyncio.get_running_loop())
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
         self.stream.feed_data(data)
@@ -74,4 +72,5 @@ async def _pump(stream: StreamReader, to: Any, observe: Callable[[bytes], None])
     while (data := await stream.readany()) and to.transport is not None:
         to.transport.write(data)
         observe(data)
+        del data  # otherwise every open connection holds its last message while it waits
         await to._drain_helper()  # noqa: SLF001 (aiohttp's own writers wait by it)

@@ -1,0 +1,152 @@
+"""The memory budget of the gate's connections, which keeps the gate inside its container's memory limit.
+
+The budget adds up estimates instead of measuring the process, because Python rarely returns freed memory to the kernel.
+A measurement would stay high after a burst and reject requests for which there is room.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Callable
+from enum import StrEnum
+from typing import Final, Protocol
+
+from prometheus_client import CollectorRegistry, Counter, Gauge
+
+MIB: Final = 2**20
+ADMISSION_SHARE: Final = 0.8
+"""New requests are admitted up to this share of the budget. The rest is headroom for the requests in progress."""
+
+_RECLAIM_TO_SHARE: Final = 0.7
+_RECLAIM_AFTER_SECONDS: Final = 2.0
+"""How long a connection must have waited for its client before it is closed to make room for new requests."""
+_SHED_TO_SHARE: Final = 0.95
+_LOG_EVERY_SECONDS: Final = 60.0
+
+log = logging.getLogger(__name__)
+
+
+class Limit(StrEnum):
+    """A limit that the gate enforces on clients. The values are metric labels."""
+
+    HEADER_SIZE = "header_size"
+    HEADER_TIMEOUT = "header_timeout"
+    UPLOAD_TIMEOUT = "upload_timeout"
+    READER_TIMEOUT = "reader_timeout"
+    MEMORY = "memory"
+
+
+_WARNINGS: Final = {
+    Limit.HEADER_SIZE: "Rejected a request with status 431 because its headers are too large.",
+    Limit.HEADER_TIMEOUT: "Closed a connection because its client did not finish sending the request headers.",
+    Limit.UPLOAD_TIMEOUT: "Closed a connection because its client stopped sending the request body.",
+    Limit.READER_TIMEOUT: "Closed a connection because its client stopped reading the response.",
+    Limit.MEMORY: "The gate is low on memory, so it rejects requests and closes stalled connections. "
+    "If the load is legitimate, raise the memory limit in spec.gate.resources.",
+}
+
+
+class Holder(Protocol):
+    """A connection that holds memory."""
+
+    def waiting_since(self) -> float | None:
+        """Return since when the connection has made no progress, or None if it is healthy and must not be closed."""
+
+    def check(self) -> None:
+        """Enforce the timeouts, and update the charge."""
+
+    def evict(self) -> None:
+        """Close the connection and release its charge."""
+
+
+class Violations:
+    """Counts and logs the requests and connections that exceeded a limit."""
+
+    def __init__(self, registry: CollectorRegistry) -> None:
+        self._logged_at = dict.fromkeys(Limit, -math.inf)
+        self._counter = Counter(
+            "agent_gate_limited", "Requests and connections that exceeded a limit.", ["limit"], registry=registry
+        )
+        for each in Limit:
+            self._counter.labels(each.value)
+
+    def record(self, limit: Limit) -> None:
+        """Record one violation."""
+        self._counter.labels(limit.value).inc()
+        if (now := time.monotonic()) >= self._logged_at[limit] + _LOG_EVERY_SECONDS:
+            self._logged_at[limit] = now
+            log.warning("%s", _WARNINGS[limit])
+
+
+class Budget:
+    """The memory that a set of connections may use.
+
+    Attributes:
+        capacity_bytes: The size of the budget.
+        violations: Records the violations of all limits.
+    """
+
+    def __init__(self, capacity_bytes: int, violations: Violations) -> None:
+        self.capacity_bytes = capacity_bytes
+        self.violations = violations
+        self._charges: dict[Holder, int] = {}
+        self._charged_bytes = 0
+        self._buffers: list[Callable[[], int]] = []
+        self._buffer_bytes = 0
+        self._shed_at_bytes = capacity_bytes
+
+    @property
+    def connections(self) -> int:
+        """The number of open connections."""
+        return len(self._charges)
+
+    @property
+    def used_bytes(self) -> int:
+        """The estimated memory in use."""
+        return self._charged_bytes + self._buffer_bytes
+
+    def export(self, registry: CollectorRegistry) -> None:
+        """Export the share of the budget that is in use."""
+        Gauge(
+            "agent_gate_memory_budget_ratio", "Share of the gate's memory budget that is in use.", registry=registry
+        ).set_function(lambda: self.used_bytes / self.capacity_bytes)
+
+    def include(self, used_bytes: Callable[[], int]) -> None:
+        """Count a buffer or cache against the budget, given a function that returns its current size."""
+        self._buffers.append(used_bytes)
+
+    def has_room(self, more_bytes: int, share: float) -> bool:
+        """Return whether more memory can be used without exceeding a share of the budget."""
+        self._buffer_bytes = sum(each() for each in self._buffers)
+        return self.used_bytes + more_bytes <= share * self.capacity_bytes
+
+    def charge(self, holder: Holder, size_bytes: int) -> None:
+        """Set the memory that a connection holds. If the budget is exceeded, close connections at once."""
+        self._charged_bytes += size_bytes - self._charges.get(holder, 0)
+        self._charges[holder] = size_bytes
+        if self.used_bytes > self._shed_at_bytes:
+            self._evict(_SHED_TO_SHARE, waited_seconds=0.0)
+
+    def release(self, holder: Holder) -> None:
+        """Remove the charge of a connection that has closed."""
+        self._charged_bytes -= self._charges.pop(holder, 0)
+
+    def check(self) -> None:
+        """Enforce all timeouts, and close idle and stalled connections if new requests need their memory."""
+        self._shed_at_bytes = self.capacity_bytes
+        for each in list(self._charges):
+            each.check()
+        if not self.has_room(0, (ADMISSION_SHARE + _RECLAIM_TO_SHARE) / 2):
+            self._evict(_RECLAIM_TO_SHARE, waited_seconds=_RECLAIM_AFTER_SECONDS)
+
+    def _evict(self, share: float, *, waited_seconds: float) -> None:
+        waiting = [(since, each) for each in self._charges if (since := each.waiting_since()) is not None]
+        until = time.monotonic() - waited_seconds
+        for since, each in sorted(waiting, key=lambda pair: pair[0]):
+            if self.used_bytes <= share * self.capacity_bytes or since > until:
+                break
+            each.evict()
+        # If only healthy connections remain, another search is pointless until more memory is in use.
+        self._shed_at_bytes = max(self.capacity_bytes, self.used_bytes + MIB // 4)

@@ -1,0 +1,36 @@
+"""CORS headers for the responses that the gate generates. Without them, a browser hides a 503 from the page."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aiohttp import web
+
+_ALLOW_ORIGIN: Final = "Access-Control-Allow-Origin"
+_ALLOW_CREDENTIALS: Final = "Access-Control-Allow-Credentials"
+_MAX_ORIGINS: Final = 256
+_MAX_ORIGIN_LENGTH: Final = 300
+
+
+class Cors:
+    """Repeats the agent's own decisions, so that the gate allows no origin that the agent has not allowed."""
+
+    def __init__(self) -> None:
+        self._allowed: dict[str, dict[str, str]] = {}
+
+    def learn(self, origin: str, response: web.StreamResponse) -> None:
+        """Remember the agent's response if it allows the origin."""
+        allowed = response.headers.get(_ALLOW_ORIGIN)
+        if allowed not in (origin, "*") or len(origin) > _MAX_ORIGIN_LENGTH:
+            return
+        self._allowed.pop(origin, None)
+        self._allowed[origin] = {_ALLOW_ORIGIN: allowed}
+        if response.headers.get(_ALLOW_CREDENTIALS) == "true":
+            self._allowed[origin][_ALLOW_CREDENTIALS] = "true"
+        if len(self._allowed) > _MAX_ORIGINS:
+            del self._allowed[next(iter(self._allowed))]
+
+    def apply(self, origin: str, response: web.StreamResponse) -> None:
+        """Let the origin read a response of the gate, if the agent has allowed that origin before."""
+        if headers := self._allowed.get(origin):
+            response.headers.update({**headers, "Access-Control-Expose-Headers": "Retry-After", "Vary": "Origin"})

@@ -1,0 +1,79 @@
+"""The limits of the gate's listeners, and the division of its memory between them."""
+
+from __future__ import annotations
+
+import asyncio
+import resource
+from asyncio import selector_events, sslproto
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+from prometheus_client import CollectorRegistry
+
+from agentscaler.gate.budget import MIB, Budget, Violations
+from agentscaler.gate.connection import Limits
+from agentscaler.gate.http import PIECE_BYTES
+from agentscaler_runtime.memory import cgroup_budget
+
+INBOUND: Final = Limits()
+EGRESS: Final = Limits(request_bytes=131_072, admission_share=1.0)
+"""A call needs TLS buffers. It belongs to a run that is already in progress, so it may use the headroom."""
+ADMIN: Final = Limits(head_bytes=16_384, head_seconds=10.0)
+
+DEFAULT_LIMIT_BYTES: Final = 128 * MIB
+"""The memory limit that the gate assumes if its container has none."""
+_AT_REST_BYTES: Final = 44 * MIB
+_ADMIN_BYTES: Final = 4 * MIB
+"""The admin port has its own budget, so that clients cannot starve the probes and the `preStop` hooks."""
+_MIN_BYTES: Final = 8 * MIB
+_CHECK_SECONDS: Final = 0.5
+_MIN_READ_BYTES: Final = 4_096
+_ALL_READS_BYTES: Final = 8 * MIB
+"""The event loop reads from every ready socket before it forwards anything, so reads shrink as connections grow."""
+
+
+@asynccontextmanager
+async def enforced_budgets(
+    registry: CollectorRegistry, limit_bytes: int | None = None, reserved_bytes: int = 0
+) -> AsyncIterator[tuple[Budget, Budget]]:
+    """Yield the budget of both proxies and that of the admin port, and enforce them during the context.
+
+    Args:
+        registry: The registry of the gate's metrics.
+        limit_bytes: The memory that the gate may use, or None for the limit of its container.
+        reserved_bytes: The part of that memory that connections must not use.
+    """
+    if limit_bytes is None:
+        container = cgroup_budget()
+        limit_bytes = DEFAULT_LIMIT_BYTES + reserved_bytes if container is None else container.limit_bytes
+    violations = Violations(registry)
+    proxies = Budget(max(_MIN_BYTES, limit_bytes - reserved_bytes - _AT_REST_BYTES - _ADMIN_BYTES), violations)
+    admin = Budget(_ADMIN_BYTES, violations)
+    proxies.export(registry)
+    _raise_open_file_limit()
+    sslproto.SSLProtocol.max_size = PIECE_BYTES  # otherwise 256 KiB for each connection
+    loop = asyncio.get_running_loop()
+
+    timer: asyncio.Handle
+
+    def check() -> None:
+        nonlocal timer
+        timer = loop.call_later(_CHECK_SECONDS, check)
+        read_bytes = min(max(_ALL_READS_BYTES // (proxies.connections + 1), _MIN_READ_BYTES), PIECE_BYTES)
+        selector_events._SelectorTransport.max_size = read_bytes  # type: ignore[attr-defined]  # noqa: SLF001 (no public option)
+        proxies.check()
+        admin.check()
+
+    timer = loop.call_soon(check)
+    try:
+        yield proxies, admin
+    finally:
+        timer.cancel()
+
+
+def _raise_open_file_limit() -> None:
+    """Allow as many sockets as the hard limit does. The soft limit is 1,024 under some container runtimes."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with suppress(OSError, ValueError):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
