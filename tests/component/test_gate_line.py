@@ -383,7 +383,7 @@ async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Pr
             for port in (gate.port, gate.door):
                 assert b" 400 " in await send(port, f"POST / HTTP/1.1\r\nAuthorization: {KEY}\x01\r\n\r\n")
                 assert b" 400 " in await send(port, f"{KEY}\r\n\r\n")
-                assert b" 400 " in await send(port, f"POST / HTTP/1.1\r\nHost: a\r\nx: {KEY * 3500}\r\n\r\n")
+                assert b" 431 " in await send(port, f"POST / HTTP/1.1\r\nHost: a\r\nx: {KEY * 3500}\r\n\r\n")
             async with caller.get(f"{gate.admin_url}/metrics") as answered:
                 told = await answered.text()
     finally:
@@ -516,7 +516,7 @@ async def test_a_drain_can_be_taken_back(gate: Line, caller: ClientSession) -> N
     await server.start(gate.agent_port)
     try:
         for path, ready in (("drain", 503), ("resume", 200)):
-            await until(caller, f"{gate.admin_url}/{path}", 200)
+            assert (await caller.post(f"{gate.admin_url}/{path}")).status == 200
             await until(caller, f"{gate.admin_url}/readyz", ready)
     finally:
         await server.stop()

@@ -109,7 +109,10 @@ class Connection(web.RequestHandler):
         if size > self._limits.head_bytes:
             return self._rejection(Limit.HEADER_SIZE)
         request_bytes = self._limits.request_bytes + _head_bytes(size, lines)
-        if not self._budget.has_room(request_bytes + _upload_bytes(request), self._limits.admission_share):
+        # A rejected readiness probe would move this pod's load to the other pods, and overload them too.
+        is_probe = request.headers.get("User-Agent", "").startswith("kube-probe/")
+        share = 1.0 if is_probe else self._limits.admission_share
+        if not self._budget.has_room(request_bytes + _upload_bytes(request), share):
             return self._rejection(Limit.MEMORY)
         self._request, self._request_bytes = request, request_bytes
         self._charge()
