@@ -31,10 +31,12 @@ help: ## Show this list
 
 setup: $(READY) ## Create the virtual environment from the lock file
 
+INSTALL_LOCK = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r requirements.lock
+
+# An environment that already satisfies the lock file is kept. Any other is created again.
 $(READY):
 	@sh e2e/harness/machine.sh "$(PYTHON)" setup
-	$(PYTHON) -m venv --clear $(VENV)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r requirements.lock
+	@$(INSTALL_LOCK) --no-index >/dev/null 2>&1 || { set -x; $(PYTHON) -m venv --clear $(VENV) && $(INSTALL_LOCK); }
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e . -e clients/python
 	@touch $@
 
