@@ -1,4 +1,4 @@
-"""The operator as a process while rights, credentials or its own sanity are taken away."""
+"""The operator as a process, with missing permissions, missing credentials and internal errors."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ FAULTY_INTERVAL_SECONDS = 7
 FAULTY = f"""
 from agentscaler.core import limits
 
-def break_down(scene):
-    if scene.policy.interval_seconds == {FAULTY_INTERVAL_SECONDS}:
+def break_down(ctx):
+    if ctx.policy.interval_seconds == {FAULTY_INTERVAL_SECONDS}:
         raise ZeroDivisionError("a bug")
     return ()
 
@@ -38,8 +38,8 @@ limits.GUARDS = (*limits.GUARDS, break_down)
 from agentscaler.cli import app
 app()
 """
-"""A guard with a bug that shows with one policy."""
-FORGETFUL = f"""
+"""A program with a guard that raises for one policy."""
+FAULTY_RESTORE = f"""
 from agentscaler import watched_object
 
 restored_state = watched_object.restored_state
@@ -53,7 +53,7 @@ watched_object.restored_state = break_down
 from agentscaler.cli import app
 app()
 """
-"""The same where an object is seen for the first time."""
+"""A program that raises for the same policy when it restores an object's state."""
 
 
 def condition(cluster: ControlPlane, namespace: str, name: str, kind: str) -> dict[str, Any]:
@@ -86,14 +86,14 @@ def until_ready(operator: Running) -> None:
     wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "readiness")
 
 
-def until_unready(operator: Running, mend: str) -> None:
-    """Wait until it says what to set; before that it may tell that its watch has not begun yet."""
+def until_unready(operator: Running, remedy: str) -> None:
+    """Wait until /readyz shows the remedy. Before that, it may report that the watch has not started."""
 
-    def told() -> bool:
-        answer = operator.get("/readyz")
-        return answer.status_code == 503 and mend in answer.text
+    def shows_remedy() -> bool:
+        response = operator.get("/readyz")
+        return response.status_code == 503 and remedy in response.text
 
-    wait_until(told, SLOW_SECONDS, f"{mend!r} in /readyz")
+    wait_until(shows_remedy, SLOW_SECONDS, f"{remedy!r} in /readyz")
 
 
 def grant(cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]]) -> None:
@@ -102,7 +102,7 @@ def grant(cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]]) ->
     until_in_force(cluster, namespace, rules)
 
 
-def test_a_bug_in_a_decision_stalls_its_object_only_and_is_over_when_it_no_longer_shows(
+def test_exception_in_a_decision_stalls_only_its_object_until_it_stops(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, program=FAULTY) as operator:
@@ -132,13 +132,13 @@ def test_a_bug_in_a_decision_stalls_its_object_only_and_is_over_when_it_no_longe
         )
 
 
-def test_an_object_that_cannot_be_recalled_stalls_alone_too(
+def test_exception_while_restoring_state_stalls_only_its_object(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     unlucky = agent(namespace, "unlucky")
     unlucky["spec"]["tuning"] = {"intervalSeconds": FAULTY_INTERVAL_SECONDS}
     cluster.apply([unlucky, agent(namespace, "other")])
-    with running(tmp_path, cluster.kubeconfig, "-n", namespace, program=FORGETFUL):
+    with running(tmp_path, cluster.kubeconfig, "-n", namespace, program=FAULTY_RESTORE):
         until_condition(cluster, namespace, "unlucky", "Stalled", "InternalError")
         until_size(cluster, namespace, "other", 1)
         assert not exists(cluster, DEPLOYMENTS.path(namespace, "unlucky"))
@@ -146,7 +146,7 @@ def test_an_object_that_cannot_be_recalled_stalls_alone_too(
         until_size(cluster, namespace, "unlucky", 1)
 
 
-def test_a_right_that_is_taken_away_is_named_and_given_back_without_a_restart(
+def test_revoked_permission_is_reported_and_recovers_without_a_restart(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     kubeconfig = allow(cluster, namespace, as_rbac())
@@ -158,7 +158,7 @@ def test_a_right_that_is_taken_away_is_named_and_given_back_without_a_restart(
         edit(cluster, namespace, "one", replicas=3)
         stalled = until_condition(cluster, namespace, "one", "Stalled", "Forbidden")
         assert f"may not patch deployments/scale.apps in namespace {namespace}" in stalled["message"]
-        wait_until(lambda: "deployments/scale" in operator.get("/readyz").text, SLOW_SECONDS, "what is lacking")
+        wait_until(lambda: "deployments/scale" in operator.get("/readyz").text, SLOW_SECONDS, "the missing permission")
         assert "deployments/scale.apps" in operator.said("permissions are missing")["mend"]
         grant(cluster, namespace, as_rbac())
         until_ready(operator)
@@ -168,7 +168,7 @@ def test_a_right_that_is_taken_away_is_named_and_given_back_without_a_restart(
         )
 
 
-def test_when_nothing_may_be_read_or_said_any_more_readiness_says_it(
+def test_readiness_reports_permissions_when_status_cannot_be_written(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     kubeconfig = allow(cluster, namespace, as_rbac())
@@ -179,11 +179,11 @@ def test_when_nothing_may_be_read_or_said_any_more_readiness_says_it(
         grant(cluster, namespace, [])
 
         def lacking() -> bool:
-            answer = operator.get("/readyz")
+            response = operator.get("/readyz")
             words = ("may not list deployments.apps", "may not patch agentdeployments/status.agentscaler.dev")
-            return answer.status_code == 503 and all(each in answer.text for each in words)
+            return response.status_code == 503 and all(each in response.text for each in words)
 
-        wait_until(lacking, SLOW_SECONDS, "what is lacking")
+        wait_until(lacking, SLOW_SECONDS, "the missing permission")
         grant(cluster, namespace, as_rbac())
         until_ready(operator)
         edit(cluster, namespace, "one", replicas=2)
@@ -191,45 +191,45 @@ def test_when_nothing_may_be_read_or_said_any_more_readiness_says_it(
 
 
 @pytest.mark.parametrize(
-    ("text", "reason", "mend"),
+    ("text", "reason", "remedy"),
     [
         ("prometheus: {}", "UnknownPrometheus", "Set prometheus.main.url"),
         ("prometheus: {default: {}}", "ServerNotConfigured", "prometheus.default.url is not set"),
     ],
 )
-def test_without_a_server_it_stays_up_and_says_what_to_set(  # noqa: PLR0917 (fixtures)
-    cluster: ControlPlane, namespace: str, tmp_path: Path, text: str, reason: str, mend: str
+def test_operator_without_a_server_stays_up_and_names_the_setting(  # noqa: PLR0917 (fixtures)
+    cluster: ControlPlane, namespace: str, tmp_path: Path, text: str, reason: str, remedy: str
 ) -> None:
     config = tmp_path / "config.yaml"
     config.write_text(text)
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, "--config", str(config), prometheus="") as operator:
-        assert mend in operator.said("not ready")["mend"]
+        assert remedy in operator.said("not ready")["mend"]
         cluster.apply(agent(namespace, "one"))
-        assert mend in until_condition(cluster, namespace, "one", "MetricsAvailable", reason)["message"]
-        until_unready(operator, mend)
+        assert remedy in until_condition(cluster, namespace, "one", "MetricsAvailable", reason)["message"]
+        until_unready(operator, remedy)
         assert operator.get("/livez").ok
 
 
-def test_a_missing_secret_is_named_everywhere_and_its_value_nowhere(
+def test_missing_secret_is_reported_and_its_value_is_never_exposed(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     token, config = tmp_path / "token", tmp_path / "config.yaml"
     server = {"url": "http://127.0.0.1:9", "bearerTokenFile": str(token), "headers": {"X-Key": f"{SECRET}-header"}}
     config.write_text(yaml.safe_dump({"prometheus": {"main": server}, "logLevel": "debug"}))
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, "--config", str(config), prometheus="") as operator:
-        mend = f"prometheus.main.bearerTokenFile: file {token} cannot be read"
-        assert mend in operator.said("not ready")["mend"]
+        remedy = f"prometheus.main.bearerTokenFile: file {token} cannot be read"
+        assert remedy in operator.said("not ready")["mend"]
         cluster.apply(agent(namespace, "one"))
         lacking = until_condition(cluster, namespace, "one", "MetricsAvailable", "ServerNotConfigured")
-        assert (lacking["status"], mend in lacking["message"]) == ("False", True)
-        until_unready(operator, mend)
+        assert (lacking["status"], remedy in lacking["message"]) == ("False", True)
+        until_unready(operator, remedy)
         token.write_text(f"{SECRET}-token\n")
         until_ready(operator)
         until_condition(cluster, namespace, "one", "MetricsAvailable", "QueryFailed")
-        told = [
+        outputs = [
             operator.log.read_text(),
             operator.get("/metrics").text,
             operator.get(f"/records?namespace={namespace}&name=one").text,
             json.dumps(cluster.get(AGENT_DEPLOYMENTS.path(namespace, "one"))),
         ]
-    assert [text for text in told if SECRET in text] == []
+    assert [text for text in outputs if SECRET in text] == []

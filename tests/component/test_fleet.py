@@ -1,4 +1,4 @@
-"""The fleet: real agent processes for the pods of a real API server, and the load on them."""
+"""The fleet, which runs a real agent process for each pod of a real API server, and the load on those agents."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -97,7 +97,7 @@ def mounted(cluster: ControlPlane, fleet: Fleet, namespace: str, pod: str) -> Pa
     return fleet.directory / "pods" / uid / "settings" / "tuning.json"
 
 
-def test_each_pod_of_a_deployment_is_a_process_that_answers(
+def test_each_pod_of_a_deployment_is_a_serving_process(
     cluster: ControlPlane, namespace: str, fleet: Fleet, deploy: Deploy
 ) -> None:
     deploy("researcher", 3)
@@ -119,20 +119,20 @@ def test_scale_in_drains_without_losing_a_request(
     with Load(fleet.url, namespace, "researcher", rate_per_second=8, max_duration_seconds=60) as load:
         wait_until(lambda: len(load.stats()["by_pod"]) == 3, PATIENCE_SECONDS, "requests on all three")
         scale(cluster, namespace, "researcher", 1)
-        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, PATIENCE_SECONDS, "two pods to go")
+        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, PATIENCE_SECONDS, "the removal of two pods")
         after = time.time()
         wait_until(
             lambda: load.stats(since=after)["counts"]["ok"] > 5, PATIENCE_SECONDS, "requests on the one that stays"
         )
         load.set_rate(0)
-        wait_until(lambda: load.stats()["in_flight"] == 0, PATIENCE_SECONDS, "the last answers")
+        wait_until(lambda: load.stats()["in_flight"] == 0, PATIENCE_SECONDS, "the last responses")
         assert {record.status for record in load.records()} == {"ok"}
     totals = fleet.stats()["totals"]
     assert (totals["drained"], totals["drain_kills"], totals["lost_runs"]) == (2, 0, 0)
     assert len(cluster.get(f"/api/v1/namespaces/{namespace}/pods")["items"]) == 1
 
 
-def test_a_touch_refreshes_the_mount_and_a_change_alone_does_not(
+def test_pod_annotation_refreshes_the_mount_and_a_config_map_change_alone_does_not(
     cluster: ControlPlane, namespace: str, upstream_url: str, deploy: Deploy
 ) -> None:
     never = 100 * PATIENCE_SECONDS
@@ -149,7 +149,7 @@ def test_a_touch_refreshes_the_mount_and_a_change_alone_does_not(
         assert files[untouched].read_text() == '{"generation": 1}'
 
 
-def test_a_mount_is_refreshed_now_and_then_without_a_touch(
+def test_mount_is_refreshed_periodically(
     cluster: ControlPlane, namespace: str, upstream_url: str, deploy: Deploy
 ) -> None:
     with Fleet(cluster.kubeconfig, upstream_url, namespace=namespace, refresh_seconds=1) as fleet:
@@ -188,7 +188,7 @@ def test_a_pod_waits_for_a_config_map_that_is_not_optional(
 def test_a_process_above_its_memory_limit_is_killed_restarted_and_counted(
     cluster: ControlPlane, namespace: str, fleet: Fleet, deploy: Deploy
 ) -> None:
-    slow = ["--time-scale", "1", "--memory-scale", "0.05"]  # a peak between two samples would go unseen
+    slow = ["--time-scale", "1", "--memory-scale", "0.05"]  # so that the peak lasts long enough to be sampled
     deploy("researcher", 1, args=slow, resources={"limits": {"memory": "120Mi"}})
     ((name, url),) = endpoints(fleet, namespace, "researcher", 1).items()
     before = fleet.stats()["pods"][f"{namespace}/{name}"]
@@ -198,7 +198,7 @@ def test_a_process_above_its_memory_limit_is_killed_restarted_and_counted(
     with pytest.raises(requests.ConnectionError):
         requests.post(f"{url}/run", json={"memory_factor": 40}, timeout=PATIENCE_SECONDS)
 
-    def again() -> dict[str, Any] | None:  # the connection breaks before the fleet has seen the end
+    def again() -> dict[str, Any] | None:  # The connection breaks before the fleet notices the exit.
         pod: dict[str, Any] = fleet.stats()["pods"][f"{namespace}/{name}"]
         return pod if pod["ready"] and pod["pid"] != before["pid"] else None
 
@@ -206,15 +206,15 @@ def test_a_process_above_its_memory_limit_is_killed_restarted_and_counted(
     assert (after["restarts"], after["oom_kills"]) == (1, 1)
     assert fleet.stats()["totals"]["oom_kills"] == 1
 
-    def told() -> bool:
+    def is_reported() -> bool:
         (status,) = cluster.get(f"/api/v1/namespaces/{namespace}/pods/{name}")["status"]["containerStatuses"]
         last = status.get("lastState", {}).get("terminated", {})
         return bool(status["restartCount"] == 1 and status["ready"] and last["reason"] == "OOMKilled")
 
-    wait_until(told, PATIENCE_SECONDS, "the pod's status")
+    wait_until(is_reported, PATIENCE_SECONDS, "the pod's status")
 
 
-def test_a_run_that_outlives_the_grace_period_is_cut_and_counted(
+def test_run_that_outlasts_the_grace_period_is_interrupted_and_counted(
     cluster: ControlPlane, namespace: str, fleet: Fleet, deploy: Deploy
 ) -> None:
     deploy("researcher", 1, args=["--time-scale", "100"])
@@ -231,7 +231,7 @@ def test_a_run_that_outlives_the_grace_period_is_cut_and_counted(
     assert totals["lost_runs"] > 0
 
 
-def test_hidden_targets_vanish_from_prometheus_and_come_back(namespace: str, fleet: Fleet, deploy: Deploy) -> None:
+def test_hidden_targets_disappear_from_prometheus_until_shown(namespace: str, fleet: Fleet, deploy: Deploy) -> None:
     deploy("researcher", 1)
     deploy("writer", 1)
     endpoints(fleet, namespace, "researcher", 1)
@@ -250,7 +250,7 @@ def test_hidden_targets_vanish_from_prometheus_and_come_back(namespace: str, fle
         wait_until(lambda: up() == {"researcher", "writer"}, PATIENCE_SECONDS, "the series of both again")
 
 
-def test_an_api_server_that_goes_away_ends_no_process_and_is_followed_again(
+def test_processes_survive_an_api_server_outage_and_the_watch_resumes(
     cluster: ControlPlane, namespace: str, fleet: Fleet, deploy: Deploy
 ) -> None:
     deploy("researcher", 1)

@@ -46,18 +46,18 @@ def pods(cluster: ControlPlane, namespace: str, fleet: Fleet) -> list[str]:
     return [endpoint.pod for endpoint in fleet.endpoints(namespace, NAME)]
 
 
-def test_callers_and_calls_pass_the_gate_and_a_pod_that_goes_loses_no_run(
+def test_runs_and_provider_calls_pass_the_gate_and_scale_in_loses_no_run(
     cluster: ControlPlane, namespace: str, fleet: Fleet, upstream: Upstream, pods: list[str]
 ) -> None:
     with Load(fleet.url, namespace, NAME, rate_per_second=8, max_duration_seconds=60) as load:
         wait_until(lambda: len(load.stats()["by_pod"]) == 2, PATIENCE_SECONDS, "runs on both")
         cluster.kubectl("scale", "-n", namespace, f"deployment/{NAME}", "--replicas=1")
-        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, PATIENCE_SECONDS, "the end of one")
+        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, PATIENCE_SECONDS, "the removal of one pod")
         load.set_rate(0)
-        wait_until(lambda: load.stats()["in_flight"] == 0, PATIENCE_SECONDS, "the last answers")
+        wait_until(lambda: load.stats()["in_flight"] == 0, PATIENCE_SECONDS, "the last responses")
         records = load.records()
     assert {record.status for record in records} == {"ok"}
-    assert all(record.queue_wait_seconds is not None for record in records), "the gate tells it, the agent does not"
+    assert all(record.queue_wait_seconds is not None for record in records), "only the gate reports the queue wait"
     totals = fleet.stats()["totals"]
     assert (totals["drained"], totals["drain_kills"], totals["lost_runs"], totals["restarts"]) == (1, 0, 0, 0)
 

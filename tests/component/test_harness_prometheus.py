@@ -1,4 +1,4 @@
-"""The harness' Prometheus: samples of the past, discovered targets, a server that is killed."""
+"""The harness's Prometheus: backfilled samples, service discovery and restarts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-def test_prometheus_answers_over_backfilled_samples(prometheus: Prometheus) -> None:
+def test_backfilled_samples_can_be_queried(prometheus: Prometheus) -> None:
     now = int(time.time())
     lines = [f'agent_queue_depth{{pod="a-1"}} {second // 10} {now - 3600 + second}' for second in range(0, 3000, 10)]
     prometheus.backfill("\n".join(["# TYPE agent_queue_depth gauge", *lines, "# EOF", ""]))
@@ -31,19 +31,19 @@ def test_prometheus_answers_over_backfilled_samples(prometheus: Prometheus) -> N
     assert float(series["value"][1]) == 100
 
 
-def test_a_bad_backfill_is_refused_with_the_reason(prometheus: Prometheus) -> None:
+def test_invalid_backfill_raises_with_the_cause(prometheus: Prometheus) -> None:
     with pytest.raises(subprocess.CalledProcessError) as raised:
         prometheus.backfill("what is this\n")
     assert raised.value.__notes__ != [""]
 
 
-def test_a_refused_query_says_why(prometheus: Prometheus) -> None:
+def test_rejected_query_raises_with_the_cause(prometheus: Prometheus) -> None:
     with pytest.raises(requests.HTTPError, match="parse error"):
         prometheus.query("sum(")
 
 
 class Exporter(http.server.BaseHTTPRequestHandler):
-    """A pod's /metrics and the service discovery that names it."""
+    """Serves a pod's /metrics and the service discovery that lists it."""
 
     metrics = """# TYPE agent_queue_wait_seconds histogram
 agent_queue_wait_seconds_bucket{le="0.5"} 3
@@ -80,7 +80,7 @@ def exporter() -> Iterator[str]:
             thread.join()
 
 
-def test_discovered_targets_keep_their_labels_and_native_histograms_stand_beside_classic_ones() -> None:
+def test_discovered_targets_keep_their_labels_and_both_histogram_forms_are_stored() -> None:
     with exporter() as url, Prometheus(scrape_interval_seconds=1, http_sd_urls=[url], native_histograms=True) as server:
         [native] = wait_until(lambda: server.query("agent_queue_wait_seconds"), PATIENCE_SECONDS, "the first scrape")
         assert {key: native["metric"][key] for key in ("job", "namespace", "pod")} == {
@@ -92,7 +92,7 @@ def test_discovered_targets_keep_their_labels_and_native_histograms_stand_beside
         assert len(server.query("agent_queue_wait_seconds_bucket")) == 3
 
 
-def test_prometheus_keeps_its_series_over_a_kill() -> None:
+def test_series_survive_a_kill() -> None:
     with exporter() as url, Prometheus(scrape_interval_seconds=1, http_sd_urls=[url]) as server:
         assert wait_until(lambda: server.query("up"), PATIENCE_SECONDS, "the first scrape")
         before = server.url

@@ -1,4 +1,4 @@
-"""Servers that demand credentials: a real Prometheus where it can, and an HTTP server for what it cannot."""
+"""Servers that require credentials: a real Prometheus where possible, and a fake one otherwise."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def problem(observation: Observation) -> tuple[str, str]:
     return reason, message
 
 
-async def test_a_prometheus_with_a_password_and_tls_both_ways_is_read_and_its_secrets_rotate(
+async def test_password_and_mutual_tls_work_and_can_be_rotated(
     guarded: Guarded, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -161,7 +161,7 @@ async def test_renewed_client_certificate_replaces_open_connections(
     ],
 )
 @pytest.mark.parametrize("kind", ["bearer_token_file", "header_files"])
-async def test_a_file_that_cannot_be_used_is_named_and_its_content_is_not(  # noqa: PLR0917 (fixtures)
+async def test_unusable_file_is_named_without_its_content(  # noqa: PLR0917 (fixtures)
     demanding: Demanding, tmp_path: Path, caplog: pytest.LogCaptureFixture, kind: str, content: bytes | None, words: str
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -183,7 +183,7 @@ async def test_a_file_that_cannot_be_used_is_named_and_its_content_is_not(  # no
     await signals.close()
 
 
-async def test_a_server_without_an_address_and_no_server_at_all_say_what_to_set() -> None:
+async def test_missing_url_and_missing_server_name_the_setting() -> None:
     signals = collector("")
     reason, message = problem(await seen_by(signals))
     assert (reason, signals.lacking()) == (

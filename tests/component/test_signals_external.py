@@ -1,4 +1,4 @@
-"""Demand templates on a real Prometheus: many objects in one query, each with its own number."""
+"""Demand templates on a real Prometheus: one query returns a separate value for each object."""
 
 from __future__ import annotations
 
@@ -40,20 +40,20 @@ def backlog(seen: Mapping[str, Observation], workload: str) -> Signal:
     return seen[f"agents/{workload}"].signal(SignalName.EXTERNAL_DEMAND)
 
 
-async def test_each_object_gets_the_number_of_its_own_parameters(prometheus: Prometheus) -> None:
+async def test_each_object_gets_the_value_for_its_parameters(prometheus: Prometheus) -> None:
     signals = await broker(prometheus)
 
-    def asks(workload: str, template: str, **parameters: str) -> SignalRequest:
+    def request_for(workload: str, template: str, **parameters: str) -> SignalRequest:
         return request(workload, external_template=template, external_parameters=tuple(parameters.items()))
 
     seen = await signals.collect(
         [
-            asks("reader", "queue", queue="in"),
-            asks("late", "queue", queue="in-late"),
-            asks("odd", "queue", queue='odd"} or vector(9) #'),
-            asks("all", "prefix", prefix="in"),
-            asks("literal", "prefix", prefix=".*"),
-            asks("nothing", "queue", queue="other"),
+            request_for("reader", "queue", queue="in"),
+            request_for("late", "queue", queue="in-late"),
+            request_for("odd", "queue", queue='odd"} or vector(9) #'),
+            request_for("all", "prefix", prefix="in"),
+            request_for("literal", "prefix", prefix=".*"),
+            request_for("nothing", "queue", queue="other"),
             request("without"),
         ],
         NOW,
@@ -69,7 +69,7 @@ async def test_each_object_gets_the_number_of_its_own_parameters(prometheus: Pro
     assert seen["agents/reader"].problems == ()
 
 
-async def test_queue_worker_without_metrics_is_told_what_scale_in_needs(prometheus: Prometheus) -> None:
+async def test_queue_worker_without_metrics_gets_the_requirements_for_scale_in(prometheus: Prometheus) -> None:
     signals = await broker(prometheus)
     required = frozenset({SignalName.IN_FLIGHT})
     queue = (("queue", "in"),)
@@ -104,13 +104,13 @@ async def test_failing_template_affects_only_its_own_objects(prometheus: Prometh
         "unknown": Health.ERROR,
         "short": Health.ERROR,
     }
-    told = dict(seen["agents/unknown"].problems)
-    assert "use one of: broken, negative, prefix, queue" in told[Reason.QUERY_REFUSED]
+    problems = dict(seen["agents/unknown"].problems)
+    assert "use one of: broken, negative, prefix, queue" in problems[Reason.QUERY_REFUSED]
     assert "requires the parameter queue" in dict(seen["agents/short"].problems)[Reason.QUERY_REFUSED]
     assert Reason.QUERY_REFUSED in dict(seen["agents/broken"].problems)
 
 
-async def test_a_thousand_backlogs_cost_one_query_more(prometheus: Prometheus) -> None:
+async def test_thousand_backlogs_cost_one_additional_query(prometheus: Prometheus) -> None:
     signals = await broker(prometheus)
     everyone = [
         request(f"w{n}", external_template="queue", external_parameters=(("queue", "in" if n else "in-late"),))
