@@ -50,10 +50,12 @@ def judge(results: Results, bar: Bar) -> list[Line]:
         > (bar.ramp_percent if trace == RAMP else 1.0)
     }
     worst = results.worst(OURS, lambda row: row.violation_percent)
-    told = ", ".join(f"{trace} {late:.2f} %" for trace, late in over.items()) or f"worst {worst[0]} {worst[1]:.2f} %"
-    beside = f" ({RAMP}: {bar.ramp_percent:g} %)" if bar.ramp_percent > 1.0 else ""
+    measured = (
+        ", ".join(f"{trace} {late:.2f} %" for trace, late in over.items()) or f"worst {worst[0]} {worst[1]:.2f} %"
+    )
+    exception = f" ({RAMP}: {bar.ramp_percent:g} %)" if bar.ramp_percent > 1.0 else ""
     where = f"all but {bar.late_traces} traces" if bar.late_traces else "every trace"
-    lines = [Line(f"{title}: violations at most 1 % on {where}{beside}", told, len(over) <= bar.late_traces)]
+    lines = [Line(f"{title}: violations at most 1 % on {where}{exception}", measured, len(over) <= bar.late_traces)]
     if bar.rivals:
         lines.append(_against_rivals(results, bar.rivals))
     if bar.cost is not None:

@@ -61,7 +61,7 @@ def _settle(stage: Stage, progress: Log) -> None:
             progress(f"writes did not stop within {MOST_SETTLE_SECONDS:g} s after all were Ready")
         else:
             progress(f"writes stopped {max(0.0, time.monotonic() - began - QUIET_SECONDS):.0f} s after all were Ready")
-    progress(f"writes until then: {window.said.total()}")
+    progress(f"writes until then: {window.reported.total()}")
 
 
 def _rest(stage: Stage, rest_seconds: float, progress: Log) -> Row:

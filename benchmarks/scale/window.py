@@ -80,7 +80,7 @@ class Window:
         self.others_cores = {
             name: (cpu_seconds(part) - self._cpu_before[name]) / seconds for name, part in self._parts.items()
         }
-        self.said = self._last.writes - self._first.writes
+        self.reported = self._last.writes - self._first.writes
         self.seen = seen_writes(self._stage) - self._seen_before
 
     @property
@@ -91,16 +91,16 @@ class Window:
     @property
     def disagreement(self) -> str:
         """The differences between the operator's and the API server's write counts, or an empty string."""
-        names = sorted(self.said.keys() | self.seen.keys())
+        names = sorted(self.reported.keys() | self.seen.keys())
         return ", ".join(
-            f"{name}: the operator says {self.said[name]}, the API server {self.seen[name]}"
+            f"{name}: the operator reports {self.reported[name]}, the API server {self.seen[name]}"
             for name in names
-            if self.seen[name] != self.said[name] and name not in {"events", "leases"}
+            if self.seen[name] != self.reported[name] and name not in {"events", "leases"}
         )
 
     def row(self, phase: str, **measured: float | None) -> Row:
         """Summarize the window after it has ended."""
-        counted: Counter[str] = self.said | self.seen  # the larger of the two
+        counted: Counter[str] = self.reported | self.seen  # the larger of the two
         ticks = max(1, self._last.ticks - self._first.ticks)
         return Row(
             objects=len(self._stage.agents),

@@ -46,8 +46,8 @@ class Probes:
         standing_by: Callable[[], bool] = lambda: False,
     ) -> None:
         self._telemetry = telemetry
-        self._tick_patience_seconds = max(60.0, 6 * tick_seconds)
-        self._resync_patience_seconds = 3 * resync_seconds + 60.0
+        self._tick_timeout_seconds = max(60.0, 6 * tick_seconds)
+        self._resync_timeout_seconds = 3 * resync_seconds + 60.0
         self._tried_at = tried_at
         self._unready = unready
         self.standing_by = standing_by
@@ -56,12 +56,12 @@ class Probes:
     def dead(self) -> str:
         """Return the reason why the operator should be restarted, or "" if it is healthy."""
         now = time.monotonic()
-        if now - self._tried_at() > self._resync_patience_seconds:
+        if now - self._tried_at() > self._resync_timeout_seconds:
             return "The periodic resync with the API server has stopped."
         if not self._telemetry.ticked_at:
             # No pass runs before the first LIST, which may wait a long time for the API server.
             return ""
-        return "The control loop has stopped." if now - self._telemetry.ticked_at > self._tick_patience_seconds else ""
+        return "The control loop has stopped." if now - self._telemetry.ticked_at > self._tick_timeout_seconds else ""
 
     def unready(self) -> str:
         """Return the reason why the operator is not ready, or "" if it is ready."""

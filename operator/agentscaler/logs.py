@@ -32,14 +32,14 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Format a record. Values that JSON cannot represent are written as strings."""
-        said = extras(record)
-        ready = {key: value.text for key, value in said.items() if isinstance(value, JsonText)}
+        extra_fields = extras(record)
+        ready = {key: value.text for key, value in extra_fields.items() if isinstance(value, JsonText)}
         fields = {
             "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
             "level": record.levelname.lower(),
             "logger": record.name,
             "message": record.getMessage(),
-            **{key: value for key, value in said.items() if key not in ready},
+            **{key: value for key, value in extra_fields.items() if key not in ready},
         }
         if record.exc_info:
             fields["exception"] = self.formatException(record.exc_info)

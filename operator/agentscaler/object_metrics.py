@@ -26,19 +26,19 @@ class ObjectGauges(Collector):
     """
 
     def __init__(self) -> None:
-        self._in_force: dict[tuple[str, str], Settings] = {}
+        self._settings: dict[tuple[str, str], Settings] = {}
 
     def put(self, namespace: str, name: str, settings: Settings) -> None:
         """Store the current settings of an object."""
-        self._in_force[namespace, name] = settings
+        self._settings[namespace, name] = settings
 
     def forget(self, namespace: str, name: str) -> None:
         """Remove a deleted object."""
-        self._in_force.pop((namespace, name), None)
+        self._settings.pop((namespace, name), None)
 
     def clear(self) -> None:
         """Remove all objects."""
-        self._in_force.clear()
+        self._settings.clear()
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
         """Yield a gauge for each setting, and the older combined gauge that dashboards and alerts may still use."""
@@ -54,7 +54,7 @@ class ObjectGauges(Collector):
                 labels=["namespace", "name"],
             )
             value_of = attrgetter(field)
-            for (namespace, of), settings in self._in_force.items():
+            for (namespace, of), settings in self._settings.items():
                 value = value_of(settings)
                 if value is not None:
                     family.add_metric([namespace, of], value / gauge.divisor)

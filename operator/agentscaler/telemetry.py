@@ -74,7 +74,7 @@ class Telemetry:
             "last_resync_timestamp_seconds",
             "Unix time of the last successful resync, a full list of all AgentDeployments.",
         )
-        self._ghosts = self._counter(
+        self._stale_entries = self._counter(
             "resync_ghosts_total",
             "Stale cache entries found by a resync: AgentDeployments that were deleted without a watch event.",
         )
@@ -128,10 +128,10 @@ class Telemetry:
         """Record that a pass overran and delayed the next one."""
         self._skipped.inc()
 
-    def resynced(self, ghosts: int) -> None:
-        """Record a resync that found `ghosts` objects that had been deleted without a watch event."""
+    def resynced(self, stale: int) -> None:
+        """Record a resync that found `stale` objects that had been deleted without a watch event."""
         self._resynced_at.set_to_current_time()
-        self._ghosts.inc(ghosts)
+        self._stale_entries.inc(stale)
 
     def counted(self, *, valid: int, invalid: int) -> None:
         """Record the number of objects with a valid and with an invalid spec."""

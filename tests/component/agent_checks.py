@@ -37,7 +37,7 @@ async def drains(agent: Agent, caller: Caller, *, busy: int, waiting: int) -> No
     assert agent.process.returncode == 0
 
 
-async def frees_workers_of_callers_who_hang_up(agent: Agent, caller: Caller) -> None:
+async def frees_workers_on_disconnect(agent: Agent, caller: Caller) -> None:
     """Check that a disconnect frees the worker. The agent must have eight workers and `LONG_RUNS`."""
     runs = caller.start(8)
     await until(lambda: agent.metric("agent_inflight_requests") == 8, "all workers are busy")
@@ -46,6 +46,6 @@ async def frees_workers_of_callers_who_hang_up(agent: Agent, caller: Caller) -> 
     await until(lambda: agent.metric("agent_inflight_requests") == 0, "all workers are free")
 
 
-def refuses_nonsense(agent: Agent) -> None:
+def rejects_invalid_bodies(agent: Agent) -> None:
     for body in INVALID_BODIES:
         assert requests.post(f"{agent.url}/run", data=body, timeout=REQUEST_SECONDS).status_code == 400, body

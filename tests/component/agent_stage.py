@@ -57,9 +57,9 @@ class Agent:
     def start(self) -> None:
         self.process.start_serving(f"{self.url}/readyz", "the agent")
 
-    def tune(self, generation: int, *, beside: Mapping[str, str] | None = None, **sections: Any) -> None:
+    def tune(self, generation: int, *, other_files: Mapping[str, str] | None = None, **sections: Any) -> None:
         """Publish `tuning.json` and any other files in the settings volume, as the kubelet does."""
-        files = {"tuning.json": json.dumps({"generation": generation, **sections}), **(beside or {})}
+        files = {"tuning.json": json.dumps({"generation": generation, **sections}), **(other_files or {})}
         self.volume.show({name: content.encode() for name, content in files.items()})
 
     def metric(self, name: str, **labels: str) -> float:

@@ -57,7 +57,7 @@ tests:
               summary: The Agentscaler operator is down or is not being scraped.
               description: If it is down, agent services keep their current capacity and are not autoscaled. Check the operator's pods and its scrape target.
 
-  - name: the loop stands still
+  - name: the loop has stopped
     interval: 1m
     input_series:
       - {series: 'agentscaler_last_tick_timestamp_seconds{namespace="sys", job="op", pod="a"}', values: 0+60x10 600x20}

@@ -30,7 +30,7 @@ pytest.register_assert_rewrite("tests.component.agent_checks")  # for detailed a
 HERE = Path(__file__).parent
 _numbers = count(1)
 TOGETHER = {
-    "test_operator_": re.compile(r"test_operator_(?!patience)"),  # they share a stage
+    "test_operator_": re.compile(r"test_operator_(?!long_waits)"),  # they share a stage
     "bare": re.compile("test_chart_install|test_without_crd"),  # they share a control plane without the CRDs
     # These tests need no control plane, so the workers that run them do not start one.
     "agents": re.compile("test_.*_agents?.py|test_dotnet_client"),
@@ -40,7 +40,7 @@ TOGETHER = {
 LONGEST_FIRST = (
     "test_operator_",
     "agents",
-    "test_operator_patience.py",
+    "test_operator_long_waits.py",
     "test_lease.py",
     "bare",
     "servers",

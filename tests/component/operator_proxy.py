@@ -22,7 +22,7 @@ class Fault(StrEnum):
 
 
 class Proxy:
-    """A context manager that forwards queries. `break_all()` turns on the fault of every path until `mend()`.
+    """A context manager that forwards queries. `break_all()` turns on the fault of every path until `restore()`.
 
     Args:
         url: The URL of the real server.
@@ -47,7 +47,7 @@ class Proxy:
     def break_all(self) -> None:
         self.healthy.clear()
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         self.healthy.set()
 
     def __enter__(self) -> Self:

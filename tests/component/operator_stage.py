@@ -75,7 +75,7 @@ class Stage:
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
         self.cluster.apply([namespace, RIVAL])
         self.upstream = self.stack.enter_context(Upstream(time_scale=TIME_SCALE))
-        self.ill_upstream = self.stack.enter_context(Upstream(time_scale=TIME_SCALE))
+        self.failing_upstream = self.stack.enter_context(Upstream(time_scale=TIME_SCALE))
         self.fleet = self.stack.enter_context(Fleet(self.cluster.kubeconfig, self.upstream.url, namespace=NAMESPACE))
         self.prometheus = self.stack.enter_context(
             Prometheus(scrape_interval_seconds=1, http_sd_urls=[self.fleet.sd_url])

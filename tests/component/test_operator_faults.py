@@ -104,5 +104,5 @@ def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stag
     seen = service.seen(since)
     assert {each.replicas for each in seen} == {3}
     assert [each.workers for each in seen] == sorted(each.workers for each in seen)
-    # test_operator_patience covers the scale-in after the metrics window.
+    # test_operator_long_waits covers the scale-in after the metrics window.
     service.until_edited(pausedScaleIn=True)

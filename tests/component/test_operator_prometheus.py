@@ -66,7 +66,7 @@ def test_prometheus_faults_hold_capacity_until_they_end(stage: Stage, services: 
             assert all(each.workers >= minimum for each in service.seen(since)), fault
         growing(stage, "spiky").until_condition("MetricsAvailable", "True")
     finally:
-        stage.proxy.mend()
+        stage.proxy.restore()
     for service in services.values():
         service.until_condition("MetricsAvailable", "True")
     stage.operator.check()

@@ -144,7 +144,7 @@ async def test_provider_errors_are_counted_by_kind(agent: Agent, caller: Caller,
 
 @pytest.mark.parametrize("agent", [LONG_RUNS], indirect=True, ids=["long_runs"])
 async def test_client_disconnect_frees_the_worker(agent: Agent, caller: Caller) -> None:
-    await checks.frees_workers_of_callers_who_hang_up(agent, caller)
+    await checks.frees_workers_on_disconnect(agent, caller)
     assert agent.metric("agent_upstream_errors_total", kind="timeout") == 0
 
 
@@ -156,7 +156,7 @@ async def test_sigterm_drains_and_exits(agent: Agent, caller: Caller) -> None:
 
 
 def test_invalid_request_bodies_are_rejected(agent: Agent) -> None:
-    checks.refuses_nonsense(agent)
+    checks.rejects_invalid_bodies(agent)
     assert agent.metric("agent_requests_total", status="error") == 0
 
 

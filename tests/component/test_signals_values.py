@@ -1,4 +1,4 @@
-"""Every signal's value, to the digit, on staged series in a real Prometheus."""
+"""The exact value of every signal, from staged series in a real Prometheus."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def seen(url: str) -> Observation:
 
 
 EXPECTED = {
-    # 3/s in all: rank 0.99 lies in (10, 60], half-way between 0.98 and 1
+    # At 3/s in total, quantile 0.99 is in the bucket (10, 60], halfway between its shares 0.98 and 1.
     SignalName.QUEUE_WAIT: 10 + 50 * (0.99 - 0.98) / 0.02,
     SignalName.LATE_RATIO: 1 - 0.98,
     SignalName.LATENCY: 30 + 30 * (0.95 - 0.9) / 0.1,
@@ -103,13 +103,13 @@ EXPECTED = {
 
 
 def test_every_signal_has_an_expected_value() -> None:
-    # External demand is asked for by a template of the administrator's: test_signals_external. Entries are counted by
-    # frameworks only: test_signals_frameworks.
+    # test_signals_external covers the external demand, which needs a template. test_signals_frameworks covers cache
+    # entries, which only frameworks export.
     assert set(EXPECTED) == set(SignalName) - {SignalName.EXTERNAL_DEMAND, SignalName.CACHE_ENTRIES}
 
 
 @pytest.mark.parametrize("name", EXPECTED, ids=str)
-def test_a_signal_is_right_to_the_digit(seen: Observation, name: SignalName) -> None:
+def test_signal_has_the_exact_value(seen: Observation, name: SignalName) -> None:
     signal = seen.signal(name)
     assert signal.health is Health.FRESH, signal
     assert signal.value == pytest.approx(EXPECTED[name], rel=1e-9)

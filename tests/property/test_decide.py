@@ -291,8 +291,8 @@ def test_deciding_changes_none_of_its_inputs(
 def test_step_names_and_messages_do_not_affect_decisions(
     story: list[tuple[Decision, Policy, Target, Observation, ControllerState, float]],
 ) -> None:
-    def wordless(_rule: str, knob: SettingName, before: int, after: int, reason: Reason, _message: str) -> Step:
-        return Step("", knob, before, after, reason, "")
+    def wordless(_rule: str, setting: SettingName, before: int, after: int, reason: Reason, _message: str) -> Step:
+        return Step("", setting, before, after, reason, "")
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(proposal, "Step", wordless)

@@ -22,7 +22,7 @@ class Api:
 
     def __init__(self, stored: dict[str, Any]) -> None:
         self.stored = stored
-        self.told: list[str] = []
+        self.reasons: list[str] = []
 
     async def list(self, *_: Any, **__: Any) -> Listing:
         return Listing([], "1")
@@ -34,7 +34,7 @@ class Api:
         if path.endswith("/scale"):
             raise Unavailable("no answer", access=access("PATCH", path))
         self.stored = {**self.stored, "status": changes[-1]["value"]}
-        self.told += [each["reason"] for each in self.stored["status"]["conditions"] if each["type"] == "Ready"]
+        self.reasons += [each["reason"] for each in self.stored["status"]["conditions"] if each["type"] == "Ready"]
         return self.stored
 
 
@@ -50,7 +50,7 @@ async def test_failing_scale_in_is_reported_after_a_minute_without_flapping() ->
         fewer = replace(made.decision, settings=replace(made.decision.settings, replicas=2))
         await actuator.act(replace(made, record=record, decision=fewer), progress)
         if tick == 15:
-            api.told.clear()
-    assert set(api.told) <= {"WriteFailed"}
+            api.reasons.clear()
+    assert set(api.reasons) <= {"WriteFailed"}
     (ready,) = (each for each in api.stored["status"]["conditions"] if each["type"] == "Ready")
     assert ready["reason"] == "WriteFailed"

@@ -20,31 +20,34 @@ def test_description_uses_spec_names_and_units() -> None:
             delivery={"mode": "Restart"},
         )
     )
-    told = describe(spec, effective(spec))
-    assert told["objectives"] == {
+    described = describe(spec, effective(spec))
+    assert described["objectives"] == {
         "queueWait": {"quantile": "0.99", "targetMilliseconds": 5000},
         "errorRate": {"targetPercent": "0.1"},
         "memory": {"targetPercent": "82.5"},
     }
-    assert told["signals"] == {"windowSeconds": 120, "overrides": {"latency": "my_seconds", "duration": "my_seconds"}}
-    assert told["tuning"]["cache"] == {
+    assert described["signals"] == {
+        "windowSeconds": 120,
+        "overrides": {"latency": "my_seconds", "duration": "my_seconds"},
+    }
+    assert described["tuning"]["cache"] == {
         "mode": "Auto",
         "min": "64Mi",
         "max": "256Mi",
         "ttlSeconds": {"min": 60, "max": 3600},
     }
-    assert told["tuning"]["replicas"]["behavior"]["scaleUp"]["tolerance"] == "0.05"
-    assert told["delivery"] == {"mode": "Restart", "minRestartIntervalSeconds": 3600}
-    assert (told["framework"], told["prometheus"], told["container"]) == ("generic", "default", "agent")
+    assert described["tuning"]["replicas"]["behavior"]["scaleUp"]["tolerance"] == "0.05"
+    assert described["delivery"] == {"mode": "Restart", "minRestartIntervalSeconds": 3600}
+    assert (described["framework"], described["prometheus"], described["container"]) == ("generic", "default", "agent")
 
 
 @pytest.mark.parametrize("case", GOOD, ids=lambda case: case.name)
 def test_description_parses_as_an_equivalent_spec(case: Case) -> None:
     spec = parse_spec(case.spec)
-    told = describe(spec, effective(spec))
-    told["signals"].pop("overrides", None)
+    described = describe(spec, effective(spec))
+    described["signals"].pop("overrides", None)
     again = parse_spec(
-        owned(replicas=spec.replicas, **{key: told[key] for key in ("objectives", "signals", "tuning")})
-        | {key: told[key] for key in ("statefulness", "pausedScaleIn", "pausedScaleOut")}
+        owned(replicas=spec.replicas, **{key: described[key] for key in ("objectives", "signals", "tuning")})
+        | {key: described[key] for key in ("statefulness", "pausedScaleIn", "pausedScaleOut")}
     )
     assert effective(again) == effective(spec)

@@ -63,7 +63,7 @@ def test_empty_blocks_keep_the_defaults() -> None:
 
 
 def test_spec_values_take_precedence() -> None:
-    said = policy(
+    specified = policy(
         owned(
             replicas=4,
             objectives={
@@ -93,7 +93,7 @@ def test_spec_values_take_precedence() -> None:
             pausedScaleIn=True,
         )
     )
-    assert said == Policy(
+    assert specified == Policy(
         interval_seconds=30,
         window_seconds=600,
         objectives=Objectives(
@@ -117,16 +117,16 @@ def test_setting_one_objective_keeps_the_other_defaults() -> None:
 
 
 @pytest.mark.parametrize(
-    ("knob", "bounds"),
+    ("block", "bounds"),
     [({"min": 20}, (20, 20)), ({"min": 5}, (5, 10)), ({"max": 3}, (1, 3)), ({"min": 20, "max": 30}, (20, 30))],
 )
-def test_default_replica_bound_adapts_to_the_given_one(knob: dict[str, int], bounds: tuple[int, int]) -> None:
-    replicas = policy(tuned(replicas=knob)).replicas
+def test_default_replica_bound_adapts_to_the_given_one(block: dict[str, int], bounds: tuple[int, int]) -> None:
+    replicas = policy(tuned(replicas=block)).replicas
     assert (replicas.min, replicas.max) == bounds
 
 
 @pytest.mark.parametrize(
-    ("knob", "size"),
+    ("block", "size"),
     [
         ({"max": "32Mi"}, Range(32 * MEBIBYTE, 32 * MEBIBYTE)),
         ({"min": "2Gi"}, Range(2048 * MEBIBYTE, 2048 * MEBIBYTE)),
@@ -134,8 +134,8 @@ def test_default_replica_bound_adapts_to_the_given_one(knob: dict[str, int], bou
         ({"initial": 0}, Range(0, 1024 * MEBIBYTE, 0)),
     ],
 )
-def test_default_cache_bound_adapts_to_the_given_one(knob: dict[str, Any], size: Range) -> None:
-    assert policy(tuned(cache=knob)).cache.max_bytes == size
+def test_default_cache_bound_adapts_to_the_given_one(block: dict[str, Any], size: Range) -> None:
+    assert policy(tuned(cache=block)).cache.max_bytes == size
 
 
 def test_preset_initial_value_is_clamped_to_the_spec_bounds() -> None:
@@ -294,7 +294,7 @@ def test_bounds_are_ordered_and_keep_the_spec_values(
         },
     }
     found = policy(owned(tuning=tuning))
-    for (low, start, high), said in zip(ranges(found), (workers, size, ttl, threshold, wait), strict=False):
+    for (low, start, high), specified in zip(ranges(found), (workers, size, ttl, threshold, wait), strict=False):
         assert low <= high
         assert start is None or low <= start <= high
-        assert said.items() <= {"min": low, "initial": start, "max": high}.items()
+        assert specified.items() <= {"min": low, "initial": start, "max": high}.items()

@@ -54,7 +54,7 @@ def test_all_pods_together_stay_within_the_limit(
 def test_more_pods_than_calls_is_reported() -> None:
     inputs = case_of(ONE, LiveState())
     assert too_many_pods(inputs, 40) is None
-    told = too_many_pods(inputs, 41)
-    assert told is not None
-    assert "Set tuning.replicas.max to 40" in told.message
+    problem = too_many_pods(inputs, 41)
+    assert problem is not None
+    assert "Set tuning.replicas.max to 40" in problem.message
     assert calls_of_a_pod(case_of(record(owned()), LiveState()), 4) is None

@@ -25,8 +25,8 @@ def moved(at: float, reason: str = "Demand", **values: tuple[Any, Any]) -> dict[
         "at": rfc3339(at),
         "reason": reason,
         "summary": f"moved for {reason}",
-        "from": {knob: before for knob, (before, _) in values.items()},
-        "to": {knob: after for knob, (_, after) in values.items()},
+        "from": {setting: before for setting, (before, _) in values.items()},
+        "to": {setting: after for setting, (_, after) in values.items()},
     }
 
 

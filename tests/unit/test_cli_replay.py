@@ -139,6 +139,6 @@ def test_record_of_an_older_version_is_marked() -> None:
     stored = (Path(__file__).parent / "fixtures_stored" / "record.json").read_text()
     result = invoke(stored)
     assert "recorded by another version" in result.stdout
-    (told,) = json.loads(invoke(stored, "-o", "json").stdout)
-    assert told["sameVersion"] is False
-    assert {each["path"].split(".")[1] for each in told["differences"]} <= {"settings", "recommended", "reason"}
+    (report,) = json.loads(invoke(stored, "-o", "json").stdout)
+    assert report["sameVersion"] is False
+    assert {each["path"].split(".")[1] for each in report["differences"]} <= {"settings", "recommended", "reason"}

@@ -141,7 +141,7 @@ def test_routing_is_simulated_and_reported(load: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("flags", "said"),
+    ("flags", "expected"),
     [
         (["--pool-size", 2], "a pool of 2 runs"),
         (["--usable-cores", 0.25], "usable cores: 0.25"),
@@ -149,10 +149,10 @@ def test_routing_is_simulated_and_reported(load: Path) -> None:
         (["--dependency-limit", 4], "serves 4 runs"),
     ],
 )
-def test_overloaded_agents_fail_runs(load: Path, flags: list[object], said: str) -> None:
+def test_overloaded_agents_fail_runs(load: Path, flags: list[object], expected: str) -> None:
     healthy, _ = simulated(load, "--timeout-seconds", 120)
     overloaded, text = simulated(load, "--timeout-seconds", 120, *flags)
-    assert said in text
+    assert expected in text
     assert healthy["failed_percent"] < 0.5
     assert overloaded["failed_percent"] > 5
     assert 2 * healthy["p95_seconds"] < overloaded["p95_seconds"] <= 120
@@ -237,7 +237,7 @@ def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Pat
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "expected"),
     [
         (["--trace", "{load}", "--policy", "nobody"], "Use one of: agentscaler"),
         (["--trace", "{load}", "--policy", "static:replicas=x"], "NAME=NUMBER"),
@@ -258,10 +258,10 @@ def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Pat
         (["--trace", "/does/not/exist.csv"], "Check the path"),
     ],
 )
-def test_invalid_input_exits_2_with_a_remedy(load: Path, arguments: list[str], said: str) -> None:
+def test_invalid_input_exits_2_with_a_remedy(load: Path, arguments: list[str], expected: str) -> None:
     result = invoke(*(each.format(load=load) for each in arguments))
     assert result.exit_code == 2, result.output
-    assert said in result.stderr
+    assert expected in result.stderr
 
 
 def test_invalid_trace_row_is_named(tmp_path: Path) -> None:

@@ -38,16 +38,16 @@ def _bare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_missing_python_names_the_package() -> None:
     assert machine("python3", "setup")[1].endswith("make PYTHON=python3.13. To install it: install python3.13\n")
-    code, said = machine("python3", "setup", python3="[ $# = 2 ] && echo 3.10; exit 1", **{"apt-get": ""})
+    code, output = machine("python3", "setup", python3="[ $# = 2 ] && echo 3.10; exit 1", **{"apt-get": ""})
     assert code == 1
-    assert "3.11 to 3.14 is required, but python3 is 3.10" in said
-    assert "apt-get install python3 python3-venv" in said
+    assert "3.11 to 3.14 is required, but python3 is 3.10" in output
+    assert "apt-get install python3 python3-venv" in output
 
 
 def test_python_without_venv_names_the_debian_package() -> None:
     python3 = 'case "$2" in *ensurepip*) exit 1;; *print*) echo 3.12;; esac'
-    code, said = machine("python3", "setup", python3=python3, **{"apt-get": ""})
-    assert (code, said) == (
+    code, output = machine("python3", "setup", python3=python3, **{"apt-get": ""})
+    assert (code, output) == (
         1,
         "Python's venv package (with ensurepip) is required. To install it: apt-get install python3.12-venv\n",
     )
@@ -57,9 +57,9 @@ def test_the_demo_needs_linux_and_the_tests_need_openssl() -> None:
     assert machine("python3", "run") == (0, "")
     assert machine("python3", "test", dnf="")[1].endswith("dnf install openssl\n")
     assert machine("python3", "test", openssl="") == (0, "")
-    code, said = machine("python3", "run", uname="echo Darwin")
+    code, output = machine("python3", "run", uname="echo Darwin")
     assert code == 1
-    assert "require Linux" in said
+    assert "require Linux" in output
 
 
 def test_envtest_binaries_are_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

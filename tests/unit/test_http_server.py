@@ -173,8 +173,8 @@ def test_each_setting_has_its_own_gauge_and_the_combined_one() -> None:
         "failureRateThresholdPercent": ("breaker_failure_threshold_ratio", 35, 0.35),
         "waitDurationInOpenStateSeconds": ("breaker_wait_seconds", 10, 10),
     }
-    for knob, (metric, of_all, own) in expected.items():
-        assert seen["agentscaler_object_knob", (("knob", knob), *one)] == of_all
+    for setting, (metric, of_all, own) in expected.items():
+        assert seen["agentscaler_object_knob", (("knob", setting), *one)] == of_all
         assert seen[f"agentscaler_object_{metric}", one] == own
     telemetry.record_settings("research", "one", Settings(4))
     of_objects = {name: value for (name, labels), value in samples(telemetry).items() if set(one) <= set(labels)}

@@ -145,7 +145,7 @@ async def test_reads_share_one_deadline() -> None:
 async def test_permanent_api_errors_set_stalled() -> None:
     async with serving() as (server, api):
         path = CONFIG_MAPS.path("a", "one-settings")
-        told = {}
+        problems = {}
         for code, message in {
             422: 'ConfigMap "one-settings" is invalid: data: Forbidden: field is immutable when `immutable` is set',
             413: "Request entity too large: limit is 3145728",
@@ -155,19 +155,19 @@ async def test_permanent_api_errors_set_stalled() -> None:
             server.answer = status(code, message)
             with pytest.raises(KubeError) as raised:
                 await api.patch(path, {}, field_manager="m")
-            told[code] = problem_of(raised.value)
-        assert {code: problem.stalled for code, problem in told.items()} == {
+            problems[code] = problem_of(raised.value)
+        assert {code: problem.stalled for code, problem in problems.items()} == {
             422: True,
             413: True,
             405: True,
             503: False,
         }
-        assert told[422].message == (
+        assert problems[422].message == (
             'Cannot patch configmaps in namespace a: ConfigMap "one-settings" is invalid: data: Forbidden: field is '
             "immutable when `immutable` is set. Delete the ConfigMap so that the operator recreates it, then restart "
             "the pods that mount it."
         )
-        assert [code for code, problem in told.items() if "will retry" in problem.message] == [503]
+        assert [code for code, problem in problems.items() if "will retry" in problem.message] == [503]
 
 
 async def test_forbidden_names_the_missing_rule() -> None:

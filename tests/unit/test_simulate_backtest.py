@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from agentscaler.simulate.backtest import History, Span, judged, laws, spans, together, trace
+from agentscaler.simulate.backtest import History, Span, fit_model, judged, spans, together, trace
 from agentscaler.simulate.model import MEGABYTE, ServiceModel
 from agentscaler.simulate.score import Row
 from agentscaler.simulate.steps import Steps, joined, losses, shortened
@@ -144,16 +144,16 @@ def test_actual_waits_come_from_the_histogram() -> None:
 def test_memory_per_run_is_a_linear_fit() -> None:
     in_flight = np.linspace(0, 24, 60)
     made = history(in_flight=in_flight, memory_mean_bytes=(300 + 50 * in_flight / 3) * MEGABYTE, workers=[6.0] * 60)
-    found = laws(made, ServiceModel())
-    law = found.model
+    found = fit_model(made, ServiceModel())
+    fitted = found.model
     assert found.memory_known
-    assert (law.workers, round(law.base_mb), round(law.run_mb)) == (6, 300, 50)
-    assert law.peak_p90_mb / law.run_mb == pytest.approx(ServiceModel().peak_p90_mb / ServiceModel().run_mb)
+    assert (fitted.workers, round(fitted.base_mb), round(fitted.run_mb)) == (6, 300, 50)
+    assert fitted.peak_p90_mb / fitted.run_mb == pytest.approx(ServiceModel().peak_p90_mb / ServiceModel().run_mb)
     assert "300 MB per pod plus 50 MB per run" in found.notes[0]
 
 
 def test_unknown_memory_per_run_disables_oom_kills_and_worker_tuning() -> None:
-    found = laws(history(workers=NAN), ServiceModel())
+    found = fit_model(history(workers=NAN), ServiceModel())
     assert found.model.base_mb + 64 * found.model.heavy_max_mb < 1
     assert not found.memory_known
     assert "assumes 8 workers" in found.notes[0]

@@ -101,7 +101,7 @@ def test_the_worst_minutes_come_first_with_their_share() -> None:
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "expected"),
     [
         ({"late": {4: 1}, "ordered": 3}, "Waiting for 2 pods to start. 6 of 8 worker slots were busy."),
         ({"late": {4: 1}, "running": 8}, "too few replicas for 1 requests/s"),
@@ -119,9 +119,9 @@ def test_the_worst_minutes_come_first_with_their_share() -> None:
         ),
     ],
 )
-def test_a_bad_minute_has_its_reason(values: dict[str, Any], said: str) -> None:
+def test_a_bad_minute_has_its_reason(values: dict[str, Any], expected: str) -> None:
     (found,) = losses(steady(**values))
-    assert said in found.reason
+    assert expected in found.reason
 
 
 def test_means_are_over_seeds_of_one_variant() -> None:

@@ -118,7 +118,7 @@ def test_a_column_of_durations_lists_requests(tmp_path: Path, content: str, hint
     assert list(trace.service_seconds) == pytest.approx([42.5, 38])
 
 
-def test_durations_beside_rates_apply_to_their_step(tmp_path: Path) -> None:
+def test_durations_next_to_rates_apply_to_their_step(tmp_path: Path) -> None:
     trace = recording(tmp_path, "t_seconds,count,service_seconds\n0,2,120\n60,3,10\n").trace(seed=0)
     assert list(trace.service_seconds) == [120, 120, 10, 10, 10]
 

@@ -100,10 +100,10 @@ def test_object_with_an_invalid_spec_is_stored() -> None:
     assert record.spec is None
     assert "replicas" in record.invalid
     store.put(body("a", 2, generation=2))
-    mended = store.get("a")
-    assert mended is not None
-    assert mended.spec is not None
-    assert mended.invalid == ""
+    corrected = store.get("a")
+    assert corrected is not None
+    assert corrected.spec is not None
+    assert corrected.invalid == ""
 
 
 def test_a_spec_is_parsed_once_for_each_generation() -> None:

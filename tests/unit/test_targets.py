@@ -97,8 +97,8 @@ async def test_deleted_objects_do_not_reappear_when_a_read_fails() -> None:
 
 
 async def test_stored_conflict_is_kept_until_autoscalers_are_listed() -> None:
-    told = {"type": ConditionType.CONFLICT, "status": "True", "reason": "ForeignAutoscaler", "message": "HPA x"}
-    world, conflicting = World(), record(status={"conditions": [told]})
+    stored = {"type": ConditionType.CONFLICT, "status": "True", "reason": "ForeignAutoscaler", "message": "HPA x"}
+    world, conflicting = World(), record(status={"conditions": [stored]})
     world.api.refuse(HPAS)
     for _ in range(3):
         live = await world.read(conflicting)

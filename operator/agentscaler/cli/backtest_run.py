@@ -20,7 +20,7 @@ from agentscaler.core.wording import counted
 from agentscaler.frameworks import choices
 from agentscaler.signals.request import SignalRequest, overrides_of
 from agentscaler.signals.servers import Server
-from agentscaler.simulate.backtest import History, Span, judged, laws, max_requests, together, trace
+from agentscaler.simulate.backtest import History, Span, fit_model, judged, max_requests, together, trace
 from agentscaler.simulate.compare import Contestant, compare, product
 from agentscaler.simulate.hpa import Hpa
 from agentscaler.simulate.model import ServiceModel, Variant, Workers
@@ -155,22 +155,22 @@ def _variant(of: Service, history: History, where: Server, base: Variant) -> tup
         grace_seconds=of.grace_seconds,
         cpu_limit_cores=inf,
     )
-    law = laws(history, model)
-    free = of.policy.workers.mode is Mode.AUTO and law.memory_known
+    fitted = fit_model(history, model)
+    free = of.policy.workers.mode is Mode.AUTO and fitted.memory_known
     variant = replace(
         base,
         workers=Workers.FREE if free else Workers.FROZEN,
         scrape_seconds=float(where.interval_seconds),
         memory_limit_bytes=of.memory_limit_bytes or NO_LIMIT_BYTES,
         start_up_seconds=of.start_up_seconds,
-        model=law.model,
+        model=fitted.model,
     )
     limit = of.memory_limit_bytes
     pods = (
         f"Pods become ready after {of.start_up_seconds:.0f} s and have {of.grace_seconds:.0f} s to finish their runs. "
         + (f"Their memory limit is {limit / 2**20:.0f} MiB." if limit else "They have no memory limit.")
     )
-    return variant, [*law.notes, pods]
+    return variant, [*fitted.notes, pods]
 
 
 def _simulate(

@@ -57,7 +57,7 @@ ConnectionClose = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class TraceOptions:
-    """The trace files and what the user said about them. Each field is named after its flag."""
+    """The trace files and the options that describe them. Each field is named after its flag."""
 
     trace: list[str]
     scale: float
@@ -68,7 +68,7 @@ class TraceOptions:
 
 @dataclass(frozen=True, slots=True)
 class ServiceOptions:
-    """What the user said about the simulated service. Each field is named after its flag."""
+    """The options that describe the simulated service. Each field is named after its flag."""
 
     routing: RoutingChoice
     connection_close: bool

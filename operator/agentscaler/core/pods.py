@@ -7,7 +7,7 @@ from agentscaler.core.memory import RECENT_SECONDS, Learned
 from agentscaler.core.target import Pod
 from agentscaler.core.values import replace
 
-PATIENCE, MIN_PATIENCE_SECONDS = 3.0, 120.0
+OVERDUE_START_UPS, MIN_OVERDUE_SECONDS = 3.0, 120.0
 """A pod is overdue after this many times the usual startup time, but not before this many seconds."""
 
 
@@ -40,9 +40,9 @@ def _first_ready_times(ctx: DecisionContext) -> list[tuple[float, float]]:
     )
 
 
-def patience_seconds(learned: Learned) -> float:
+def overdue_after_seconds(learned: Learned) -> float:
     """Return the age at which a pod that has never been ready is overdue."""
-    return max(MIN_PATIENCE_SECONDS, PATIENCE * learned.start_up_seconds)
+    return max(MIN_OVERDUE_SECONDS, OVERDUE_START_UPS * learned.start_up_seconds)
 
 
 def late_pod(ctx: DecisionContext) -> Pod | None:
@@ -53,14 +53,14 @@ def late_pod(ctx: DecisionContext) -> Pod | None:
     """
     if ctx.target.ready_replicas >= ctx.target.replicas:
         return None
-    pods, starting, patience = ctx.target.pods, starting_pods(ctx), patience_seconds(ctx.memory.learned)
-    overdue = [pod for pod in starting if ctx.now - pod.created_at > patience]
+    pods, starting, max_age = ctx.target.pods, starting_pods(ctx), overdue_after_seconds(ctx.memory.learned)
+    overdue = [pod for pod in starting if ctx.now - pod.created_at > max_age]
     if unschedulable := [pod for pod in overdue if pod.problem.startswith("Unschedulable")]:
         return unschedulable[0]
     newest_started = max((pod.created_at for pod in pods if pod.ready_at is not None or pod.was_ready), default=0.0)
     missing = [pod for pod in starting if pod.created_at >= newest_started]
     if 2 * len(missing) < sum(pod.created_at >= newest_started for pod in pods):
         return None
-    late = (pod for pod in missing if pod.problem or ctx.now - pod.created_at > patience)
+    late = (pod for pod in missing if pod.problem or ctx.now - pod.created_at > max_age)
     slow = "startup is taking much longer than usual"
     return next((pod if pod.problem else replace(pod, problem=slow, problem_kind=slow) for pod in late), None)

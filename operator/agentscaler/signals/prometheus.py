@@ -158,16 +158,16 @@ def _check_status(response: requests.Response, body: bytes) -> None:
     status = response.status_code
     if status == requests.codes.ok:
         return
-    said = _error_text(body) or _plain_text(response, body) or response.reason or ""
+    detail = _error_text(body) or _plain_text(response, body) or response.reason or ""
     if status == requests.codes.too_many_requests:
         raise Throttled("HTTP 429: too many requests", _seconds(response.headers.get("Retry-After")))
     if status >= 500:
-        if status == requests.codes.service_unavailable and said.startswith("timeout"):
+        if status == requests.codes.service_unavailable and detail.startswith("timeout"):
             raise TimedOut(f"HTTP {status}: the query timed out")
         raise ServerError(f"HTTP {status}")
     if status >= 400:
         remedy = "; check the server's credentials in the operator's settings" if status in {401, 403} else ""
-        raise Refused(f"HTTP {status}: {said}{remedy}", status)
+        raise Refused(f"HTTP {status}: {detail}{remedy}", status)
     raise InvalidResponse(f"HTTP {status}: redirects are not followed; set the server's url to the redirect target")
 
 

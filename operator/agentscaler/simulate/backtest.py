@@ -168,7 +168,7 @@ def trace(history: History, span: Span, seed: int) -> Trace:
 
 
 @dataclass(frozen=True, slots=True)
-class Laws:
+class FittedModel:
     """The model of the service that its history supports."""
 
     model: ServiceModel
@@ -178,7 +178,7 @@ class Laws:
     """Sentences that say what was measured and what was assumed."""
 
 
-def laws(history: History, base: ServiceModel) -> Laws:
+def fit_model(history: History, base: ServiceModel) -> FittedModel:
     """Fit the model of the service.
 
     Args:
@@ -195,7 +195,7 @@ def laws(history: History, base: ServiceModel) -> Laws:
     if line is None:
         notes.append("The history does not show the memory use per run, so workers stay fixed and no pod is OOMKilled.")
         nothing: dict[str, Any] = dict.fromkeys(_OF_A_RUN, MIN_RUN_MB)
-        return Laws(replace(base, base_mb=0.0, **nothing), memory_known=False, notes=tuple(notes))
+        return FittedModel(replace(base, base_mb=0.0, **nothing), memory_known=False, notes=tuple(notes))
     pod, run = line
     scale = run / base.run_mb
     scaled: dict[str, Any] = {name: getattr(base, name) * scale for name in _OF_A_RUN}
@@ -203,7 +203,7 @@ def laws(history: History, base: ServiceModel) -> Laws:
         f"Measured memory: {pod:.0f} MB per pod plus {run:.0f} MB per run. The history does not show the peaks of "
         "individual runs, so they follow those of typical agents."
     )
-    return Laws(replace(base, base_mb=pod, **scaled), memory_known=True, notes=tuple(notes))
+    return FittedModel(replace(base, base_mb=pod, **scaled), memory_known=True, notes=tuple(notes))
 
 
 def _memory_line(history: History) -> tuple[float, float] | None:

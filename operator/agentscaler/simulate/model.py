@@ -162,7 +162,7 @@ class ServiceModel:
         """Return a model whose runs each use `run_cores`."""
         return replace(self, cpu_median_cores=run_cores, cpu_mean_cores=run_cores, cpu_sigma=0.0)
 
-    def peaks(self, uniform: Floats, law: MemoryDistribution) -> Floats:
+    def peaks(self, uniform: Floats, distribution: MemoryDistribution) -> Floats:
         """Map uniform draws to the peak memory of runs, in whole megabytes."""
         if self.typical_max_mb == self.heavy_max_mb == self.run_mb:
             return np.full(len(uniform), float(self.run_mb))
@@ -170,7 +170,7 @@ class ServiceModel:
         sigma = log(self.peak_p90_mb / self.peak_median_mb) / Z90
         logs = log(self.peak_median_mb) + sigma * z
         most = self.typical_max_mb
-        if law is MemoryDistribution.HEAVY:
+        if distribution is MemoryDistribution.HEAVY:
             points = (Z90, Z99, self.heavy_max_quantile_z)
             values = np.log([self.peak_p90_mb, self.heavy_p99_mb, self.heavy_max_mb])
             logs = np.where(z > Z90, np.interp(z, points, values), logs)

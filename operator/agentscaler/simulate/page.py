@@ -24,7 +24,7 @@ for (const each of document.querySelectorAll('script.figure')) {
   const figure = JSON.parse(each.textContent), place = document.createElement('div');
   each.after(place);
   const legend = {orientation: 'h', y: 1, yanchor: 'bottom'};
-  // The tools stand beside the figure: above it they would cover the legend.
+  // The toolbar is next to the figure, because above it, it would cover the legend.
   const modebar = {orientation: 'v', bgcolor: 'rgba(0,0,0,0)'};
   const base = {margin: {l: 60, r: 40, t: 20, b: 45}, legend, modebar, font: {size: 12}};
   Plotly.newPlot(place, figure.data, {...base, ...figure.layout}, {responsive: true, displaylogo: false});

@@ -60,7 +60,7 @@ _CONCURRENCY = re.compile(r".*(concurren|in_?flight).*|(active_)?(users|vus)|use
 
 @dataclass(frozen=True, slots=True)
 class Hints:
-    """What the user said about a file. Each field is named after its flag, and None means: detect it."""
+    """The options that describe a file. Each field is named after its flag, and None means autodetect."""
 
     column: str | None = None
     values: Values | None = None

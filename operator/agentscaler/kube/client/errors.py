@@ -198,8 +198,8 @@ def from_response(access: Access, status: int, body: bytes, headers: Mapping[str
     if status in {400, 422} or malformed:
         return Invalid(message, causes=_causes(details), **context)
     if status == 429:
-        patience = _retry_after(headers, details)
-        return Throttled(message, retry_after_seconds=1.0 if patience is None else patience, **context)
+        retry_after = _retry_after(headers, details)
+        return Throttled(message, retry_after_seconds=1.0 if retry_after is None else retry_after, **context)
     if status >= 500:
         return Unavailable(message, retry_after_seconds=_retry_after(headers, details), **context)
     kinds: dict[int, type[KubeError]] = {401: Unauthorized, 404: NotFound, 409: Conflict, 410: Gone}

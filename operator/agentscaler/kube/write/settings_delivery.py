@@ -369,8 +369,8 @@ def _holds(text: str | None, settings: Settings) -> bool:
 def _was_delivered(inputs: Inputs, generation: int) -> bool:
     """Return whether status records this generation as delivered. That survives an operator restart."""
     status = inputs.record.status
-    said = any(c.get("type") == "Delivered" and c.get("status") == "True" for c in status.get("conditions") or ())
-    return said and (status.get("settings") or {}).get("generation") == generation
+    was_true = any(c.get("type") == "Delivered" and c.get("status") == "True" for c in status.get("conditions") or ())
+    return was_true and (status.get("settings") or {}).get("generation") == generation
 
 
 def remembered(record: AgentDeploymentRecord, facts: ConfigMapFacts) -> str | None:

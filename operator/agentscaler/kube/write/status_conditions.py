@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
-from agentscaler.core.pods import patience_seconds
+from agentscaler.core.pods import overdue_after_seconds
 from agentscaler.kube.client.errors import Problem, sentence
 from agentscaler.kube.manifests.gate_sidecar import CONTAINER
 from agentscaler.kube.read.live_state import DeploymentFacts
@@ -233,7 +233,7 @@ def _reconciling(inputs: Inputs, outcome: Outcome, stalled: Condition) -> Condit
 
 def _overdue_pods(inputs: Inputs) -> str:
     """Describe pods that should have started long ago, even if too few of them to stall scaling; else return ""."""
-    created_before = inputs.now - patience_seconds(inputs.before.learned)
+    created_before = inputs.now - overdue_after_seconds(inputs.before.learned)
     for pod in inputs.live.pods:
         if pod.current and not (pod.ready or pod.was_ready or pod.terminating) and pod.created_at < created_before:
             cause = f" ({pod.stuck.kind})" if pod.stuck else ""

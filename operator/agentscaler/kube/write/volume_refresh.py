@@ -39,10 +39,10 @@ class VolumeRefresh:
             return False
         if not inputs.live.settings_mounted:
             return False
-        patience = REFRESH_RETRY_SECONDS * 2 ** max(progress.touches - 1, 0)
+        backoff = REFRESH_RETRY_SECONDS * 2 ** max(progress.touches - 1, 0)
         if delivered.generation in {delivered.applied, progress.delivered} or progress.touches >= MAX_REFRESHES:
             return False
-        if progress.touches and (inputs.now - progress.touched_at < patience or self._api.is_congested):
+        if progress.touches and (inputs.now - progress.touched_at < backoff or self._api.is_congested):
             return False
         pods = inputs.live.pods if inputs.live.pods_known else await pods_of(self._api, deployment)
         progress.touched_at, progress.touches = inputs.now, progress.touches + 1

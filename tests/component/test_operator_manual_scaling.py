@@ -80,7 +80,7 @@ def test_hpa_on_the_target_is_reported_and_not_overridden(stage: Stage) -> None:
     service.until_edited(tuning={"replicas": {"min": 4}})
     service.until_decided()
     assert max(each.replicas for each in service.seen()) <= 2
-    # test_operator_patience covers the deletion of the HPA.
+    # test_operator_long_waits covers the deletion of the HPA.
 
 
 def test_kubectl_scale_of_the_object_sets_replicas_including_zero(stage: Stage, services: Services) -> None:

@@ -35,7 +35,7 @@ def services(stage: Stage) -> dict[str, Service]:
     degraded = stage.service(
         "ill",
         prometheus=Fault.SLOW,
-        template=template(args=("--upstream", stage.ill_upstream.url)),
+        template=template(args=("--upstream", stage.failing_upstream.url)),
         signals={"windowSeconds": 60},
         tuning={
             "intervalSeconds": 5,
@@ -122,7 +122,7 @@ def test_provider_outage_tightens_the_breaker_and_keeps_replicas(stage: Stage, s
     breaker = degraded.tuning["circuitBreaker"]
     assert breaker["failureRateThresholdPercent"] == 50
     before, since = degraded.seen()[-1], time.time()
-    stage.ill_upstream.mode(mode="outage")
+    stage.failing_upstream.mode(mode="outage")
     degraded.until(lambda: degraded.tuning["circuitBreaker"]["failureRateThresholdPercent"] < 50, "a tighter breaker")
     generation = degraded.tuning["generation"]
     degraded.until(lambda: degraded.lowest("agent_tuning_applied_generation") >= generation, "the breaker applied")
