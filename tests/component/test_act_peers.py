@@ -14,7 +14,7 @@ from e2e.harness.process import PATIENCE_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, Stage
 from tests.component.helm import Helm
 from tests.component.test_act_gate import with_a_port
-from tests.component.test_chart_rbac import SYSTEM, Right, bound, without
+from tests.component.test_chart_rbac import SYSTEM, Permission, bound, without
 
 SHARED = {"shareQueue": True}
 CONNECTED = {SignalName.PODS_REPORTING: 2.0, SignalName.PEER_LINKS: 2.0}
@@ -76,7 +76,7 @@ async def test_missing_permission_is_reported_and_does_not_stop_scaling(stage: S
     stage.cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM}})
     objects = Helm("helm", tmp_path).template({"namespaces": [stage.namespace]}, namespace=SYSTEM)
     roles = [each for each in objects if each["kind"] == "Role"]
-    stage.cluster.apply(list(bound([without(role, Right("", "services", "create")) for role in roles], "peers")))
+    stage.cluster.apply(list(bound([without(role, Permission("", "services", "create")) for role in roles], "peers")))
     kubeconfig = stage.cluster.user_kubeconfig(SYSTEM, "peers")
     may_list = ("auth", "can-i", "list", "pods", f"--as=system:serviceaccount:{SYSTEM}:peers", "-n", stage.namespace)
     wait_until(lambda: stage.cluster.kubectl(*may_list, check=False).returncode == 0, PATIENCE_SECONDS, "the role")
