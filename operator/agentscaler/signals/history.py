@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterator, Mapping, Sequence
-from math import isfinite, isnan, nan
+from math import ceil, isfinite, isnan, nan
 from typing import Final
 
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
@@ -24,6 +24,8 @@ from agentscaler.signals.tick import MALFORMED
 
 ROWS_IN_QUERY: Final = 3
 """Kept small, because a response has a point for every step of every object."""
+_ROUNDING_SECONDS: Final = 0.01
+"""Covers the rounding of timestamps to milliseconds."""
 _PAST: Final = tuple(name for name, source in CATALOGUE.items() if source.past)
 
 
@@ -45,6 +47,8 @@ class Past(Mapping[str, tuple[Observation, ...]]):
         self._requests = {request.uid: request for request in requests}
         self._keys = {(request.namespace, request.workload) for request in requests}
         self._start, self._end, self._step = start, end, step_seconds
+        self._shift = 0.0
+        """How much earlier than requested the server evaluated each step."""
         self._steps = int((end - start) // step_seconds) + 1
         self._containers = {(request.namespace, request.workload): request.container for request in requests}
         self._samples: dict[tuple[int, Key], dict[SignalName, array[float]]] = {}
@@ -93,7 +97,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
         in_flight, begun = series.get(SignalName.IN_FLIGHT), False
         rate_seconds = self._plan.rate_seconds
         for step in range(self._steps):
-            at = self._start + step * self._step
+            at = self._start - self._shift + step * self._step
             # A rate outlives its series by its window, so it counts only while the gauge was fresh.
             fresh = in_flight is None or isfinite(in_flight[step])
             values = {
@@ -107,9 +111,14 @@ class Past(Mapping[str, tuple[Observation, ...]]):
                 yield Observation(at, values, rate_seconds=rate_seconds)
 
     def _points(self, values: Sequence[tuple[float, str]]) -> array[float]:
+        """Return one value for each step. Thanos Query Frontend moves a range back to a multiple of its step."""
         points = array("d", [nan]) * self._steps
         for at, value in values:
-            points[round((at - self._start) / self._step)] = float(value)
+            step = ceil((at - self._start - _ROUNDING_SECONDS) / self._step)
+            if 0 <= step < self._steps:
+                points[step] = float(value)
+                if (shift := self._start + step * self._step - at) > _ROUNDING_SECONDS:
+                    self._shift = shift
         return points
 
     def _queries(self) -> list[Query]:
