@@ -47,6 +47,15 @@ def http(stage: Stage, workload: str, *, old: bool, unit: str, active: str = "ht
     stage.gauge(active, 13, {**at(workload), method: "POST"})  # the other pod has not served a run yet
 
 
+def node(stage: Stage, workload: str, *, old: bool) -> None:
+    """One pod with JavaScript's Prometheus exporter, which adds no unit: 2 runs a second that take 6 s each."""
+    method, code = (OLD, "http_status_code") if old else (NEW, "http_response_status_code")
+    name, scale = ("http_server_duration", 1000.0) if old else ("http_server_request_duration", 1.0)
+    shares = {bound * scale: share for bound, share in SHARES.items()}
+    stage.gauge("up", 1, at(workload))
+    stage.histogram(name, 2.0, shares, 6.0 * scale, {**at(workload), method: "POST", code: "200"})
+
+
 def agents(stage: Stage, workload: str, unit: str, *, workflow: bool) -> None:
     """Add a workflow of two agents, or a single agent, with 0.5 runs/s of 40 s each."""
     here = at(workload)
@@ -91,6 +100,8 @@ def instrumented() -> Iterator[Prometheus]:
     http(stage, "usual", old=True, unit="milliseconds")
     http(stage, "short", old=False, unit="s", active="http_server_active_requests__request_")
     http(stage, "shortest", old=True, unit="ms", active="http_server_active_requests__request_")
+    node(stage, "node-stable", old=False)
+    node(stage, "node-old", old=True)
     agents(stage, "flow", "seconds", workflow=True)
     agents(stage, "single", "s", workflow=False)
     langgraph(stage, "graph", internal=True)
@@ -131,6 +142,14 @@ async def test_http_posts_are_runs_under_every_metric_name(instrumented: Prometh
     assert observed.value(SignalName.PODS_REPORTING) == 2, "a pod that has not served a run still counts as reporting"
     assert SignalName.QUEUE_DEPTH not in observed.signals
     assert first_replicas(observed, "opentelemetry", pods=1) > 1, "a pod is assumed to have 8 workers"
+
+
+@pytest.mark.parametrize("workload", ["node-stable", "node-old"])
+async def test_histograms_without_a_unit_suffix_are_read(instrumented: Prometheus, workload: str) -> None:
+    made = await seen(instrumented, workload, "opentelemetry")
+    assert made.value(SignalName.REQUEST_RATE_60) == pytest.approx(2)
+    assert made.value(SignalName.SERVICE_TIME) == pytest.approx(6)
+    assert made.value(SignalName.IN_FLIGHT) == pytest.approx(12)
 
 
 @pytest.mark.parametrize("workload", ["flow", "single"])

@@ -171,6 +171,13 @@ def test_old_server_gets_no_unsupported_syntax() -> None:
         made.dialect.select(Metric("a.b", MetricKind.GAUGE))
 
 
+@pytest.mark.parametrize("preset", PRESETS)
+def test_queries_of_every_preset_fit_a_server_with_a_length_limit(preset: str) -> None:
+    capabilities = dataclasses.replace(ALL, long_queries=False, native_histograms=False)
+    made = plan(SERVER, PRESETS[preset].metrics, [asked(0, queue_wait_target_seconds=1.0)], capabilities)
+    assert max(len(made.dialect.narrowed(query.promql, ())) for query in (*made.quick, *made.slow)) <= LONG_BYTES
+
+
 def test_namespace_matcher_is_omitted_if_the_query_would_be_too_long() -> None:
     namespaces = [f"a-team-with-a-long-name-{number}" for number in range(80)]
     for capabilities, all_narrowed in ((ALL, True), (dataclasses.replace(ALL, long_queries=False), False)):

@@ -13,9 +13,9 @@ from agentscaler.frameworks.catalogue import CONTRACT
 from agentscaler.frameworks.effective import DEFAULTS as BASE
 from agentscaler.frameworks.preset import Metric, Metrics, Preset, gauge, histogram
 
-_SECONDS: Final = ("_seconds", "_s")
-_MILLISECONDS: Final = ("_milliseconds", "_ms")
-"""Unit suffixes: the long form, and the short form of older exporters."""
+_SECONDS: Final = ("_seconds", "_s", "")
+_MILLISECONDS: Final = ("_milliseconds", "_ms", "")
+"""Unit suffixes: the long form, the short form of older exporters, and none, as in JavaScript's Prometheus exporter."""
 _POST: Final = ("http_request_method", "POST")
 _OLD_POST: Final = ("http_method", "POST")
 """Runs are POST requests. Probes and page loads are not."""
@@ -23,7 +23,7 @@ _FAILED, _SUCCEEDED = ("error_type", "~.+"), ("error_type", "")
 _IN_FLIGHT: Final = "http_server_active_requests|http_server_active_requests__request_"
 
 
-def _timed(names: str, *matchers: tuple[str, str], units: tuple[str, str] = _SECONDS) -> Metric:
+def _timed(names: str, *matchers: tuple[str, str], units: tuple[str, ...] = _SECONDS) -> Metric:
     spellings = "|".join(f"{name}{unit}" for name in names.split("|") for unit in units)
     return histogram(spellings, *matchers, scale=1.0 if units is _SECONDS else 0.001)
 
