@@ -50,6 +50,7 @@ nav:
       - how-to/scale-on-a-queue.md
       - how-to/custom-metrics.md
       - how-to/limit-provider-calls.md
+      - how-to/meshes-and-load-balancers.md
       - how-to/simulate.md
       - Frameworks:
           - how-to/frameworks/index.md

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Any
 
 import requests
@@ -10,7 +11,7 @@ from e2e.harness.administrator import checked
 from e2e.kind import workload
 from e2e.kind.load import PodLoad
 from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.steps import READY_SECONDS, change, other_than_ok, wait_ready
+from e2e.scenarios.steps import READY_SECONDS, change, condition, other_than_ok, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import side_by_side
 
@@ -23,6 +24,7 @@ WORKERS = 3
 RATE = 2.6
 """A second, in sum. Two pods of three workers do 3: workers are full, and runs wait, most of the time."""
 GATE = "agentscaler-gate"
+SLEEP_SECONDS = 25
 UVICORN = ("uvicorn", "agent:app", "--host=0.0.0.0")
 END = ("bash", "-c", "kill 1; while : <>/dev/tcp/127.0.0.1/$PORT; do sleep 0.1; done 2>/dev/null")
 """Ends the agent and waits until its port refuses: a run that it takes while it shuts is cut, behind any proxy."""
@@ -137,3 +139,44 @@ def test_new_runs_wait_while_the_agents_container_is_restarted(cluster: KindClus
         wait(lambda: restarted(door), f"a new container of the agent, and an answer to each run ({ended.stderr=})")
     assert "Runs are queued" in cluster.kubectl("logs", *where, f"--container={GATE}").stdout
     assert statuses("initContainerStatuses") == {GATE: of_the_gate}
+
+
+@side_by_side
+def test_sleep_hook_keeps_a_terminating_pod_accepting_runs(cluster: KindCluster, namespace: str) -> None:
+    """A cloud load balancer keeps sending requests to a pod long after the pod has left its Service."""
+    name = "lingering"
+    hook = {"preStop": {"exec": {"command": ["sh", "-c", f"sleep {SLEEP_SECONDS}"]}}}
+    agd = workload.agent_deployment(
+        name, agent(cluster.images.fastapi, lifecycle=hook), gate=SMALL_GATE, tuning={"replicas": {"mode": "Off"}}
+    )
+    cluster.apply(workload.in_namespace(namespace, agd))
+    (pod,) = wait_ready(cluster, namespace, name, 1)
+
+    def refused(url: str) -> bool:
+        try:
+            answer = requests.post(f"{url}/run", json={}, timeout=READY_SECONDS)
+        except requests.ConnectionError:
+            return True
+        assert answer.status_code == 200, answer.text
+        return False
+
+    with cluster.port_forward(namespace, f"pod/{pod}", 15080) as url:
+        deleted_at = time.monotonic()
+        cluster.kubectl("delete", f"--namespace={namespace}", f"pod/{pod}", "--wait=false")
+        wait(lambda: refused(url), "the end of the drain")
+        assert time.monotonic() - deleted_at >= SLEEP_SECONDS
+
+
+@side_by_side
+def test_gate_that_cannot_start_is_reported_and_the_pod_recovers(cluster: KindCluster, namespace: str) -> None:
+    """The kubelet waits for the gate's postStart hook, which must not hide that the gate has exited."""
+    name = "misconfigured"
+    template = agent(cluster.images.fastapi)
+    template["spec"]["containers"][0]["env"].append({"name": "OPENAI_BASE_URL", "value": "not-a-url"})
+    agd = workload.agent_deployment(name, template, gate={"providers": ["openai"], **SMALL_GATE})
+    cluster.apply(workload.in_namespace(namespace, agd))
+    wait(lambda: f"--container {GATE}" in condition(cluster, namespace, name, "Ready").get("message", ""), "advice")
+    logs = ("logs", f"--namespace={namespace}", f"deployment/{name}", f"--container={GATE}")
+    wait(lambda: "The URL of openai is not valid" in cluster.kubectl(*logs, check=False).stdout, "the cause")
+    change(cluster, namespace, name, {"gate": {"providers": None}})
+    wait_ready(cluster, namespace, name, 1)

@@ -156,6 +156,33 @@ async def test_bypassed_is_reported_and_removed_with_the_gate(stage: Stage) -> N
     await stage.until(lambda: "Bypassed" not in stage.conditions(), "no word of it")
 
 
+async def test_mesh_proxy_that_stops_first_is_reported_until_it_is_native(stage: Stage) -> None:
+    proxy = {"name": "istio-proxy", "image": "proxy:1"}
+    template = with_a_port()
+    template["spec"]["containers"].append(proxy)
+    stage.apply(template=template, gate={})
+    await stage.until(lambda: stage.conditions().get("DrainAtRisk") == "True", "DrainAtRisk")
+    assert "sidecar.istio.io/nativeSidecar" in stage.condition("DrainAtRisk")["message"]
+    await stage.settle()
+    await stage.tick(2)
+    assert stage.conditions()["DrainAtRisk"] == "True", "it stays while the pods are not read"
+    assert [reason for reason, _ in stage.events()].count("MeshProxyStopsFirst") == 1
+
+    path = AGENT_DEPLOYMENTS.path(stage.namespace, "one")
+    stage.merge(path, {"spec": {"template": with_a_port(initContainers=[proxy | {"restartPolicy": "Always"}])}})
+    await stage.until(lambda: stage.conditions().get("DrainAtRisk") == "False", "a native proxy")
+    stage.merge(path, {"spec": {"gate": None}})
+    await stage.until(lambda: "DrainAtRisk" not in stage.conditions(), "no condition without the gate")
+
+
+async def test_guaranteed_pod_keeps_its_qos_class(stage: Stage) -> None:
+    template = with_a_port()
+    template["spec"]["containers"][0]["resources"] = {"limits": {"cpu": "100m", "memory": "256Mi"}}
+    stage.apply(template=template, gate={})
+    (pod,) = await stage.until(stage.pods, "its pod")
+    assert pod["status"]["qosClass"] == "Guaranteed"
+
+
 async def test_unscraped_gates_are_reported_with_the_remedy(stage: Stage, prometheus: Prometheus) -> None:
     signals = Collector({"default": signals_stage.server(prometheus.url, name="default")}, PRESETS)
     stage.agents = cast("Any", signals)

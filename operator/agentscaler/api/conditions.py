@@ -57,6 +57,10 @@ class ConditionType(StrEnum):
     BYPASSED = "Bypassed"
     """True when clients connect to the agent directly instead of through the gate (the sidecar proxy). Present only
     when `spec.gate` is set."""
+    DRAIN_AT_RISK = "DrainAtRisk"
+    """True when the proxy of a service mesh would abort runs while a pod terminates. Present only when the pods have
+    both the gate and a proxy of Istio or Linkerd. The operator emits a Warning event when it becomes True and a Normal
+    event when it clears."""
     LINE_UNUSED = "LineUnused"
     """True when runs complete but no call to a model provider passes through the gate's egress proxy. Present only when
     `spec.gate.providers` is set."""
@@ -247,6 +251,16 @@ class Reason(StrEnum):
     THROUGH_GATE = "ThroughGate"
     """On `Bypassed` (False), clients connect through the gate. On `LineUnused` (False), calls to model providers pass
     through the egress proxy. No action is needed."""
+    MESH_PROXY_STOPS_FIRST = "MeshProxyStopsFirst"
+    """On `DrainAtRisk` (True). The mesh proxy is a regular container, so it receives SIGTERM when the drain starts.
+    Make it a native sidecar with the annotation that the message names."""
+    MESH_BLOCKS_HOOK = "MeshBlocksHook"
+    """On `DrainAtRisk` (True). Linkerd's default inbound policy rejects the `preStop` request that keeps the agent
+    running during the drain. Add port 15091 to the annotation `config.linkerd.io/skip-inbound-ports`. If your own
+    policy already authorizes the kubelet on that port, no action is needed."""
+    MESH_PROXY_WAITS = "MeshProxyWaits"
+    """On `DrainAtRisk` (False). The mesh proxy is a native sidecar, or is configured to delay its exit. No action is
+    needed."""
     NO_CALLS = "NoCalls"
     """On `LineUnused` (True). Runs complete, but the egress proxy sees no calls. The agent's model client probably does
     not read its base URL from the environment. Pass the variable to the client in code, or remove

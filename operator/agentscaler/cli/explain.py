@@ -31,6 +31,7 @@ _NORMAL_IS_FALSE = {
     "ObjectiveUnreachable",
     "UnevenLoad",
     "Bypassed",
+    "DrainAtRisk",
     "LineUnused",
     "RunsInBackground",
 }

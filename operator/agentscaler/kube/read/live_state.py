@@ -186,6 +186,8 @@ class PodFacts:
     """The applied limits, by container."""
     was_ready: bool = False
     """The pod was ready and no longer is."""
+    mesh: Condition | None = None
+    """Whether a service mesh proxy puts the gate's drain at risk; None without a gate or a proxy."""
 
     def pod(self, container: str) -> Pod:
         """Convert to the core's view. Only the agent container's OOM kills say anything about workers."""

@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from agentscaler.api.conditions import Condition
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError
 from agentscaler.kube.client.paths import PODS, REPLICA_SETS
@@ -30,6 +31,8 @@ class Pods:
         self._clusterwide = clusterwide
         self._last: dict[str, tuple[PodFacts, ...]] = {}
         """The last pods read of each Deployment that was changing at the time, by Deployment uid."""
+        self._mesh: dict[str, Condition | None] = {}
+        """What the last read showed about a service mesh, by Deployment uid. Pods are not read in every pass."""
 
     async def of(self, deployments: Sequence[DeploymentFacts]) -> dict[str, tuple[PodFacts, ...]]:
         """Return the pods of each Deployment, oldest first, by Deployment uid.
@@ -58,10 +61,16 @@ class Pods:
                 current = known.get((deployment.uid, deployment.template_fingerprint))
                 found = [replace(pod, current=pod.template_hash == current) for pod in found]
             result[deployment.uid] = tuple(found)
+            if shown := [pod.mesh for pod in found if pod.current and not pod.terminating]:
+                self._mesh[deployment.uid] = max(filter(None, shown), key=lambda each: bool(each.status), default=None)
             self._last.pop(deployment.uid, None)
             if deployment.changing:
                 self._last[deployment.uid] = result[deployment.uid]
         return result
+
+    def mesh(self, deployment: DeploymentFacts) -> Condition | None:
+        """Return the DrainAtRisk condition of the Deployment's current pods. It is True if any of them is at risk."""
+        return self._mesh.get(deployment.uid) if deployment.gate_image else None
 
     def forget_all_but(self, uids: Collection[str]) -> None:
         """Forget the pods of Deployments that are gone.
@@ -71,6 +80,8 @@ class Pods:
         """
         for uid in self._last.keys() - uids:
             del self._last[uid]
+        for uid in self._mesh.keys() - uids:
+            del self._mesh[uid]
 
     def _scopes(self, deployments: Sequence[DeploymentFacts]) -> list[tuple[DeploymentFacts, _Scope]]:
         """Pair each Deployment with the LIST that returns its pods."""

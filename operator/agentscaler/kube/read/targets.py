@@ -157,6 +157,8 @@ class Targets:
             self._pod_limits.learn(asked[key], found, clock)
         missing = asked.keys() - pods.keys()
         for uid, deployment in targets.items():
+            if (mesh := self._pods.mesh(deployment)) is not None:
+                lives[uid] = replace(lives[uid], problems=(*lives[uid].problems, mesh))
             limits = self._pod_limits.of(deployment)
             if deployment.status_replicas and not limits and deployment.uid in missing:
                 lives[uid] = LiveState(known=False, problems=(unreadable_pods(deployment),))

@@ -24,6 +24,7 @@ WARNING_STATUS = {
     ConditionType.UNEVEN_LOAD: "True",
     ConditionType.QUEUE_SHARED: "False",
     ConditionType.SESSIONS_AT_RISK: "True",
+    ConditionType.DRAIN_AT_RISK: "True",
 }
 
 
