@@ -14,6 +14,10 @@ spec:
     maxConcurrentCalls: 40  # across all pods: this service's share of the account's limit; default: no limit
     resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 128Mi}}
     image: agentscaler.dev/operator:0.2.0                    # default: the operator's image
+    imagePullSecrets: [{name: registry}]                     # if that image is private; default: none
+    drainSeconds: 10        # how long a terminating pod still accepts requests; default: 3
+    securityContext:        # replaces the default, which also sets a seccomp profile and a read-only file system
+      {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
   template:
     spec:
       terminationGracePeriodSeconds: 300                     # longer than your longest run, so that it can finish
