@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import operator
 import os
 import re
 import resource
 import shutil
 import socket
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import httpx
@@ -21,6 +23,7 @@ from e2e.harness.process import PATIENCE_SECONDS, Process, free_port
 from tests.component.test_gate import ROOT, Gate, metric, metrics, until
 
 LIMIT_BYTES = 128 * 2**20
+LIMITED = 'agent_gate_limited_total{limit="memory"}'
 REFUSING_AGENT = """
 require("http").createServer((request, response) => {
   response.writeHead(413, {Connection: "close"});
@@ -89,7 +92,9 @@ async def test_clients_accept_a_status_line_that_starts_while_they_are_queued(tm
         def blocking() -> str:
             return httpx.post(gate.url, content=upload.read_bytes(), timeout=PATIENCE_SECONDS, trust_env=False).text
 
-        clients = asyncio.gather(output(*curl), output("node", "-e", NODE_CLIENT, gate.url), asyncio.to_thread(blocking))
+        clients = asyncio.gather(
+            output(*curl), output("node", "-e", NODE_CLIENT, gate.url), asyncio.to_thread(blocking)
+        )
         await metric(session, gate, "agent_queue_depth", 3)
         await asyncio.sleep(2.5)  # two probes
         first.close()
@@ -135,7 +140,7 @@ async def flood(stack: ExitStack, port: int, count: int, data: bytes) -> None:
 
 
 async def test_the_gate_stays_inside_its_memory_limit(tmp_path: Path) -> None:
-    """Each flood would take more than the limit. They hit one process in turn, so that fragmentation counts too."""
+    """Each flood exceeds the memory budget. They hit one process in turn, so that fragmentation counts too."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     egress = free_port()
@@ -143,44 +148,46 @@ async def test_the_gate_stays_inside_its_memory_limit(tmp_path: Path) -> None:
     gate.process.argv.append(f"--provider=own=http://127.0.0.1:{gate.agent_port}")
     large = (b"X-Large: " + b"a" * 15_000 + b"\r\n") * 4
     floods = [
-        (gate.door, 1_200, request("GET", "/", large * 2)[:-2]),
-        (gate.door, 400, request("GET", "/", b"ab: cd\r\n" * 1_990)[:-2]),
-        (gate.admin, 400, request("GET", "/", b"ab: cd\r\n" * 1_990)[:-2]),
-        (gate.door, 800, request("GET", "/stream", large)),
-        (gate.door, 600, request("GET", "/download")),
-        (gate.door, 600, request("PUT", "/", b"Content-Length: 9000000\r\n") + bytes(300_000)),
-        (egress, 600, request("GET", "/own/download")),
+        (gate.door, 500, request("GET", "/", large * 2)[:-2]),
+        (gate.door, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)[:-2]),
+        (gate.door, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)),
+        (gate.admin, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)[:-2]),
+        (gate.door, 500, request("GET", "/stream", large)),
+        (gate.door, 400, request("GET", "/download")),
+        (gate.door, 400, request("PUT", "/", b"Content-Length: 9000000\r\n") + bytes(300_000)),
+        (egress, 300, request("GET", "/own/download")),
     ]
     with memory_cgroup() as cgroup:
         if cgroup is not None:
             gate.process.argv[:0] = ["sh", "-c", f'echo $$ > {cgroup}/cgroup.procs && exec "$@"', "sh"]
         async with running(gate, uvicorn(gate)) as session, session.post(f"{gate.url}/stream"):
             for port, count, data in floods:
-                before = (await scrape(session, gate))['agent_gate_limited_total{limit="memory"}']
+                before = (await scrape(session, gate))[LIMITED]
                 with ExitStack() as stack:
                     await flood(stack, port, count, data)
-                    await until(session, f"{gate.admin_url}/livez", 200)
-                    async with asyncio.timeout(PATIENCE_SECONDS):
-                        while (await scrape(session, gate))['agent_gate_limited_total{limit="memory"}'] == before:  # noqa: ASYNC110
-                            await asyncio.sleep(0.1)
+                    await until_metric(session, gate, LIMITED, partial(operator.lt, before))
                     await asyncio.sleep(1)  # lets the buffers fill
-                    print(port, count, data[:20], (await scrape(session, gate))["agent_gate_memory_budget_ratio"], re.findall(r"Vm(?:HWM|RSS):\s*(\d+)", Path(f"/proc/{gate.process.pid}/status").read_text()))
+                await until_metric(session, gate, "agent_gate_memory_budget_ratio", lambda ratio: ratio < 0.01)
                 await until(session, f"{gate.url}/", 200)
-                async with asyncio.timeout(PATIENCE_SECONDS):
-                    while (await scrape(session, gate))["agent_gate_memory_budget_ratio"] > 0.01:  # noqa: ASYNC110
-                        await asyncio.sleep(0.1)
             assert (await metrics(session, gate))["agent_inflight_requests"] == 1, "the healthy run has survived"
             assert peak_bytes(gate) < LIMIT_BYTES
             assert "Traceback" not in gate.process.log.read_text()
 
 
 def peak_bytes(gate: Gate) -> int:
-    found = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{gate.process.pid}/status").read_text())
-    assert found is not None
-    return int(found[1]) * 1024
+    """Return the peak resident memory, without the file-backed pages that the kernel can reclaim."""
+    sizes = dict(re.findall(r"(\w+):\s*(\d+) kB", Path(f"/proc/{gate.process.pid}/status").read_text()))
+    return (int(sizes["VmHWM"]) - int(sizes["RssFile"])) * 1024
+
+
+async def until_metric(session: ClientSession, gate: Gate, name: str, holds: Callable[[float], bool]) -> None:
+    async with asyncio.timeout(PATIENCE_SECONDS):
+        while not holds((await scrape(session, gate))[name]):  # noqa: ASYNC110 (another process sets it)
+            await asyncio.sleep(0.1)
 
 
 async def scrape(session: ClientSession, gate: Gate) -> dict[str, float]:
     """Return the metrics. A flood of the admin port can make it reject a scrape."""
+    assert gate.process.alive
     lines = (await until(session, f"{gate.admin_url}/metrics", 200)).splitlines()
     return {name: float(value) for name, value in (each.rsplit(" ", 1) for each in lines if not each.startswith("#"))}

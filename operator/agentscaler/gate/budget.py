@@ -23,6 +23,7 @@ _RECLAIM_TO_SHARE: Final = 0.7
 _RECLAIM_AFTER_SECONDS: Final = 2.0
 """How long a connection must have waited for its client before it is closed to make room for new requests."""
 _SHED_TO_SHARE: Final = 0.95
+_GROWTH_STEP_BYTES: Final = 4 * MIB
 _LOG_EVERY_SECONDS: Final = 60.0
 
 log = logging.getLogger(__name__)
@@ -83,12 +84,21 @@ class Violations:
 class Budget:
     """The memory that a set of connections may use.
 
+    Args:
+        capacity_bytes: The size of the budget.
+        violations: Records the violations of all limits.
+        on_growth: Called with the memory in use whenever a few more MiB have been charged.
+
     Attributes:
         capacity_bytes: The size of the budget.
         violations: Records the violations of all limits.
     """
 
-    def __init__(self, capacity_bytes: int, violations: Violations) -> None:
+    def __init__(
+        self, capacity_bytes: int, violations: Violations, on_growth: Callable[[int], None] = lambda _: None
+    ) -> None:
+        self._on_growth = on_growth
+        self._grown_bytes = 0
         self.capacity_bytes = capacity_bytes
         self.violations = violations
         self._charges: dict[Holder, int] = {}
@@ -124,8 +134,15 @@ class Budget:
 
     def charge(self, holder: Holder, size_bytes: int) -> None:
         """Set the memory that a connection holds. If the budget is exceeded, close connections at once."""
-        self._charged_bytes += size_bytes - self._charges.get(holder, 0)
+        more_bytes = size_bytes - self._charges.get(holder, 0)
+        self._charged_bytes += more_bytes
         self._charges[holder] = size_bytes
+        if more_bytes <= 0:
+            return
+        self._grown_bytes += more_bytes
+        if self._grown_bytes > _GROWTH_STEP_BYTES:
+            self._grown_bytes = 0
+            self._on_growth(self.used_bytes)
         if self.used_bytes > self._shed_at_bytes:
             self._evict(_SHED_TO_SHARE, waited_seconds=0.0)
 

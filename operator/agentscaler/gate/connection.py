@@ -34,11 +34,11 @@ _BULK_BYTES: Final = 262_144
 """After this much input, the kernel's receive buffer is fixed. Linux would otherwise grow it to several MiB."""
 
 # Estimates, measured with CPython 3.11. Those for blocked directions include the kernel's buffers.
-_CONNECTION_BYTES: Final = 8_192
+_CONNECTION_BYTES: Final = 10_240
 _BYTES_PER_HEAD_BYTE: Final = 3
-_BYTES_PER_HEADER: Final = 320
+_BYTES_PER_HEADER: Final = 640
 _UPLOAD_BYTES: Final = 196_608
-_DOWNLOAD_BYTES: Final = 294_912
+_DOWNLOAD_BYTES: Final = 262_144
 
 _ERRORS: Final = {
     Limit.HEADER_SIZE: (431, "The request headers are too large."),
@@ -59,7 +59,7 @@ class Limits:
     """How long the gate waits for the next byte of a request body, unless the response has started."""
     reader_seconds: float = 120.0
     """How long a client may accept no data while the gate has some to send."""
-    request_bytes: int = 14_336
+    request_bytes: int = 16_384
     """Estimated memory of a request in progress, including the connection on which it is forwarded."""
     admission_share: float = ADMISSION_SHARE
 
@@ -86,7 +86,8 @@ class Connection(web.RequestHandler):
         self._wire: asyncio.Transport | None = None
         """The transport. aiohttp drops its own reference at a close, while unsent data can keep the socket open."""
         self._request: web.BaseRequest | None = None
-        self._request_bytes = 0
+        self._kept_bytes = 0
+        """The memory of the current or last request's head. aiohttp keeps it until the next request."""
         self._body: StreamReader = EMPTY_PAYLOAD
         """The body of the most recently parsed request."""
         self._head_size = 0
@@ -106,21 +107,21 @@ class Connection(web.RequestHandler):
     def begin(self, request: web.BaseRequest) -> web.Response | None:
         """Admit a request, or return the response that rejects it. Call `end` after an admitted request."""
         size, lines = _head_size(request.raw_path, request.raw_headers), len(request.raw_headers)
+        self._kept_bytes = _head_bytes(size, lines)
         if size > self._limits.head_bytes:
             return self._rejection(Limit.HEADER_SIZE)
-        request_bytes = self._limits.request_bytes + _head_bytes(size, lines)
         # A rejected readiness probe would move this pod's load to the other pods, and overload them too.
         is_probe = request.headers.get("User-Agent", "").startswith("kube-probe/")
         share = 1.0 if is_probe else self._limits.admission_share
-        if not self._budget.has_room(request_bytes + _upload_bytes(request), share):
+        if not self._budget.has_room(self._limits.request_bytes + _upload_bytes(request), share):
             return self._rejection(Limit.MEMORY)
-        self._request, self._request_bytes = request, request_bytes
+        self._request = request
         self._charge()
         return None
 
     def end(self) -> None:
         """Record that the request's handler has returned."""
-        self._request, self._request_bytes = None, 0
+        self._request = None
         self._input_at = self._head_at = time.monotonic()
         self._charge()
 
@@ -133,7 +134,7 @@ class Connection(web.RequestHandler):
         if self._head_size:
             return self._head_at
         if self._request is None:
-            return None if self._messages or self._request_in_progress else self._input_at
+            return None if self._request_in_progress else self._input_at
         if self._awaits_upload:
             return self._input_at
         return time.monotonic() if self._reading_paused else None  # not the client's fault, so it is closed last
@@ -162,7 +163,7 @@ class Connection(web.RequestHandler):
     def evict(self) -> None:
         """Close the connection to free its memory."""
         # A client may already have sent its first request. A reused connection is simply closed, as at a timeout.
-        if self._request is not None or self._head_size or not self._request_count:
+        if self._request is not None or self._head_size or self._messages or not self._request_count:
             self._reject(Limit.MEMORY)
         self._abort()
 
@@ -193,6 +194,8 @@ class Connection(web.RequestHandler):
             return
         parsed, body_bytes, between_requests = self._request_count, self._body.total_bytes, self._body.is_eof()
         super().data_received(data)
+        if self._rejected:
+            return
         if self._request_count != parsed:
             self._parsed()
         elif self._body.total_bytes != body_bytes or self._body.is_eof() != between_requests:
@@ -222,8 +225,9 @@ class Connection(web.RequestHandler):
 
     def pause_reading(self) -> None:
         """Account for the buffers of an upload that the receiver does not accept yet."""
-        super().pause_reading()
-        self._charge()
+        if self._wire is not None:
+            super().pause_reading()
+            self._charge()
 
     @property
     def _responding(self) -> bool:
@@ -244,8 +248,7 @@ class Connection(web.RequestHandler):
             self._half_closable = message.method in ("GET", "HEAD") and not message.upgrade
         elif isinstance(message.exc, LineTooLong) or message.message.startswith("Too many headers"):
             self._reject(Limit.HEADER_SIZE)  # aiohttp would respond with 400
-        if self._request is not None or len(self._messages) > 1:
-            self._charge()
+        self._charge()
 
     def _grow_head(self, data: bytes) -> None:
         if not self._head_size:
@@ -259,7 +262,7 @@ class Connection(web.RequestHandler):
     def _charge(self) -> None:
         if self._wire is None:
             return
-        size = _CONNECTION_BYTES + self._request_bytes
+        size = _CONNECTION_BYTES + self._kept_bytes + (0 if self._request is None else self._limits.request_bytes)
         if self._head_size:
             size += _head_bytes(self._head_size, self._head_lines)
         for message, body in self._messages:
@@ -308,6 +311,11 @@ class Connection(web.RequestHandler):
         self._budget.release(self)
         if wire is not None:
             wire.abort()
+        # Free the parsed input now. The event loop may read a thousand other connections before it reports the close.
+        self._rejected, self._parser = True, None
+        self._messages.clear()
+        if self._task_handler is not None:
+            self._task_handler.cancel()
 
 
 def _head_size(target: str, headers: Iterable[tuple[bytes, bytes]]) -> int:

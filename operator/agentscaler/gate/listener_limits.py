@@ -14,7 +14,7 @@ from prometheus_client import CollectorRegistry
 from agentscaler.gate.budget import MIB, Budget, Violations
 from agentscaler.gate.connection import Limits
 from agentscaler.gate.http import PIECE_BYTES
-from agentscaler_runtime.memory import cgroup_budget
+from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
 
 INBOUND: Final = Limits()
 EGRESS: Final = Limits(request_bytes=131_072, admission_share=1.0)
@@ -31,6 +31,26 @@ _CHECK_SECONDS: Final = 0.5
 _MIN_READ_BYTES: Final = 4_096
 _ALL_READS_BYTES: Final = 8 * MIB
 """The event loop reads from every ready socket before it forwards anything, so reads shrink as connections grow."""
+_TRIM_ABOVE_SHARE: Final = 0.7
+_TRIM_STEP_BYTES: Final = 4 * MIB
+
+
+class _Trimmer:
+    """Returns freed memory to the kernel. Otherwise a burst of small objects would add to an earlier one of buffers."""
+
+    def __init__(self, limit_bytes: int) -> None:
+        self._threshold_bytes = int(_TRIM_ABOVE_SHARE * limit_bytes)
+        self._trimmed_bytes = self._peak_used_bytes = 0
+
+    def trim_if_high(self, used_bytes: int) -> None:
+        """Trim if the process is large, and it has grown or connections have closed since the last time."""
+        size = resident_bytes() or 0
+        self._trimmed_bytes = min(self._trimmed_bytes, size)
+        self._peak_used_bytes = max(self._peak_used_bytes, used_bytes)
+        changed_bytes = max(size - self._trimmed_bytes, self._peak_used_bytes - used_bytes)
+        if size > self._threshold_bytes and changed_bytes > _TRIM_STEP_BYTES:
+            give_back()
+            self._trimmed_bytes, self._peak_used_bytes = resident_bytes() or 0, used_bytes
 
 
 @asynccontextmanager
@@ -48,7 +68,9 @@ async def enforced_budgets(
         container = cgroup_budget()
         limit_bytes = DEFAULT_LIMIT_BYTES + reserved_bytes if container is None else container.limit_bytes
     violations = Violations(registry)
-    proxies = Budget(max(_MIN_BYTES, limit_bytes - reserved_bytes - _AT_REST_BYTES - _ADMIN_BYTES), violations)
+    capacity_bytes = max(_MIN_BYTES, limit_bytes - reserved_bytes - _AT_REST_BYTES - _ADMIN_BYTES)
+    trimmer = _Trimmer(limit_bytes)
+    proxies = Budget(capacity_bytes, violations, trimmer.trim_if_high)
     admin = Budget(_ADMIN_BYTES, violations)
     proxies.export(registry)
     _raise_open_file_limit()
@@ -64,6 +86,7 @@ async def enforced_budgets(
         selector_events._SelectorTransport.max_size = read_bytes  # type: ignore[attr-defined]  # noqa: SLF001 (no public option)
         proxies.check()
         admin.check()
+        trimmer.trim_if_high(proxies.used_bytes)
 
     timer = loop.call_soon(check)
     try:
