@@ -194,7 +194,7 @@ class Connection(web.RequestHandler):
             return
         parsed, body_bytes, between_requests = self._request_count, self._body.total_bytes, self._body.is_eof()
         super().data_received(data)
-        if self._rejected:
+        if self._wire is None:  # evicted while parsing
             return
         if self._request_count != parsed:
             self._parsed()
