@@ -39,6 +39,7 @@ nav:
       - concepts/scaling.md
       - concepts/metrics.md
       - concepts/gate.md
+      - concepts/shared-queue.md
       - concepts/egress-proxy.md
       - concepts/failure-behavior.md
   - How-to guides:
@@ -48,6 +49,7 @@ nav:
       - how-to/set-slos.md
       - how-to/schedules.md
       - how-to/scale-on-a-queue.md
+      - how-to/stateful-agents.md
       - how-to/custom-metrics.md
       - how-to/limit-provider-calls.md
       - how-to/meshes-and-load-balancers.md

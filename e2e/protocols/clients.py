@@ -46,6 +46,25 @@ async def mcp_calls() -> None:
         await asyncio.Event().wait()  # the idle session stays open
 
 
+async def mcp_session() -> None:
+    """Keep one session while pods are added. `URL` is a balancer that picks a pod for each request."""
+    from mcp import Client
+    from mcp.client.sse import sse_client
+    from mcp.types import ElicitResult
+
+    async def reply(_context: object, question: Any) -> ElicitResult:
+        return ElicitResult(action="accept", content={"text": f"yes {question.message}"})
+
+    server = sse_client(f"{URL}/sse") if SCENARIO == "mcp-sse-session" else f"{URL}/mcp"
+    async with Client(server, mode="legacy", elicitation_callback=reply) as client:
+        assert (await client.call_tool("work", {"name": "first"})).content[0].text == "done first"
+        (DIRECTORY / "connected").touch()
+        while not (DIRECTORY / "scaled").exists():
+            await asyncio.sleep(0.05)
+        results = await asyncio.gather(*(client.call_tool("ask", {"name": name}) for name in NAMES))
+        assert [each.content[0].text for each in results] == [f"yes {name}" for name in NAMES]
+
+
 async def a2a_tasks() -> None:
     import httpx
     from a2a.client import ClientConfig, create_client
@@ -100,6 +119,8 @@ SCENARIOS = {
     "mcp-elicitation": mcp_elicitation,
     "mcp": mcp_calls,
     "mcp-sse": mcp_calls,
+    "mcp-session": mcp_session,
+    "mcp-sse-session": mcp_session,
     "a2a": a2a_tasks,
     "a2a-cancel": a2a_tasks,
     "gradio": gradio_jobs,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+from collections.abc import Callable
 from typing import Final
 
 from aiohttp import web
@@ -35,7 +36,10 @@ class Admin:
     hook also runs when a liveness probe restarts only the agent, so `/drained` also responds if no drain starts.
     """
 
-    def __init__(self, runtime: Runtime, agent: Agent, door: Port, work: Work) -> None:
+    def __init__(
+        self, runtime: Runtime, agent: Agent, door: Port, work: Work, introduced: Callable[[], bool] = lambda: True
+    ) -> None:
+        self._introduced = introduced
         self._runtime = runtime
         self._agent = agent
         self._door = door
@@ -78,6 +82,8 @@ class Admin:
             return web.Response(status=503, text="draining\n")
         if not self._agent.listens:
             return web.Response(status=503, text="The agent is not accepting connections.\n")
+        if not self._introduced():
+            return web.Response(status=503, text="The gate is introducing itself to its peers.\n")
         return web.Response(text="ok\n")
 
     async def _drained(self) -> web.Response:

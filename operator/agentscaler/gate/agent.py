@@ -12,9 +12,11 @@ from typing import Final, Self
 
 from aiohttp import ClientConnectorError, ClientError, ClientResponse, ConnectionTimeoutError, HttpVersion11, web
 from aiohttp.http import RawResponseMessage
+from multidict import CIMultiDict
 from yarl import URL
 
 from agentscaler.gate.http import end_to_end, head, reason, session
+from agentscaler.gate.peers import protocol
 from agentscaler.gate.request_body import RequestBody
 from agentscaler.gate.upstream_protocol import on_interim
 
@@ -72,7 +74,7 @@ class Agent:
 
     @asynccontextmanager
     async def answer(
-        self, request: web.BaseRequest, body: RequestBody, *, upgrade: str = ""
+        self, request: web.BaseRequest, body: RequestBody, *, upgrade: str = "", from_peer: bool = False
     ) -> AsyncIterator[ClientResponse]:
         """Forward a request and wait for the response headers. If the agent is not listening, wait for it first.
 
@@ -80,22 +82,16 @@ class Agent:
             request: The client's request.
             body: Its body.
             upgrade: The protocol to upgrade the connection to, if any.
+            from_peer: Whether another gate has forwarded the request.
 
         Raises:
             AgentAwayError: The agent did not start listening in time.
             aiohttp.ClientError: The agent closed the connection.
         """
-        headers = end_to_end(request.headers)
-        headers.popall("Expect", None)
-        if upgrade:
-            headers["Connection"], headers["Upgrade"] = "Upgrade", upgrade
-        came_by = headers.popall("X-Forwarded-For", [])
-        headers["X-Forwarded-For"] = ", ".join([*came_by, request.remote or "unknown"])
-        headers.setdefault("X-Forwarded-Proto", "http")
-        on_interim.set(partial(_pass_interim, request))
+        headers = upstream_headers(request, upgrade=upgrade, from_peer=from_peer)
+        pass_interim_responses(request)
         while True:
-            # Concatenate, so that the agent gets the path unchanged and a leading `//` is not parsed as a host.
-            url = URL(f"{self._url.origin()}{_target(request.raw_path)}", encoded=True)
+            url = upstream_url(str(self._url.origin()), request)
             data = body.chunks() if request.body_exists else None
             try:
                 opened = await self._session.request(
@@ -150,6 +146,33 @@ class Agent:
                 writer.close()
                 return url
         return None
+
+
+def upstream_headers(request: web.BaseRequest, *, upgrade: str = "", from_peer: bool = False) -> CIMultiDict[str]:
+    """Return the headers with which a request is forwarded. The hop between two gates leaves no trace in them."""
+    headers = end_to_end(request.headers)
+    headers.popall("Expect", None)
+    if upgrade:
+        headers["Connection"], headers["Upgrade"] = "Upgrade", upgrade
+    if from_peer:
+        for name in protocol.REQUEST_HEADERS:
+            headers.popall(name, None)
+    else:
+        came_by = headers.popall("X-Forwarded-For", [])
+        headers["X-Forwarded-For"] = ", ".join([*came_by, request.remote or "unknown"])
+        headers.setdefault("X-Forwarded-Proto", "http")
+    return headers
+
+
+def upstream_url(origin: str, request: web.BaseRequest) -> URL:
+    """Return the URL of a request at another server."""
+    # Concatenate, so that the server gets the path unchanged and a leading `//` is not parsed as a host.
+    return URL(f"{origin}{_target(request.raw_path)}", encoded=True)
+
+
+def pass_interim_responses(request: web.BaseRequest) -> None:
+    """Send this client the interim responses to the next request that the current task makes."""
+    on_interim.set(partial(_pass_interim, request))
 
 
 def _pass_interim(request: web.BaseRequest, response: RawResponseMessage) -> None:

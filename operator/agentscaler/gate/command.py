@@ -6,6 +6,7 @@ This command uses argparse because typer, which the other commands use, would ad
 from __future__ import annotations
 
 import logging
+import re
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
@@ -57,6 +58,7 @@ def gate(words: Sequence[str]) -> None:
         _fail(f"--agent: {given.agent!r} is not a valid agent URL. Use http://HOST:PORT, without a path.")
     runs = Runs(tuple(each.upper() for each in given.run_method or ["POST"]), tuple(given.run_path or ["/*"]))
     options = Options(url, door, admin, given.settings_dir, given.workers, given.queue_size, given.drain_seconds, runs)
+    options = _with_peers(options, given)
     if given.egress_listen is not None or given.provider:
         options = _with_line(options, given.egress_listen, given.provider)
     try:
@@ -123,6 +125,34 @@ def build_parser() -> ArgumentParser:
         3.0,
         type=float,
     )
+    option(
+        "--peers",
+        "HOST:PORT,...",
+        "Addresses at which the gates of this service accept requests. They share their queues and route sessions to "
+        "each other. A name stands for all its IP addresses, and the gate's own address may be included. Default: the "
+        "gate works alone.",
+        action="append",
+    )
+    option(
+        "--session-header",
+        "NAME",
+        "Header that names a session, in addition to Mcp-Session-Id. Can be repeated.",
+        action="append",
+    )
+    option(
+        "--session-idle-seconds",
+        "SECONDS",
+        "Time after which an unused session no longer counts as live.",
+        600.0,
+        type=float,
+    )
+    option(
+        "--session-drain-seconds",
+        "SECONDS",
+        "Maximum time for which a drain waits for sessions that are in use. Requires --peers.",
+        20.0,
+        type=float,
+    )
     parser.add_argument(
         "--drain", action="store_true", help="Start draining the local gate on the --admin port, and exit."
     )
@@ -144,8 +174,9 @@ def _read(words: Sequence[str]) -> Namespace:
         parser.error("--workers must be at least 1.")
     if given.queue_size < 0:
         parser.error("--queue-size must be at least 0.")
-    if not given.drain_seconds >= 0:  # also rejects NaN
-        parser.error("--drain-seconds must be at least 0.")
+    for name in ("drain_seconds", "session_idle_seconds", "session_drain_seconds"):
+        if not getattr(given, name) >= 0:  # also rejects NaN
+            parser.error(f"--{name.replace('_', '-')} must be at least 0.")
     return given
 
 
@@ -159,6 +190,25 @@ def _with_line(options: Options, line: str | None, provider: list[str] | None) -
         return replace(options, providers=parse_providers(provider)) if provider else options
     except ValueError as error:
         _fail(f"--provider: {error}")
+
+
+def _with_peers(options: Options, given: Namespace) -> Options:
+    from agentscaler.gate.peers.sessions import is_session_header  # noqa: PLC0415 (see the module)
+
+    peers = tuple(_address("--peers", each.strip()) for value in given.peers or () for each in value.split(","))
+    for peer in peers:
+        if not peer.port or not re.fullmatch(r"[\w.:%-]+", peer.host):
+            _fail(f"--peers: '{peer}' is not the address of a gate. Use HOST:PORT, for example 10.0.0.2:15080.")
+    for name in given.session_header or ():
+        if not is_session_header(name):
+            _fail(f"--session-header: {name!r} cannot name a session. Use a header such as X-Session-Id.")
+    return replace(
+        options,
+        peers=peers,
+        session_headers=tuple(given.session_header or ()),
+        session_idle_seconds=given.session_idle_seconds,
+        session_drain_seconds=given.session_drain_seconds,
+    )
 
 
 def _address(option: str, text: str) -> Address:

@@ -4,22 +4,31 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import AsyncExitStack, suppress
+import time
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, cast
 
 from aiohttp import ClientError, ClientResponse, web
 
 from agentscaler.gate.agent import Agent, AgentAwayError
 from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.peers import protocol
+from agentscaler.gate.peers.group import Group
+from agentscaler.gate.peers.link import NotSentError, RefusedError
+from agentscaler.gate.peers.locator import OwnerSilentError
+from agentscaler.gate.peers.members import Peer
+from agentscaler.gate.peers.offers import Grant
+from agentscaler.gate.peers.protocol import Forwarded
+from agentscaler.gate.peers.sessions import Session, Sessions
 from agentscaler.gate.progress import Progress
 from agentscaler.gate.queued import watched_in_queue
 from agentscaler.gate.request_body import RequestBody
 from agentscaler.gate.socket_activity import SocketActivity
-from agentscaler.gate.sse_sessions import SseSession
 from agentscaler.gate.tunnel import tunnel
 from agentscaler.gate.work import Work
-from agentscaler_runtime import RejectedError, Run, Runs, Runtime, json_rpc
+from agentscaler_runtime import RejectedError, RejectReason, Run, Runs, Runtime, json_rpc
+from agentscaler_runtime.limiter import ORDINARY, Admission, HandedOverError
 
 WAITED: Final = "X-Queue-Wait-Seconds"
 """Response header with the time that a run waited for a worker."""
@@ -39,9 +48,18 @@ class _Exchange:
     progress: Progress = field(init=False)
     activity: SocketActivity | None = None
     answer: Answer = field(default_factory=Answer)
+    is_run: bool = False
+    session: Session | None = None
+    from_peer: Forwarded | None = None
+    to_peer: tuple[Peer, Forwarded] | None = None
     run: Run | None = None
     worker: AsyncExitStack = field(default_factory=AsyncExitStack)
     """Holds the run. Closing it releases the worker."""
+
+    @property
+    def upstream(self) -> str:
+        """The server that the request goes to, for messages."""
+        return "agent" if self.to_peer is None else f"gate at {self.to_peer[0].address}"
 
     def close(self) -> None:
         """Close the client's connection. Buffered data is still sent."""
@@ -55,35 +73,111 @@ class _Exchange:
 class Door:
     """Handles client requests. Paths are never logged, because they can contain tokens or names."""
 
-    def __init__(self, runtime: Runtime, agent: Agent, runs: Runs, work: Work) -> None:
+    def __init__(
+        self, runtime: Runtime, agent: Agent, runs: Runs, work: Work, sessions: Sessions, *, group: Group | None
+    ) -> None:
         self._runtime = runtime
         self._agent = agent
         self._runs = runs
         self._work = work
-        self._sessions: dict[str, SseSession] = {}
+        self._sessions = sessions
+        self._group = group
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Forward a request to the agent, or reject it."""
+        """Forward a request to the agent or to a peer, or reject it."""
+        group = self._group
+        if group is not None and (reply := group.endpoint.intercept(request)) is not None:
+            return self._last(reply)
         # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         exchange = _Exchange(request, RequestBody(request), socket)
-        progress = exchange.progress = Progress(self._work, self._sessions, request.raw_path, exchange.close)
+        if group is not None and protocol.KEY in request.headers:
+            exchange.from_peer = Forwarded.read(request.headers)
+        progress = exchange.progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
         with self._work.tracking(progress):
             try:
                 selected = self._runs.include(request.method, request.path, socket=socket)
                 messages = await exchange.body.messages() if selected else ()
-                is_run = selected and not json_rpc.only_control(messages)
+                # During a rollout, the gate that offered a run can have other rules for what a run is.
+                offered = exchange.from_peer is not None and bool(exchange.from_peer.ticket)
+                is_run = exchange.is_run = offered or (selected and not json_rpc.only_control(messages))
                 progress.classified(messages, is_run=is_run)
-                return await self._run(exchange) if is_run else self._last(await self._pass(exchange))
+                exchange.session = self._sessions.of_request(request.headers, request.raw_path, json_rpc=bool(messages))
+                if group is not None and (routed := await self._route(exchange, group, messages)) is not None:
+                    return routed
+                with self._sessions.serving(exchange.session):
+                    if not is_run:
+                        return self._last(await self._pass(exchange))
+                    return await (self._run(exchange) if group is None else self._share(exchange, group))
             finally:
                 progress.ended()
 
-    async def _run(self, exchange: _Exchange) -> web.StreamResponse:
+    async def _route(
+        self, exchange: _Exchange, group: Group, messages: tuple[json_rpc.Message, ...]
+    ) -> web.StreamResponse | None:
+        """Forward a request to the pod of its session. Return None if this pod must serve it."""
+        began = time.monotonic()
+        try:
+            while exchange.from_peer is None and (peer := await group.destination(exchange.session, messages)):
+                # The peer decides when its WebSocket is a run. Here it is an open connection like any other.
+                exchange.progress.classified(messages, is_run=exchange.is_run and not exchange.socket)
+                with suppress(NotSentError):  # the peer now counts as unreachable, so the next result differs
+                    return await self._forward(exchange, group, peer, Forwarded(time.monotonic() - began))
+                exchange.progress.classified(messages, is_run=exchange.is_run)
+        except OwnerSilentError:
+            return refusal(503, "The request was not forwarded because its session's pod is not responding.", 5)
+        return None
+
+    async def _share(self, exchange: _Exchange, group: Group) -> web.StreamResponse:
+        """Execute a run in this pod, or at the first peer that reserves a worker while the run waits."""
+        if exchange.session is not None and group.obligations.refuses_sessions:
+            self._runtime.metrics.rejected.labels(RejectReason.DRAINING.value).inc()
+            return _rejection(RejectedError(RejectReason.DRAINING, 1))
+        began = time.monotonic()
+        if exchange.from_peer is not None:
+            admission = group.receive_run(exchange.from_peer)
+        else:  # a WebSocket would tie up both gates for its whole life
+            admission = Admission(movable=exchange.session is None and not exchange.socket)
+        while True:
+            try:
+                with group.obligations.local_run():
+                    return await self._run(exchange, admission)
+            except HandedOverError as handed:
+                grant = cast("Grant", handed.destination)
+            with suppress(NotSentError):
+                forwarded = Forwarded(time.monotonic() - began, grant.ticket)
+                return await self._forward(exchange, group, grant.peer, forwarded)
+            admission = Admission(time.monotonic() - began, movable=True, returning=True)
+
+    async def _forward(self, exchange: _Exchange, group: Group, peer: Peer, forwarded: Forwarded) -> web.StreamResponse:
+        """Let a peer serve a request. The peer counts the run.
+
+        Raises:
+            NotSentError: The request is untouched, and can still go elsewhere.
+        """
+        exchange.to_peer = peer, forwarded
+        began, sent = time.monotonic() - forwarded.waited_seconds, True
+        try:
+            with group.obligations.forwarded_run() if exchange.is_run and not exchange.socket else nullcontext():
+                given = await self._pass(exchange)
+        except NotSentError:
+            exchange.to_peer, sent = None, False
+            raise
+        finally:
+            if sent and exchange.is_run:
+                group.metrics.runs.labels("sent").inc()
+            if sent and exchange.session is not None:
+                self._sessions.requests.labels("forwarded").inc()
+        if exchange.is_run and isinstance(given, web.Response):  # this gate's own error, which no peer has counted
+            self._runtime.metrics.requests.labels("error").inc()
+            self._runtime.metrics.duration.labels("error").observe(time.monotonic() - began)
+        return self._last(given)
+
+    async def _run(self, exchange: _Exchange, admission: Admission = ORDINARY) -> web.StreamResponse:
         answer = exchange.answer
         try:
             async with exchange.worker:
-                async with watched_in_queue(exchange.request):
-                    run = exchange.run = await exchange.worker.enter_async_context(self._runtime.run())
+                run = await self._wait_for_worker(exchange, admission)
                 answer.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
                 try:
                     given = await self._pass(exchange)
@@ -96,9 +190,17 @@ class Door:
                     run.fail()
                 return self._last(given)
         except RejectedError as refused:
-            rejection = refusal(503, refused.message, refused.retry_after_seconds)
-            rejection.force_close()  # so that the retry can reach another pod
-            return rejection
+            return _rejection(refused)
+
+    async def _wait_for_worker(self, exchange: _Exchange, admission: Admission) -> Run:
+        async with watched_in_queue(exchange.request):
+            try:
+                run = exchange.run = await exchange.worker.enter_async_context(self._runtime.run(admission))
+            except HandedOverError as error:
+                handed = error  # raised below, so that the run of a client that has left is not forwarded
+            else:
+                return run
+        raise handed
 
     def _last(self, answer: web.StreamResponse) -> web.StreamResponse:
         """Close the connection after the response during a drain, so that the next request goes to another pod."""
@@ -107,39 +209,17 @@ class Door:
         return answer
 
     async def _pass(self, exchange: _Exchange) -> web.StreamResponse:
-        request, answer, socket, run = exchange.request, exchange.answer, exchange.socket, exchange.run
-        progress = exchange.progress
-        progress.sending()
+        request, socket, progress = exchange.request, exchange.socket, exchange.progress
+        if exchange.to_peer is None:
+            progress.sending()
         try:
-            async with self._agent.answer(request, exchange.body, upgrade="websocket" if socket else "") as theirs:
+            async with self._open(exchange) as theirs:
+                self._note_sessions(exchange, theirs)
                 if socket and theirs.status == 101:
                     with suppress(asyncio.CancelledError):  # a disconnect is a normal end of a WebSocket
                         await self._tunnel(exchange, theirs)
                     return Written(status=101)
-                progress.responded(theirs.status, theirs.headers)
-                answer.set_status(theirs.status, theirs.reason)
-                answer.headers.extend(end_to_end(theirs.headers))
-                self._last(answer)
-                # Decided only here, before the headers are sent. A close that they did not announce would race with
-                # the client's next request.
-                if run is not None and self._runtime.should_close_connection(run):
-                    answer.force_close()
-                try:
-                    await pass_on(request, theirs, answer, progress.read)
-                except ConnectionError:  # the client disconnected; an agent's disconnect raises ClientError
-                    progress.client_left()
-                    return Written(status=answer.status)
-                except ClientError as error:
-                    log.warning(
-                        "The agent closed the connection in the middle of its response to a %s request: %s",
-                        request.method,
-                        reason(error),
-                    )
-                    if request.transport is not None:
-                        request.transport.abort()  # otherwise the client would take the response for complete
-                    return Written(status=502)
-                progress.completed()
-                return answer
+                return await self._relay(exchange, theirs)
         except asyncio.CancelledError:
             if self._agent.listens and exchange.body.forwarded:  # otherwise the agent never got the whole request
                 progress.client_left()
@@ -148,9 +228,60 @@ class Door:
             return refusal(
                 503, "The request was not forwarded because the agent is not accepting connections. Retry later.", 5
             )
+        except RefusedError:
+            return refusal(503, "The request was not started because the pod that it was sent to has restarted.", 1)
         except (ClientError, OSError) as error:
-            log.warning("The agent did not respond to a %s request: %s", request.method, reason(error))
+            log.warning("The %s did not respond to a %s request: %s", exchange.upstream, request.method, reason(error))
             return refusal(502, "The agent closed the connection without a response.", 1)
+
+    async def _relay(self, exchange: _Exchange, theirs: ClientResponse) -> web.StreamResponse:
+        request, answer, progress = exchange.request, exchange.answer, exchange.progress
+        if exchange.to_peer is None or not exchange.is_run:  # the work of a forwarded run is the peer's
+            progress.responded(theirs.status, theirs.headers)
+        answer.set_status(theirs.status, theirs.reason)
+        answer.headers.extend(end_to_end(theirs.headers))
+        self._last(answer)
+        # Decided only here, before the headers are sent. A close that they did not announce would race with
+        # the client's next request.
+        if self._should_rebalance(exchange):
+            answer.force_close()
+        try:
+            await pass_on(request, theirs, answer, progress.read)
+        except ConnectionError:  # the client disconnected; an agent's disconnect raises ClientError
+            progress.client_left()
+            return Written(status=answer.status)
+        except ClientError as error:
+            log.warning(
+                "The %s closed the connection in the middle of its response to a %s request: %s",
+                exchange.upstream,
+                request.method,
+                reason(error),
+            )
+            if request.transport is not None:
+                request.transport.abort()  # otherwise the client would take the response for complete
+            return Written(status=502)
+        progress.completed()
+        return answer
+
+    def _open(self, exchange: _Exchange) -> AbstractAsyncContextManager[ClientResponse]:
+        request, body, upgrade = exchange.request, exchange.body, "websocket" if exchange.socket else ""
+        if self._group is not None and exchange.to_peer is not None:
+            return self._group.link.forward(*exchange.to_peer, request, body, upgrade=upgrade)
+        return self._agent.answer(request, body, upgrade=upgrade, from_peer=exchange.from_peer is not None)
+
+    def _note_sessions(self, exchange: _Exchange, theirs: ClientResponse) -> None:
+        if self._group is None or exchange.to_peer is None:
+            self._sessions.responded(exchange.session, exchange.request.method, theirs.status, theirs.headers)
+        elif theirs.status < 400:
+            for session in self._sessions.named_in(theirs.headers):
+                self._group.locator.remember(session, exchange.to_peer[0])
+
+    def _should_rebalance(self, exchange: _Exchange) -> bool:
+        """Return whether to close the client's connection, so that its next request can reach a pod without a queue."""
+        if exchange.to_peer is not None:
+            return bool(exchange.to_peer[1].ticket)
+        run = exchange.run
+        return run is not None and exchange.from_peer is None and self._runtime.should_close_connection(run)
 
     async def _tunnel(self, exchange: _Exchange, theirs: ClientResponse) -> None:
         activity = exchange.activity = SocketActivity()
@@ -176,3 +307,9 @@ class Door:
                     await activity.wait_idle()
                 except asyncio.CancelledError:  # the connection has closed, which is a normal end of the run
                     return
+
+
+def _rejection(error: RejectedError) -> web.Response:
+    rejection = refusal(503, error.message, error.retry_after_seconds)
+    rejection.force_close()  # so that the retry can reach another pod
+    return rejection

@@ -22,6 +22,9 @@ from agentscaler.gate.door import Door
 from agentscaler.gate.http import head
 from agentscaler.gate.line import PROVIDERS, Line
 from agentscaler.gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_budgets
+from agentscaler.gate.peers.drain import SESSION_DRAIN_SECONDS
+from agentscaler.gate.peers.group import Group
+from agentscaler.gate.peers.sessions import IDLE_SECONDS, Sessions
 from agentscaler.gate.port import Port
 from agentscaler.gate.work import Work
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
@@ -48,6 +51,12 @@ class Options:
     providers: Mapping[str, URL] = field(default_factory=lambda: PROVIDERS)
     memory_limit_bytes: int | None = None
     """The memory that the gate may use, or None for the limit of its container."""
+    peers: tuple[Address, ...] = ()
+    """The gates that share their queues and sessions. Empty if this gate works alone."""
+    session_headers: tuple[str, ...] = ()
+    """Session headers in addition to `Mcp-Session-Id`."""
+    session_idle_seconds: float = IDLE_SECONDS
+    session_drain_seconds: float = SESSION_DRAIN_SECONDS
 
 
 async def serve(options: Options) -> None:
@@ -79,11 +88,25 @@ async def serve(options: Options) -> None:
         budget, admin_budget = await stack.enter_async_context(
             enforced_budgets(runtime.metrics.registry, options.memory_limit_bytes)
         )
-        inbound = Door(runtime, agent, options.runs, work)
+        sessions = Sessions(runtime.metrics.registry, options.session_headers, options.session_idle_seconds)
+        group = None
+        if options.peers:
+            group = Group(
+                options.peers,
+                options.door.port,
+                runtime,
+                agent,
+                sessions,
+                session_drain_seconds=options.session_drain_seconds,
+            )
+            await stack.enter_async_context(group)  # before the listener, so that it outlives the last request
+            stack.enter_context(work.tracking(group.obligations))
+        inbound = Door(runtime, agent, options.runs, work, sessions, group=group)
         door = await stack.enter_async_context(Port(inbound.handle, options.door, budget, INBOUND))
-        await stack.enter_async_context(
-            Port(Admin(runtime, agent, door, work).handle, options.admin, admin_budget, ADMIN)
-        )
+        if group is not None:
+            group.start()
+        admin = Admin(runtime, agent, door, work, lambda: group is None or group.discovery.introduced)
+        await stack.enter_async_context(Port(admin.handle, options.admin, admin_budget, ADMIN))
         if options.line is not None:
             line = await stack.enter_async_context(Line(runtime, options.providers))
             await stack.enter_async_context(Port(work.counting_calls(line.handle), options.line, budget, EGRESS))
@@ -92,7 +115,7 @@ async def serve(options: Options) -> None:
         await told.wait()
         agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM
         runtime.drain()
-        await runtime.wait_drained()
+        await (group or runtime).wait_drained()
         work.close_idle()  # the listeners wait for the other open responses when they close
 
 

@@ -126,6 +126,7 @@ class Runtime:
         self._drain_delay_seconds = drain_delay_seconds
         self._serve_while_draining = serve_while_draining
         self._draining = asyncio.Event()
+        self._drain_began_at = 0.0
         self._shut = asyncio.Event()
         self._shutting: asyncio.TimerHandle | None = None
         self._follower: asyncio.Task[None] | None = None
@@ -192,6 +193,11 @@ class Runtime:
     def ready(self) -> bool:
         """Whether the readiness probe should succeed."""
         return self.serves and not self._draining.is_set()
+
+    @property
+    def draining_since(self) -> float | None:
+        """When the current drain began on the monotonic clock, or None if there is none."""
+        return self._drain_began_at if self._draining.is_set() else None
 
     async def __aenter__(self) -> Self:
         if self.serves:
@@ -318,6 +324,7 @@ class Runtime:
         if self._draining.is_set():
             return
         self._draining.set()
+        self._drain_began_at = time.monotonic()
         logger.info("Draining. Runs in flight: %s.", self._limiter.running)
         if self._drain_delay_seconds > 0:
             self._shutting = asyncio.get_running_loop().call_later(self._drain_delay_seconds, self._shut_door)

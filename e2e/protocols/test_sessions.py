@@ -1,0 +1,85 @@
+"""The official MCP client keeps its session when a service grows from one pod to three."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from pathlib import Path
+
+import pytest
+from aiohttp import ClientError, ClientSession, TCPConnector, web
+
+from agentscaler.gate.http import end_to_end
+from e2e.harness import environments
+from e2e.harness.process import Process, free_port
+from tests.component.peers_stage import READY, eventually
+from tests.component.test_gate import Gate, metric, metrics, until
+
+HERE = Path(__file__).parent
+CALLS = 12
+
+
+@asynccontextmanager
+async def balancer(session: ClientSession, backends: list[Gate]) -> AsyncIterator[str]:
+    """Send each request to the next backend, as an Ingress without affinity does. Yield the URL."""
+    turns = itertools.count()
+
+    async def forward(request: web.BaseRequest) -> web.StreamResponse:
+        url = backends[next(turns) % len(backends)].url + request.raw_path
+        body = await request.read() or None
+        async with session.request(request.method, url, headers=end_to_end(request.headers), data=body) as theirs:
+            response = web.StreamResponse(status=theirs.status, headers=end_to_end(theirs.headers))
+            await response.prepare(request)
+            with suppress(ClientError, ConnectionError):
+                async for chunk in theirs.content.iter_any():
+                    await response.write(chunk)
+            return response
+
+    runner = web.ServerRunner(web.Server(forward, handler_cancellation=True))
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", port := free_port()).start()
+    try:
+        yield f"http://127.0.0.1:{port}"
+    finally:
+        await runner.cleanup()
+
+
+@pytest.mark.parametrize("kind", ["mcp", "mcp-sse"])
+async def test_a_session_survives_a_scale_out(tmp_path: Path, kind: str) -> None:
+    python = environments.ensure("protocols", HERE / "requirements.lock")
+    gates = [Gate(tmp_path / name) for name in "abc"]
+    backends: list[Gate] = []
+    async with AsyncExitStack() as stack:
+        session = await stack.enter_async_context(ClientSession(connector=TCPConnector(limit=0)))
+
+        def start(process: Process) -> Process:
+            process.start()
+            stack.callback(process.kill)
+            return process
+
+        async def add(gate: Gate) -> None:
+            gate.directory.mkdir()
+            (gate.directory / "release").touch()
+            argv = [str(each) for each in (python, HERE / "servers.py", kind, gate.agent_port, gate.directory)]
+            start(Process(argv, gate.directory / "agent.log"))
+            gate.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.door}" for each in gates))
+            start(gate.process)
+            await until(session, f"{gate.admin_url}/readyz", 200)
+            backends.append(gate)
+
+        await add(gates[0])
+        url = await stack.enter_async_context(balancer(session, backends))
+        argv = [str(each) for each in (python, HERE / "clients.py", f"{kind}-session", url, tmp_path, CALLS)]
+        client = start(Process(argv, tmp_path / "client.log"))
+        await eventually(lambda: (tmp_path / "connected").exists() or not client.alive)
+        await asyncio.gather(*map(add, gates[1:]))
+        await metric(session, gates[0], READY, 2)
+        (tmp_path / "scaled").touch()
+        await eventually(lambda: not client.alive)
+        assert client.returncode == 0, client.log.read_text()
+        assert [len(list(each.directory.glob("finished-*"))) for each in gates] == [1 + CALLS, 0, 0]
+        for gate in gates[1:]:
+            assert (await metrics(session, gate))['agent_session_requests_total{route="forwarded"}'] > 0
+        await metric(session, gates[0], "agent_sessions", 0)

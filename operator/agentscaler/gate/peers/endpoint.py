@@ -1,0 +1,64 @@
+"""The replies of a gate to its peers.
+
+Invariant: a call never reaches the agent, and a request with an unknown key changes nothing. No reply waits for
+anything, so two gates that call each other cannot block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from aiohttp import web
+
+from agentscaler.gate.peers import protocol
+from agentscaler.gate.peers.discovery import Discovery
+from agentscaler.gate.peers.members import Members
+from agentscaler.gate.peers.protocol import Call, Reply
+from agentscaler.gate.peers.reservations import Reservations
+from agentscaler.gate.peers.sessions import Session, Sessions
+
+
+class Endpoint:
+    """Answers calls and checks keys. `status` returns a reply that describes this gate."""
+
+    def __init__(
+        self,
+        members: Members,
+        discovery: Discovery,
+        reservations: Reservations,
+        sessions: Sessions,
+        status: Callable[[], Reply],
+    ) -> None:
+        self._members = members
+        self._discovery = discovery
+        self._reservations = reservations
+        self._sessions = sessions
+        self._status = status
+
+    def intercept(self, request: web.BaseRequest) -> web.Response | None:
+        """Return the response to a call or to an unknown key. Return None for a request that the proxy handles."""
+        call = protocol.CALLS.get(request.path) if request.method == protocol.METHOD else None
+        key = request.headers.get(protocol.KEY)
+        if call is None and key is None:
+            return None
+        subject, own_id = request.headers.get(protocol.SUBJECT, ""), self._members.own_id
+        if call is Call.HELLO:
+            return _response(Reply(own_id, knows_sender=self._discovery.greeted(subject, request.remote or "")))
+        if key is None or self._members.with_id(protocol.digest(key)) is None:
+            refusal = _response(Reply(own_id, knows_sender=False))
+            refusal.set_status(403)
+            refusal.headers[protocol.REFUSED] = own_id
+            return refusal
+        return None if call is None else _response(self._reply(call, subject))
+
+    def _reply(self, call: Call, subject: str) -> Reply:
+        if call is Call.RELEASE:
+            self._reservations.release(subject)
+        ticket = self._reservations.reserve() if call is Call.OFFER and self._status().accepting else ""
+        owns = call is Call.LOCATE and self._sessions.owns(Session(subject))
+        return replace(self._status(), ticket=ticket, owns=owns)
+
+
+def _response(reply: Reply) -> web.Response:
+    return web.Response(body=reply.encode(), content_type="application/json")

@@ -1,0 +1,161 @@
+"""The peers of a gate and their health. Pure: the caller supplies the time.
+
+Invariant: a peer is ready only if its last response showed that both gates list each other. Only ready peers get
+offers, and only IDs that were learned at a listed address are trusted.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
+from typing import Final
+
+from agentscaler.gate.address import Address
+from agentscaler.gate.peers.protocol import Reply
+
+UNLISTED_SECONDS: Final = 60.0
+"""How long a healthy peer is kept after DNS last returned it. DNS servers cache different answers for up to 30 s."""
+_FIRST_RETRY_SECONDS: Final = 0.1
+_MAX_RETRY_SECONDS: Final = 5.0
+_INCOMPATIBLE_RETRY_SECONDS: Final = 30.0
+"""Longer, because each hello to an older gate reaches its agent."""
+
+
+class State(StrEnum):
+    """The `state` label of `agent_peers`."""
+
+    PENDING = "pending"
+    READY = "ready"
+    UNREACHABLE = "unreachable"
+    INCOMPATIBLE = "incompatible"
+
+
+class Failure(Enum):
+    """Why a call has no reply."""
+
+    GONE = auto()
+    """Nothing listens at the address."""
+    SILENT = auto()
+    """The call timed out or was cut off. The peer may still be alive."""
+    FOREIGN = auto()
+    """The response is not from a gate that shares its queue."""
+
+
+@dataclass(eq=False, slots=True)
+class Peer:
+    """One listed address.
+
+    Attributes:
+        address: Its IP address and port.
+        listed_at: When the list last contained it.
+        listed: Whether the latest list contains it.
+        id: The ID of the gate that last responded there, or an empty string.
+        state: The result of the last call.
+        silent_since: When a ready peer stopped responding, unless it is known to be gone.
+        check_at: When the next hello is due.
+        checked_at: When the last hello was sent.
+        failures: Number of calls in a row that did not show it ready.
+    """
+
+    address: Address
+    listed_at: float
+    listed: bool = True
+    id: str = ""
+    state: State = State.PENDING
+    silent_since: float | None = None
+    check_at: float = -math.inf
+    checked_at: float = -math.inf
+    failures: int = 0
+
+    def check_soon(self) -> None:
+        """Bring the next hello forward. Anyone can cause this, so hellos keep a minimum distance."""
+        self.check_at = min(self.check_at, self.checked_at + _FIRST_RETRY_SECONDS)
+
+    def silent_seconds(self, now: float) -> float:
+        """Return how long the peer has been silent, or infinity if it is not a silent one."""
+        return math.inf if self.silent_since is None else now - self.silent_since
+
+
+class Members:
+    """All peers. The gate's own address is recognized by its ID and left out."""
+
+    def __init__(self, own_id: str) -> None:
+        self.own_id = own_id
+        self._peers: dict[Address, Peer] = {}
+        self._own: set[Address] = set()
+
+    def __iter__(self) -> Iterator[Peer]:
+        return iter(list(self._peers.values()))
+
+    def ready(self) -> list[Peer]:
+        """Return the peers that share with this gate."""
+        return [each for each in self._peers.values() if each.state is State.READY]
+
+    def at(self, address: Address) -> Peer | None:
+        """Return the peer at an address."""
+        return self._peers.get(address)
+
+    def with_id(self, gate: str) -> Peer | None:
+        """Return the peer with an ID."""
+        return next((each for each in self._peers.values() if gate and each.id == gate), None)
+
+    def add(self, address: Address, now: float) -> None:
+        """Record that an address belongs to the group."""
+        if address not in self._own:
+            peer = self._peers.setdefault(address, Peer(address, now))
+            peer.listed, peer.listed_at = True, now
+
+    def replace(self, addresses: Collection[Address], now: float) -> None:
+        """Apply a complete list. A peer that is missing from it stays for a while if it still responds."""
+        for address in addresses:
+            self.add(address, now)
+        for peer in self:
+            if peer.address in addresses:
+                continue
+            if peer.listed:
+                peer.listed = False
+                peer.check_soon()
+            if peer.state in {State.UNREACHABLE, State.INCOMPATIBLE} or now - peer.listed_at > UNLISTED_SECONDS:
+                self._remove(peer)
+
+    def record(self, peer: Peer, result: Reply | Failure, now: float) -> None:
+        """Update a peer with the result of a call."""
+        if self._peers.get(peer.address) is not peer:
+            return
+        if isinstance(result, Failure):
+            self._failed(peer, result, now)
+        elif result.id == self.own_id:
+            self._own.add(peer.address)
+            self._remove(peer)
+        elif not peer.listed and peer.id not in {"", result.id}:  # the address now belongs to another pod
+            self._remove(peer)
+        elif result.knows_sender:
+            peer.id, peer.state, peer.silent_since, peer.failures = result.id, State.READY, None, 0
+            peer.check_at = math.inf
+        else:
+            peer.id, peer.silent_since = result.id, None
+            _retry(peer, State.PENDING, now)
+
+    def _failed(self, peer: Peer, failure: Failure, now: float) -> None:
+        if failure is not Failure.SILENT:
+            peer.silent_since = None
+        elif peer.state is State.READY:
+            peer.silent_since = now
+        if failure is Failure.FOREIGN:
+            peer.id = ""
+        _retry(peer, State.INCOMPATIBLE if failure is Failure.FOREIGN else State.UNREACHABLE, now)
+
+    def _remove(self, peer: Peer) -> None:
+        peer.state, peer.silent_since = State.UNREACHABLE, None  # for requests that still refer to it
+        del self._peers[peer.address]
+
+
+def _retry(peer: Peer, state: State, now: float) -> None:
+    if state is not peer.state:
+        peer.failures = 0
+    longest = _INCOMPATIBLE_RETRY_SECONDS if state is State.INCOMPATIBLE else _MAX_RETRY_SECONDS
+    first = _MAX_RETRY_SECONDS if state is State.INCOMPATIBLE else _FIRST_RETRY_SECONDS
+    peer.state, peer.check_at = state, now + min(longest, first * 2 ** min(peer.failures, 10))
+    peer.failures += 1

@@ -1,0 +1,118 @@
+"""The messages between gates. Pure.
+
+Invariant: a call is an OPTIONS request without a body. A gate that does not know the protocol forwards it to its agent
+like a CORS preflight, and cannot mistake it for a run.
+
+Each gate creates a random key when it starts, and its public ID is the hash of that key. A gate learns IDs only by
+calling the addresses in its own list. It trusts a request that carries the key of one of those IDs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import math
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from typing import Final
+
+VERSION: Final = 1
+METHOD: Final = "OPTIONS"
+KEY: Final = "Agentscaler-Key"
+"""Request header with the sender's key. It is sent only to gates that have the sender in their list."""
+SUBJECT: Final = "Agentscaler-Subject"
+"""Request header with the argument of a call, or with the ticket of a forwarded run."""
+WAITED: Final = "Agentscaler-Waited"
+"""Request header with the seconds that a forwarded request has spent at the first gate."""
+REFUSED: Final = "Agentscaler-Refused"
+"""Response header that marks a 403 as the gate's own: it does not know the key, and has forwarded nothing."""
+REQUEST_HEADERS: Final = (KEY, SUBJECT, WAITED)
+MAX_REPLY_BYTES: Final = 1_024
+
+
+class Call(StrEnum):
+    """The paths of the calls."""
+
+    HELLO = "/.agentscaler/hello"
+    """Asks for the peer's ID. The subject is the sender's ID and port. Only this call needs no key."""
+    OFFER = "/.agentscaler/offer"
+    """Asks the peer to reserve a worker."""
+    RELEASE = "/.agentscaler/release"
+    """Returns a reserved worker. The subject is its ticket."""
+    LOCATE = "/.agentscaler/locate"
+    """Asks whether the peer owns the session in the subject, and whether it would take a new one."""
+
+
+CALLS: Final = {each.value: each for each in Call}
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """The response to any call.
+
+    Attributes:
+        id: The ID of the gate that responds.
+        knows_sender: Whether it has found the sender at one of its listed addresses.
+        ticket: Names the worker that it has reserved. Empty if it declines an offer.
+        owns: Whether its pod owns the session.
+        accepting: Whether its agent is listening and its pod is not draining.
+        free: Whether it has a free worker and no queue.
+    """
+
+    id: str
+    knows_sender: bool = True
+    ticket: str = ""
+    owns: bool = False
+    accepting: bool = False
+    free: bool = False
+
+    def encode(self) -> bytes:
+        """Return the response body."""
+        return json.dumps({"agentscaler": VERSION, **asdict(self)}).encode()
+
+    @classmethod
+    def decode(cls, body: bytes) -> Reply | None:
+        """Parse a response body. Return None if it is not from a gate with this version of the protocol."""
+        try:
+            value = json.loads(body)
+        except (ValueError, RecursionError):
+            return None
+        match value:
+            case {"agentscaler": version, "id": str(gate), "ticket": str(ticket)} if version == VERSION and gate:
+                knows, owns, accepting, free = (
+                    value.get(each) is True for each in ("knows_sender", "owns", "accepting", "free")
+                )
+                return cls(gate, knows, ticket, owns, accepting, free)
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class Forwarded:
+    """What a gate tells its peer about a request that it forwards.
+
+    Attributes:
+        waited_seconds: How long the request has waited at the first gate.
+        ticket: Names the worker that the peer reserved. Empty for a request that is routed by its session.
+    """
+
+    waited_seconds: float
+    ticket: str = ""
+
+    def headers(self, key: str) -> dict[str, str]:
+        """Return the request headers. They replace any that the client sent under the same names."""
+        return {KEY: key, SUBJECT: self.ticket, WAITED: f"{self.waited_seconds:.6f}"}
+
+    @classmethod
+    def read(cls, headers: Mapping[str, str]) -> Forwarded:
+        """Parse the request headers. An invalid wait counts as none."""
+        try:
+            waited = float(headers.get(WAITED, ""))
+        except ValueError:
+            waited = 0.0
+        return cls(waited if 0 < waited < math.inf else 0.0, headers.get(SUBJECT, ""))
+
+
+def digest(text: str) -> str:
+    """Return a hash of 128 bits. The ID of a gate is the digest of its key."""
+    return hashlib.sha256(text.encode("utf-8", "surrogateescape")).hexdigest()[:32]

@@ -1,0 +1,44 @@
+"""Workers that are reserved for the runs of peers.
+
+Invariant: each reserved worker is either claimed by exactly one run or released exactly once. A worker is reserved only
+while no run waits here, so a peer cannot overtake the queue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from typing import Final
+
+from agentscaler_runtime import Runtime
+
+RESERVED_SECONDS: Final = 2.0
+"""How long a worker waits for its run. A run that arrives later joins the queue."""
+
+
+class Reservations:
+    """The open reservations of one gate."""
+
+    def __init__(self, runtime: Runtime, seconds: float = RESERVED_SECONDS) -> None:
+        self._runtime = runtime
+        self._seconds = seconds
+        self._expiry: dict[str, asyncio.TimerHandle] = {}
+
+    def reserve(self) -> str:
+        """Reserve a worker and return its ticket, or an empty string if a run could not start now."""
+        if not self._runtime.reserve_worker():
+            return ""
+        ticket = secrets.token_hex(16)
+        self._expiry[ticket] = asyncio.get_running_loop().call_later(self._seconds, self.release, ticket)
+        return ticket
+
+    def claim(self, ticket: str) -> bool:
+        """Return whether a ticket is valid. If it is, the caller now holds the worker."""
+        if (expiry := self._expiry.pop(ticket, None)) is not None:
+            expiry.cancel()
+        return expiry is not None
+
+    def release(self, ticket: str) -> None:
+        """Release the worker of a ticket, if the ticket is valid."""
+        if self.claim(ticket):
+            self._runtime.limiter.release()

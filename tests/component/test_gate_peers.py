@@ -1,0 +1,203 @@
+"""Gates with `--peers` share one queue."""
+
+# ruff: noqa: F811 - test parameters have the names of the imported fixtures
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import AsyncIterator
+
+import pytest
+from aiohttp import ClientError
+
+from agentscaler.gate.command import gate
+from agentscaler.gate.peers import protocol
+from agentscaler.gate.peers.protocol import Call
+from tests.component.peers_stage import READY, Stage, eventually, stage  # noqa: F401 - fixture
+
+SUCCESSES = 'agent_requests_total{status="success"}'
+DECLINED = 'agent_peer_offers_total{outcome="declined"}'
+UNREACHABLE = 'agent_peers{state="unreachable"}'
+
+
+async def test_a_queued_run_moves_to_a_free_peer_unchanged_and_counts_once(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    assert (await a.request("/who")).text == "a"
+    assert await a.value(DECLINED) + await a.value('agent_peer_offers_total{outcome="accepted"}') == 0
+    await b.occupy()
+    await a.occupy()
+    headers = {"Host": "agent.example", "X-Forwarded-For": "203.0.113.7", protocol.WAITED: "1000"}
+    run = a.later("/who?q=1", data=b"body", headers=headers)
+    await a.reaches("agent_queue_depth", 1)
+    await asyncio.sleep(0.3)
+    b.agent.release.set()
+    result = await run
+    assert (result.status, result.text) == (200, "b")
+    assert 0.3 <= float(result.headers["X-Queue-Wait-Seconds"]) < 1000
+    seen = b.agent.seen[-1]
+    assert (seen.path_qs, seen.host, await seen.read()) == ("/who?q=1", "agent.example", b"body")
+    assert seen.headers["X-Forwarded-For"] == "203.0.113.7, 127.0.0.1"
+    assert not [name for name in seen.headers if "agentscaler" in name.lower()]
+    await b.reaches(SUCCESSES, 2)
+    assert (await a.value(SUCCESSES), await a.value('agent_requests_total{status="error"}')) == (1, 0)
+    assert (await a.value("agent_queue_wait_seconds_count"), await b.value("agent_queue_wait_seconds_count")) == (2, 2)
+    assert await b.value("agent_queue_wait_seconds_sum") >= 0.3
+    await a.reaches('agent_peer_runs_total{direction="sent"}', 1)
+    assert await b.value('agent_peer_runs_total{direction="received"}') == 1
+    assert {each.method for each in a.agent.seen + b.agent.seen} == {"POST"}  # no call has reached an agent
+
+
+async def test_a_burst_at_one_gate_uses_all_pods_within_their_limits(stage: Stage) -> None:
+    pods = await stage.group("abc")
+    runs = [pods[0].later(f"/busy?{number}") for number in range(40)]
+    await eventually(lambda: all(each.agent.running for each in pods))
+    for pod in pods:
+        pod.agent.release.set()
+    assert {each.status for each in await asyncio.gather(*runs)} == {200}
+    assert sorted(int(each.query_string) for pod in pods for each in pod.agent.seen) == list(range(40))
+    for pod in pods:
+        assert pod.agent.most == 1
+        await pod.reaches("agent_inflight_requests", 0)  # no reservation is left over
+
+
+async def test_bodies_stream_and_disconnects_propagate(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await a.occupy()
+
+    async def body() -> AsyncIterator[bytes]:
+        yield b"first"
+        await eventually(lambda: b.agent.received == 5)
+        yield bytes(1 << 20)
+
+    assert (await a.request("/upload", data=body(), expect100=True)).text == str(5 + (1 << 20))
+    async with stage.client.post(f"{a.url}/events") as response:
+        assert await response.content.readuntil(b"\n\n") == b"data: 0\n\n"
+        assert await a.value("agent_peer_forwarded_runs") == 1
+        response.close()
+    await eventually(lambda: b.agent.gone == 1)
+    await a.reaches("agent_peer_forwarded_runs", 0)
+    with pytest.raises(ClientError):
+        await a.request("/cut")
+
+
+async def test_a_run_on_a_killed_peer_fails_and_is_not_repeated(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await a.occupy()
+    run = a.later("/waits")
+    await eventually(lambda: b.agent.running)
+    b.process.kill()
+    assert (await run).status == 502
+    assert await a.value('agent_requests_total{status="error"}') == 1
+    run = a.later("/who")
+    await a.reaches(UNREACHABLE, 1)
+    await a.reaches("agent_queue_depth", 1)
+    b.process.start()  # with a new key
+    assert (await run).text == "b"
+    assert (a.agent.count("/waits"), b.agent.count("/waits")) == (0, 1)
+
+
+async def test_a_frozen_peer_holds_back_no_run(stage: Stage) -> None:
+    a, b, c = await stage.group("abc")
+    await a.occupy()
+    b.signal(signal.SIGSTOP)
+    assert [(await a.request("/who")).text for _ in range(4)] == ["c"] * 4
+    await a.reaches(UNREACHABLE, 1)
+    b.signal(signal.SIGCONT)
+    await a.reaches(READY, 2)
+    await b.reaches("agent_inflight_requests", 0)
+    assert (b.agent.count("/who"), c.agent.count("/who")) == (0, 4)
+
+
+async def test_gates_that_do_not_share_with_this_one_get_no_run(stage: Stage) -> None:
+    """Without `--peers`, a gate treats the protocol as older versions do. The third gate belongs to another service."""
+    a, older, foreign = pods = stage.create("abc")
+    await stage.start([older], [])
+    await stage.start([foreign], [foreign])
+    await stage.start([a], pods)
+    await a.reaches('agent_peers{state="incompatible"}', 1)
+    await a.reaches('agent_peers{state="pending"}', 1)
+    await a.occupy()
+    run = a.later("/who")
+    await a.reaches("agent_queue_depth", 1)
+    await asyncio.sleep(0.3)
+    a.agent.release.set()
+    assert (await run).text == "a"
+    assert not foreign.agent.seen
+    assert {(each.method, each.path, each.body_exists) for each in older.agent.seen} == {("OPTIONS", Call.HELLO, False)}
+    assert not any(protocol.KEY in each.headers for each in older.agent.seen)
+    assert await older.value("agent_queue_wait_seconds_count") == 0
+
+
+async def test_a_client_cannot_use_the_protocol(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    public_id = protocol.Reply.decode((await b.request(Call.HELLO, "OPTIONS")).text.encode())
+    assert public_id is not None
+    await a.request(Call.HELLO, "OPTIONS", headers={protocol.SUBJECT: f"{protocol.digest('mine')} {b.door}"})
+    for headers in ({}, {protocol.KEY: "mine"}, {protocol.KEY: public_id.id}, {protocol.KEY: ""}):
+        assert (await a.request(Call.OFFER, "OPTIONS", headers=headers)).status == 403
+        if headers:
+            assert (await a.request("/who", headers=headers)).status == 403
+    assert (await a.value("agent_inflight_requests"), a.agent.seen) == (0, [])
+    await a.occupy()
+    await b.occupy()
+    a.later("/who", headers={protocol.SUBJECT: "ticket", protocol.WAITED: "99"})
+    await a.reaches("agent_queue_depth", 1)
+
+
+@pytest.mark.parametrize("how", ["hook", "sigterm"])
+async def test_a_draining_gate_hands_over_its_queue_and_stays_for_it(stage: Stage, how: str) -> None:
+    a, b = await stage.group("ab")
+    own = await a.occupy()
+    await b.occupy()
+    handed = a.later("/waits")
+    await a.reaches("agent_queue_depth", 1)
+    if how == "hook":
+        await a.admin_request("/drain", "POST")
+        ended: asyncio.Task[object] = asyncio.create_task(a.admin_request("/drained"))
+    else:
+        a.signal(signal.SIGTERM)
+        ended = asyncio.create_task(eventually(lambda: not a.process.alive))
+    b.agent.release.set()
+    await eventually(lambda: b.agent.count("/waits"))
+    a.agent.release.set()
+    await own
+    stays = b.later("/who")  # the draining gate has a free worker now
+    await b.exceeds(DECLINED, 1)
+    await asyncio.sleep(2)  # longer than a drain that has nothing to wait for
+    assert not ended.done()
+    b.agent.go_on.set()
+    assert ((await handed).text, (await stays).text) == ("done", "b")
+    await ended
+
+
+async def test_runs_move_away_from_an_agent_that_is_down(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await a.agent.stop()
+    waiting = a.later("/who", method="GET")  # shows the gate that its agent is gone
+    await eventually(lambda: "not accepting connections" in a.process.log.read_text())
+    assert (await a.request("/who")).text == "b"
+    assert not waiting.done()
+    await b.occupy()
+    b.later("/who")
+    await b.exceeds(DECLINED, 0)
+
+
+async def test_names_are_resolved_and_a_missing_one_is_reported(stage: Stage) -> None:
+    a, b = stage.create("ab")
+    # The last name is invalid, so it fails without a query to any DNS server.
+    await stage.start([a, b], [], f"--peers=localhost:{a.door}, localhost:{b.door}", "--peers=no..name:1")
+    await a.reaches(READY, 1)
+    assert (await a.value("agent_peer_discovery_failing"), await a.value(UNREACHABLE)) == (1, 0)
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        *("--peers=", "--peers=a", "--peers=:80", "--peers=a:0", "--peers=http://a:80", "--peers=a:80,,b:80"),
+        *("--session-header=", "--session-header=a b", "--session-header=Host", "--session-drain-seconds=-1"),
+    ],
+)
+def test_invalid_options_are_named(option: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        gate([option])
+    assert option.partition("=")[0] in capsys.readouterr().err.splitlines()[-1]
