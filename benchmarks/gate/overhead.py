@@ -1,0 +1,112 @@
+"""Compare the gate with Go's reverse proxy and with direct requests to the agent."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+import sys
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+import psutil
+
+from benchmarks.gate import client
+from benchmarks.gate.pods import ROOT, gate_process
+from e2e.harness.builder import go, go_environment
+from e2e.harness.process import Process, free_port, serves
+
+RATE = 200.0
+STREAMS = 200
+
+
+@dataclass
+class Row:
+    """The cost of one path to the agent, as medians over all rounds. Every row includes the machine's own noise."""
+
+    way: str
+    p50_ms: float = 0.0
+    p99_ms: float = 0.0
+    cpu_ms_a_run: float = 0.0
+    most_runs_a_second: float = 0.0
+    token_late_ms: float = 0.0
+    rest_mebibytes: float = 0.0
+    streams_mebibytes: float = 0.0
+    start_cpu_seconds: float = 0.0
+
+
+class Way:
+    """One path to the agent: through a proxy, or direct."""
+
+    def __init__(self, name: str, port: int, process: Process | None) -> None:
+        self.row = Row(name)
+        self.port = port
+        self.process = process
+
+    @property
+    def cpu_seconds(self) -> float:
+        return 0.0 if self.process is None else sum(psutil.Process(self.process.pid).cpu_times()[:2])
+
+    @property
+    def mebibytes(self) -> float:
+        return 0.0 if self.process is None else psutil.Process(self.process.pid).memory_info().rss / 2**20
+
+
+def measure(way: Way, rounds: int, seconds: float) -> None:
+    """Measure latency and CPU over several rounds, and then the throughput once."""
+    row, latencies, cpu = way.row, [], []
+    for _ in range(rounds):
+        before = way.cpu_seconds
+        latencies.append(sorted(asyncio.run(client.at_rate(way.port, RATE, seconds))))
+        cpu.append((way.cpu_seconds - before) / len(latencies[-1]))
+    row.p50_ms = 1000 * median(each[len(each) // 2] for each in latencies)
+    row.p99_ms = 1000 * median(each[int(0.99 * len(each))] for each in latencies)
+    row.cpu_ms_a_run = 1000 * median(cpu)
+    row.most_runs_a_second = asyncio.run(client.at_most(way.port, seconds))
+
+
+def follow(way: Way, seconds: float) -> None:
+    late = asyncio.run(client.streams(way.port, STREAMS, seconds))
+    way.row.token_late_ms = 1000 * median(late)
+    way.row.streams_mebibytes = way.mebibytes
+
+
+def measure_all(directory: Path, rounds: int, seconds: float) -> list[Row]:
+    """Measure all paths to one agent."""
+    subprocess.run(
+        [go(), "build", "-o", directory / "reverse_proxy", ROOT / "benchmarks/gate/reverse_proxy.go"],
+        check=True,
+        env={**os.environ, **go_environment()},
+    )
+    agent, alone, sharing, peer, proxy = (free_port() for _ in range(5))
+    url = f"http://127.0.0.1:{agent}"
+    admins = {port: free_port() for port in (alone, sharing, peer)}
+    group = f"--peers=127.0.0.1:{sharing},127.0.0.1:{peer}"
+    gates = {
+        port: gate_process(directory, agent, port, admin, "--workers=10000", *([] if port == alone else [group]))
+        for port, admin in admins.items()
+    }
+    go_proxy = Process([directory / "reverse_proxy", f"127.0.0.1:{proxy}", url], directory / "go.log")
+    server = Process([sys.executable, "-m", "benchmarks.gate.agent", str(agent)], directory / "agent.log", cwd=ROOT)
+    ways = [
+        Way("direct", agent, None),
+        Way("gate", alone, gates[alone]),
+        Way("gate with --peers", sharing, gates[sharing]),
+        Way("Go's ReverseProxy", proxy, go_proxy),
+    ]
+    with ExitStack() as stack:
+        for process in (server, go_proxy, *gates.values()):
+            process.start()
+            stack.callback(process.stop)
+        for port, admin in admins.items():
+            gates[port].wait_for(partial(serves, f"http://127.0.0.1:{admin}/readyz"), 30, "the gate")
+        for way in ways:
+            way.row.start_cpu_seconds, way.row.rest_mebibytes = way.cpu_seconds, way.mebibytes
+        for way in ways:
+            measure(way, rounds, seconds)
+        for way in ways:
+            follow(way, seconds)
+    return [way.row for way in ways]

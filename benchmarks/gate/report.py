@@ -1,0 +1,101 @@
+"""The results as Markdown. A missed target is printed in bold."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from benchmarks.gate import sharing
+from benchmarks.gate.offers import OfferRate
+from benchmarks.gate.overhead import Row
+from benchmarks.gate.sharing import Disruption, Waits
+
+MAX_LATE_PERCENT = 1.0
+MAX_REST_MEBIBYTES = 45.0
+
+
+def overhead(rows: Sequence[Row]) -> str:
+    """Format the cost of each path to the agent."""
+    return _section(
+        "Overhead",
+        "One agent with free workers. The target for a gate at rest is "
+        f"{MAX_REST_MEBIBYTES:.0f} MiB, and `--peers` must add no measurable latency or CPU time.",
+        "Path | p50, ms | p99, ms | CPU per run, ms | Runs per second | Token delay, ms | MiB at rest "
+        "| MiB with 200 streams | CPU until ready, s",
+        (
+            (
+                *(row.way, f"{row.p50_ms:.2f}", f"{row.p99_ms:.2f}", f"{row.cpu_ms_a_run:.2f}"),
+                *(f"{row.most_runs_a_second:,.0f}", f"{row.token_late_ms:.2f}"),
+                _marked(f"{row.rest_mebibytes:.1f}", missed=row.rest_mebibytes > MAX_REST_MEBIBYTES),
+                *(f"{row.streams_mebibytes:.1f}", f"{row.start_cpu_seconds:.2f}"),
+            )
+            for row in rows
+        ),
+    )
+
+
+def waits(rows: Sequence[Waits]) -> str:
+    """Format the queue waits."""
+    return _section(
+        "Queue wait",
+        f"{sharing.PODS} gates with {sharing.WORKERS} workers each at {sharing.LOAD:.0%} load. Runs take "
+        f"{sharing.RUN_SECONDS} s on average. A run is late if it waits more than {sharing.LATE_SECONDS} s or fails.\n"
+        f"Pinned clients reach only {sharing.PINNED_PODS} of the pods. "
+        f"The target with a shared queue is at most {MAX_LATE_PERCENT:.0f}% late.",
+        "Routing | Shared queue | Runs | Late | p99 wait, s | Failed | Started twice",
+        (
+            (
+                *(row.routing, "Yes" if row.shared_queue else "No", f"{row.runs:,}"),
+                _marked(f"{row.late_percent:.1f}%", missed=row.shared_queue and row.late_percent > MAX_LATE_PERCENT),
+                *(f"{row.p99_wait_seconds:.2f}", row.failed, _zero(row.started_twice)),
+            )
+            for row in rows
+        ),
+    )
+
+
+def offers(rows: Sequence[OfferRate]) -> str:
+    """Format the offer rates."""
+    return _section(
+        "Offer rate",
+        "All workers are busy, so every offer is declined. The rate must follow the pods that have a queue, not the "
+        "queued runs.",
+        "Gates | Pods with a queue | Queued runs | Offers per second | Per pod with a queue | CPU per gate, %",
+        (
+            (
+                *(row.gates, row.queued_pods, f"{row.queued_runs:,}", f"{row.offers_a_second:.0f}"),
+                *(f"{row.offers_a_second / max(1, row.queued_pods):.1f}", f"{row.cpu_percent_a_gate:.1f}"),
+            )
+            for row in rows
+        ),
+    )
+
+
+def disruption(rows: Sequence[Disruption]) -> str:
+    """Format the failures."""
+    return _section(
+        "Kill and rolling update",
+        f"One of {sharing.PODS} gates is killed under load, and then the others are replaced, two at a time. Clients "
+        "do not retry.\nOnly the runs on the killed pod, or passing through it, may fail.",
+        "Runs | Failed on the killed pod | Failed passing through it | Other failures | Started twice",
+        (
+            (
+                *(f"{row.runs:,}", row.failed_on_killed_pod, row.failed_through_killed_pod),
+                *(_zero(row.other_failures), _zero(row.started_twice)),
+            )
+            for row in rows
+        ),
+    )
+
+
+def _section(title: str, text: str, columns: str, rows: Iterable[Sequence[object]]) -> str:
+    rule = "|---" * (columns.count("|") + 1) + "|"
+    lines = ("| " + " | ".join(map(str, row)) + " |" for row in rows)
+    return "\n".join([f"## {title}", "", text, "", f"| {columns} |", rule, *lines, ""])
+
+
+def _marked(text: str, *, missed: bool) -> str:
+    return f"**{text}**" if missed else text
+
+
+def _zero(count: int) -> str:
+    return _marked(str(count), missed=count > 0)
