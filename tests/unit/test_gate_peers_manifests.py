@@ -38,7 +38,8 @@ def test_service_name_starts_with_a_letter() -> None:
 
 def test_patch_switches_sharing_on_and_off_in_an_existing_gate() -> None:
     def patched(gate: dict[str, Any], **spec: Any) -> dict[str, Any]:
-        patch = gate_patch(adopting(gate=spec), deployment(initContainers=[gate]), "gate:2")
+        seen = replace(adopting(gate=spec), status={"observedGeneration": adopting().generation})
+        patch = gate_patch(seen, deployment(initContainers=[gate]), "gate:2")
         (changed,) = patch["spec"]["template"]["spec"]["initContainers"]
         return dict(changed)
 
@@ -48,6 +49,11 @@ def test_patch_switches_sharing_on_and_off_in_an_existing_gate() -> None:
     assert patched(sharing)["args"] == GATE["args"]
     with pytest.raises(GateError, match="already has a gate"):
         patched(sharing, shareQueue=True)
+
+
+def test_patch_waits_for_the_image_that_supports_sharing() -> None:
+    with pytest.raises(GateError, match="has not processed the last change"):
+        gate_patch(adopting(gate={"shareQueue": True}), deployment(initContainers=[GATE]), "gate:1")
 
 
 @pytest.mark.parametrize(

@@ -31,6 +31,7 @@ def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> B
         args = with_peer_args(sidecar.get("args") or (), record)
         if set(args) != set(sidecar.get("args") or ()):
             # An older gate exits on these arguments, so the image is updated with them.
+            _check_image_is_current(record)
             updated = {"name": sidecar["name"], "image": image, "args": args}
             return {"spec": {"template": {"spec": {"initContainers": [updated]}}}}
         raise GateError(
@@ -44,6 +45,16 @@ def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> B
         raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
     equip(after, agent, record, image)
     return {"spec": {"template": {"spec": _changes(before, after)}}}
+
+
+def _check_image_is_current(record: AgentDeploymentRecord) -> None:
+    """Reject a status from before the last change of the spec, which still names the running gate's image."""
+    pinned = (record.spec_raw.get("gate") or {}).get("image")
+    if not pinned and record.status.get("observedGeneration") != record.generation:
+        raise GateError(
+            f"The operator has not processed the last change of AgentDeployment {record.name} yet. Check that it is "
+            "running, and try again in a few seconds."
+        )
 
 
 def _changes(before: Body, after: Body) -> Body:
