@@ -31,7 +31,7 @@ def test_external_demand_sets_replicas_within_the_bounds(backlog: float, replica
     assert decision.settings.replicas == replicas
     if replicas > 2:
         assert decision.reason is Reason.EXTERNAL_DEMAND
-        assert "at 20 each" in decision.summary
+        assert "at 20 per replica" in decision.summary
 
 
 def test_larger_of_load_and_external_demand_applies() -> None:

@@ -56,6 +56,20 @@ def test_first_summary_names_unset_values_and_its_cause_once() -> None:
     assert summary.endswith(": initial values")
 
 
+@pytest.mark.parametrize(
+    ("running", "queued", "start", "end"),
+    [
+        (1.0, 1.0, "1 running and 1 queued run ", " need 1 replica with 4 workers"),
+        (8.0, 30.0, "8 running and 30 queued runs ", " replicas with 4 workers each"),
+    ],
+)
+def test_need_agrees_with_its_numbers(running: float, queued: float, start: str, end: str) -> None:
+    steps = Loop().tick(in_flight=running, queue_depth=queued).steps
+    (message,) = [step.message for step in steps if (step.rule, step.knob) == ("plan", "replicas")]
+    assert message.startswith(start)
+    assert message.endswith(end)
+
+
 def test_settings_omit_values_that_are_not_set() -> None:
     assert str(Cache(256 * MEBIBYTE)) == "256Mi"
     assert str(Cache(0, 60)) == "0Mi, 60s"

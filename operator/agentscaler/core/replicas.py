@@ -30,6 +30,7 @@ from agentscaler.core.proposal import Proposal
 from agentscaler.core.routing import safe_concurrency
 from agentscaler.core.settings import SettingName
 from agentscaler.core.values import replace
+from agentscaler.core.wording import counted
 from agentscaler.core.workers import effective_workers, planned_runs
 
 RESERVE, RESERVE_WITHOUT_QUEUE = 0.03, 0.12
@@ -63,7 +64,7 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         why = "the service is idle, and a schedule allows zero replicas"
         return replace(proposal, needed=0).set("rest", SettingName.REPLICAS, 0, Reason.SCHEDULED, why)
     external = external or 0
-    why = f"external demand needs {external} replicas at {policy.external_target or 0:g} each"
+    why = f"external demand needs {counted(external, 'replica')} at {policy.external_target or 0:g} per replica"
     if work is None:
         proposal = proposal.set("plan", SettingName.REPLICAS, max(current, external), Reason.EXTERNAL_DEMAND, why)
         return replace(proposal, needed=external or None)
@@ -77,8 +78,8 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     reason = Reason.BURST if work.surge else Reason.EXTERNAL_DEMAND if need == external else Reason.DEMAND
     if (for_latency := _latency_replicas(ctx)) > need:
         need, reason = for_latency, Reason.LATENCY_OBJECTIVE
-        concurrency = latency_concurrency(ctx)
-        why = f"the latency objective needs {need} replicas with about {concurrency:.2g} concurrent runs each"
+        concurrency = counted(latency_concurrency(ctx) or 0.0, "concurrent run")
+        why = f"the latency objective needs {counted(need, 'replica')} with about {concurrency} per pod"
     limits = [
         Limit(Cause.RARE_RUN, min=with_headroom, numbers={"runs": each}),
         *_stabilization_limits(ctx, max(need, with_headroom), each, work),
@@ -95,10 +96,11 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 
 def _explain_need(work: Work, replicas: int, workers: int, slots_needed: float) -> str:
-    load = f"{work.running:.0f} running and {work.queued:.0f} queued runs"
+    load = f"{work.running:.0f} running and {counted(round(work.queued), 'queued run')}"
     if slots_needed > work.running + work.queued:  # a queue of short runs needs fewer workers than it has runs
         load += f" ({min(slots_needed, REPLICA_COUNT_BOUND):.0f} with forecast and headroom)"
-    return f"{load} need {replicas} replicas with {workers} workers each"
+    each = " each" if replicas > 1 else ""
+    return f"{load} need {counted(replicas, 'replica')} with {counted(workers, 'worker')}{each}"
 
 
 def _replicas_for(runs: float, each: float, minimum: int = 1) -> int:
