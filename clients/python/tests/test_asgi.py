@@ -118,6 +118,36 @@ async def test_a_websocket_is_a_run_and_other_paths_are_none(path: str, runs: in
             assert f'agent_requests_total{{status="success"}} {runs}.0' in await answer.text()
 
 
+async def test_a_websocket_holds_a_worker_only_while_it_is_active() -> None:
+    finish = asyncio.Event()
+
+    async def chat(socket: Any) -> None:
+        await socket.accept()
+        async for text in socket.iter_text():
+            await finish.wait()
+            if text == "fail":
+                raise ValueError("a fault of the agent")
+            await socket.send_text(text)
+
+    runtime = Runtime(defaults=Settings(workers=WorkerSettings(max_concurrent=1)), memory_limit_bytes=2**40)
+    app = Middleware(Starlette(routes=[WebSocketRoute("/", chat)]), runtime)
+    async with (
+        serving(app, ws="wsproto") as url,
+        aiohttp.ClientSession(url) as client,
+        client.ws_connect("/") as first,
+        client.ws_connect("/") as second,  # this one waits until the first is idle
+    ):
+        await until(lambda: runtime.running == 0, "both connections are idle")
+        await first.send_str("hi")  # as short as a heartbeat, but the handler works on it
+        await second.send_str("fail")
+        await until(lambda: runtime.running == 2, "both connections are active")
+        finish.set()
+        assert await first.receive_str() == "hi"
+        await until(lambda: runtime.running == 0, "the work is done")
+        assert b'agent_requests_total{status="success"} 3.0' in runtime.render_metrics()
+        assert b'agent_requests_total{status="error"} 1.0' in runtime.render_metrics()
+
+
 @pytest.mark.parametrize("lifespan", ["auto", "off"])
 async def test_an_application_that_knows_no_lifespan(lifespan: str) -> None:
     async def bare(scope: Any, _: Any, send: Any) -> None:

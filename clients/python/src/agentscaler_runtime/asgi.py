@@ -1,5 +1,6 @@
 """ASGI middleware that adds the concurrency limit, the queue, metrics and readiness to a web application."""
 
+import asyncio
 import json
 import math
 from collections import deque
@@ -12,6 +13,7 @@ from agentscaler_runtime.errors import RejectedError
 from agentscaler_runtime.metrics import CONTENT_TYPE
 from agentscaler_runtime.runs import Runs
 from agentscaler_runtime.runtime import Run, Runtime
+from agentscaler_runtime.socket_activity import HandlerActivity
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -26,7 +28,8 @@ class Middleware:
     """Limits and measures the requests that are runs, and serves `GET /metrics` and `GET /readyz`.
 
     It enters the runtime when the application starts and exits it when the application stops. A WebSocket on a path in
-    `runs` counts as one run for as long as it is open. Control messages of MCP and A2A are not runs.
+    `runs` counts as one run for each active period, and holds no worker while it is idle. Control messages of MCP and
+    A2A are not runs.
 
     Args:
         app: The ASGI application.
@@ -69,7 +72,40 @@ class Middleware:
             except RejectedError as refusal:
                 await _refuse(scope, send, refusal)
                 return
-            await self._app(scope, receive, self._wrap_send(scope, run, send))
+            if scope["type"] == "websocket":
+                await self._socket(scope, receive, send, stack)
+            else:
+                await self._app(scope, receive, self._wrap_send(scope, run, send))
+
+    async def _socket(self, scope: Message, receive: Receive, send: Send, worker: AsyncExitStack) -> None:
+        activity = HandlerActivity()
+
+        async def watched_receive() -> Message:
+            activity.handled()
+            message = await receive()
+            activity.handling()
+            if message["type"] == "websocket.receive":
+                activity.client_sent(_size(message))
+            return message
+
+        async def watched_send(message: Message) -> None:
+            if message["type"] == "websocket.send":
+                activity.agent_sent(_size(message))
+            await send(message)
+
+        async def count_runs() -> None:
+            """Never queue a message, because heartbeats and cancellations would wait behind it."""
+            while True:
+                await activity.wait_idle()
+                await worker.aclose()
+                await activity.wait_active()
+                worker.enter_context(self._runtime.unqueued_run())
+
+        counting = asyncio.create_task(count_runs())
+        try:
+            await self._app(scope, watched_receive, watched_send)
+        finally:
+            counting.cancel()
 
     def _wrap_send(self, scope: Message, run: Run, send: Send) -> Send:
         async def forward(message: Message) -> None:
@@ -103,6 +139,10 @@ async def _examine(scope: Message, receive: Receive) -> tuple[bool, Receive]:
         return received.popleft() if received else await receive()
 
     return json_rpc.only_control(json_rpc.read_messages(prefix, mcp=json_rpc.is_mcp(headers.get))), replay
+
+
+def _size(message: Message) -> int:
+    return len(message.get("text") or message.get("bytes") or "")
 
 
 def _is_http1(scope: Message) -> bool:
