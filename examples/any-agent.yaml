@@ -1,9 +1,10 @@
-# An unmodified HTTP agent. It needs only `gate: {}` and a Service that refers to its port by name.
+# An unmodified HTTP agent. It needs only the gate and a Service that refers to its port by name.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata: {name: assistant}
 spec:
-  gate: {}                                  # sidecar proxy that limits, queues and measures requests
+  gate:                                     # sidecar proxy that limits, queues and measures requests
+    shareQueue: true                        # idle pods take queued requests; omit it if you use session affinity
   template:                                 # a pod template; the operator creates the Deployment
     spec:
       terminationGracePeriodSeconds: 600    # longer than your longest request, so that it can finish
