@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 import pytest
 import pytest_asyncio
 
 from agentscaler.api.conditions import Reason
+from agentscaler.core.decide import decide
+from agentscaler.core.decision import Diagnosis
+from agentscaler.core.memory import ControllerState
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.policy import Policy
+from agentscaler.core.target import Target
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_pitfalls import ROLLED_SECONDS_AGO, pitfalls, pod
 from tests.component.signals_stage import NOW, collector, request
@@ -70,6 +76,13 @@ def test_idle_service_has_idle_signals_and_no_problem(seen: dict[str, Observatio
         assert idle.signal(name).health is Health.IDLE, name
         assert idle.value(name) == 0
     assert idle.problems == ()
+
+
+def test_idle_service_gets_the_diagnosis_idle(seen: dict[str, Observation]) -> None:
+    observation = seen["idle"]
+    no_queue = observation.signals | {SignalName.QUEUE_DEPTH: Signal(0.0, Health.FRESH, NOW)}  # the stage reports 3
+    decision = decide(Policy(), Target(1, 1), replace(observation, signals=no_queue), ControllerState(), NOW)
+    assert decision.diagnosis is Diagnosis.IDLE
 
 
 def test_no_series_are_unknown_and_not_zero(seen: dict[str, Observation]) -> None:

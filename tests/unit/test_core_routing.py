@@ -49,9 +49,7 @@ def test_the_queue_that_a_scale_out_leaves_behind_is_not_uneven_load() -> None:
 
 
 @pytest.mark.parametrize(("breaker_state", "separate"), [(0.0, True), (2.0, False)])
-def test_pods_that_are_idle_behind_an_open_breaker_say_nothing_about_routing(
-    breaker_state: float, separate: bool
-) -> None:
+def test_pods_idle_behind_an_open_breaker_are_no_evidence_of_routing(breaker_state: float, separate: bool) -> None:
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=4, max=4), workers=WorkerPolicy(min=4, max=4)))
     for queued in range(12):
         loop.tick(in_flight=6.0, in_flight_max=4.0, queue_depth=queued, breaker_state=breaker_state)

@@ -60,7 +60,7 @@ def test_later_applies_carry_no_replicas() -> None:
     assert "replicas" not in owned_objects.deployment(record())["spec"]
 
 
-def test_it_is_controlled_by_the_object() -> None:
+def test_deployment_is_controlled_by_the_agent_deployment() -> None:
     (owner,) = owned_objects.deployment(record())["metadata"]["ownerReferences"]
     assert (owner["kind"], owner["name"], owner["uid"], owner["controller"]) == ("AgentDeployment", "one", "u1", True)
 
