@@ -110,7 +110,7 @@ def give_back() -> None:
         ctypes.CDLL(None).malloc_trim(0)
 
 
-class RunLaw:
+class RunMemoryEstimate:
     """Estimates the memory per run by linear regression over recent measurements, with exponential decay.
 
     Args:
@@ -192,7 +192,7 @@ class MemoryGate:
         self._budget = budget
         self._high_water_percent = high_water_percent
         self._clock = clock
-        self._law = RunLaw(clock)
+        self._estimate = RunMemoryEstimate(clock)
         self._shut_since: float | None = None
         self._recovered_at = -1.0
         self._last_start_at = -1.0
@@ -211,7 +211,7 @@ class MemoryGate:
         """Measure memory use at this concurrency. Call this a few times a second, even with no runs in flight."""
         used = self._used_bytes()
         if used is not None:
-            self._law.observe(running, used)
+            self._estimate.observe(running, used)
             self._note(used)
 
     def may_start(self, running: int, started_at: float = -math.inf) -> bool:
@@ -229,9 +229,9 @@ class MemoryGate:
         if not self._note(used):
             return False
         now = self._clock()
-        if running and self._law.expected_bytes(running, used) > self._mark_bytes():
+        if running and self._estimate.expected_bytes(running, used) > self._mark_bytes():
             return False
-        if running and self._law.unlikely_bytes(running) > self._budget.limit_bytes:
+        if running and self._estimate.unlikely_bytes(running) > self._budget.limit_bytes:
             return False
         if now < self._recovered_at and now - max(self._last_start_at, started_at) < _RAMP_SECONDS:
             return False

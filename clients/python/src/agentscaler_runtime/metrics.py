@@ -48,7 +48,7 @@ class Metrics:
         if self._shared is not None:
             self._shared.mkdir(parents=True, exist_ok=True)
         self._serves = False
-        self._cpu_seconds_told = time.process_time()
+        self._cpu_seconds_reported = time.process_time()
         self._followed: dict[Gauge, Callable[[], float]] = {}
         self.registry = registry or CollectorRegistry(auto_describe=True)
         if of_process:
@@ -132,8 +132,8 @@ class Metrics:
         for gauge, value in self._followed.items():
             gauge.set(value())
         used = time.process_time()
-        self._cpu_seconds.inc(max(0.0, used - self._cpu_seconds_told))  # a forked process starts at zero
-        self._cpu_seconds_told = used
+        self._cpu_seconds.inc(max(0.0, used - self._cpu_seconds_reported))  # a forked process starts at zero
+        self._cpu_seconds_reported = used
 
     def _say_nothing(self) -> None:
         for gauge in self._followed:

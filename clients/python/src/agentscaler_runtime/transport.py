@@ -46,11 +46,11 @@ class Transport:
         if self._inner is None:
             self._inner = library.AsyncHTTPTransport()
         read_timeout = request.extensions.get("timeout", {}).get("read")
-        patience = math.inf if read_timeout is None else read_timeout * _OF_READ_TIMEOUT
+        timeout_share = math.inf if read_timeout is None else read_timeout * _OF_READ_TIMEOUT
         provider = self._runtime.provider(request.url.host)
         body = b"".join(request.stream) if isinstance(request.stream, library.ByteStream) else b""
         admission = provider.call(
-            hold_seconds=min(self._hold_seconds, patience),
+            hold_seconds=min(self._hold_seconds, timeout_share),
             target=Target.of(request.method, request.url.raw_path.decode(), request.headers, body),
             history=CallHistory(counted=client_retries(request.headers) > 0),
         )
