@@ -130,13 +130,13 @@ class Pod:
             self._lock(place, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             return True
-        if not self._remeasure(entry.pid):
+        if not self._is_pid_reused(entry.pid):
             mark_process_dead(entry.pid, str(self._directory))  # type: ignore[no-untyped-call]  # theirs
         os.pwrite(self._file, _FORM.pack(*_Entry()), (place + 1) * _FORM.size)
         self._lock(place, fcntl.LOCK_UN)
         return False
 
-    def _remeasure(self, pid: int) -> bool:
+    def _is_pid_reused(self, pid: int) -> bool:
         """Return whether a new process reuses this PID and its metric files, for example after a container restart."""
         with suppress(OSError):
             return str(self._directory) in Path(f"/proc/{pid}/maps").read_text()
