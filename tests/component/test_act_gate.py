@@ -251,6 +251,15 @@ async def test_an_adopted_deployment_gets_its_gate_by_the_command_that_its_condi
     assert stage.status()["gate"] == {"image": "gate:1"}
     assert "has a gate" in run(command)
 
+    changed = {"drainSeconds": 25, "imagePullSecrets": [{"name": "other"}], "image": "mirror/gate:1"}
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"gate": changed}})
+    assert "deployment.apps/theirs patched" in run(command)
+    updated = stage.deployment("theirs")["spec"]["template"]["spec"]
+    args = [each.replace("--drain-seconds=20", "--drain-seconds=25") for each in pod["initContainers"][0]["args"]]
+    assert updated["initContainers"] == [pod["initContainers"][0] | {"args": args, "image": "mirror/gate:1"}]
+    assert updated["imagePullSecrets"] == [{"name": "registry"}, {"name": "other"}]
+    assert updated["containers"] == pod["containers"]
+
 
 async def test_cluster_without_native_sidecars_is_reported_and_gets_no_pods(
     stage: Stage, monkeypatch: pytest.MonkeyPatch

@@ -43,6 +43,28 @@ def test_only_what_changes_is_in_it() -> None:
     assert (gate["name"], gate["image"], gate["restartPolicy"]) == ("agentscaler-gate", "gate:1", "Always")
 
 
+def test_existing_gate_is_updated_without_rerouting_traffic() -> None:
+    old = {
+        "name": "agentscaler-gate",
+        "image": "gate:1",
+        "args": ["gate", "--drain-seconds=5"],
+        "startupProbe": {"httpGet": {"path": "/livez", "port": 15091}},
+        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
+    }
+    gate = {"drainSeconds": 20, "securityContext": {"runAsNonRoot": True}, "imagePullSecrets": [{"name": "registry"}]}
+    live = deployment(initContainers=[old], terminationGracePeriodSeconds=30)
+    pod = gate_patch(adopting(gate=gate), live, "gate:2")["spec"]["template"]["spec"]
+    (changed,) = pod.pop("initContainers")
+    assert pod == {"imagePullSecrets": [{"name": "registry"}]}
+    assert changed.pop("lifecycle").keys() == {"postStart"}
+    assert changed == {
+        "name": "agentscaler-gate",
+        "args": ["gate", "--drain-seconds=20"],
+        "startupProbe": None,
+        "securityContext": {"seccompProfile": None},
+    }
+
+
 def test_deployment_that_cannot_be_patched_is_reported() -> None:
     with pytest.raises(GateError, match="has no container other"):
         gate_patch(adopting(container="other"), deployment(), "gate:1")

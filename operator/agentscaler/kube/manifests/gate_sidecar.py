@@ -34,6 +34,7 @@ _PROBES: Final = ("startupProbe", "livenessProbe", "readinessProbe")
 _HTTP2: Final = re.compile(r"(grpc|h2c|http2)(-(?!web$).*)?")
 """Port names that service meshes and Ingresses treat as HTTP/2. gRPC-Web works over HTTP/1.1."""
 _TLS: Final = re.compile(r"https(-.*)?")
+_DRAIN_FLAG: Final = "--drain-seconds="
 _DEFAULT_DRAIN_SECONDS: Final = 3
 """The default of `agentscaler gate --drain-seconds`."""
 _DEFAULT_GRACE_SECONDS: Final = 30
@@ -93,8 +94,27 @@ def add_gate(pod: Body, agent: Body, gate: Gate, image: str, settings: Body) -> 
     mounts = [settings, *egress.mounts]
     sidecar = _sidecar(pod, gate, image, mounts, egress, listen_port=listen_port, agent_port=agent_port)
     if drain_seconds is not None:
-        sidecar["args"].append(f"--drain-seconds={drain_seconds:g}")
+        sidecar["args"].append(f"{_DRAIN_FLAG}{drain_seconds:g}")
     pod["initContainers"] = [*(pod.get("initContainers") or ()), sidecar]
+
+
+def update_gate(pod: Body, gate: Gate) -> None:
+    """Update the gate that a pod spec already has, in place, as far as that leaves the routing of traffic alone.
+
+    A field that `spec.gate` does not set keeps its value, which the user may have edited or taken from a sleep hook.
+
+    Raises:
+        GateError: The pod's grace period is too short.
+    """
+    sidecar = next(each for each in pod["initContainers"] if each["name"] == CONTAINER)
+    _fit_grace_period(pod, gate)
+    _add_pull_secrets(pod, gate)
+    fields = {"image": gate.image, "resources": gate.resources, "securityContext": gate.security_context}
+    sidecar |= {name: value for name, value in fields.items() if value is not None}
+    if gate.drain_seconds is not None and (drain := f"{_DRAIN_FLAG}{gate.drain_seconds}") not in sidecar["args"]:
+        sidecar["args"] = [*(each for each in sidecar["args"] if not each.startswith(_DRAIN_FLAG)), drain]
+    if sidecar.pop("startupProbe", None):  # from an earlier version
+        sidecar["lifecycle"] = {**(sidecar.get("lifecycle") or {}), "postStart": _post_start()}
 
 
 def check_version(version: Mapping[str, Any]) -> None:
@@ -302,13 +322,17 @@ def _sidecar(
         **({"env": list(egress.env)} if egress.env else {}),
         "readinessProbe": {"httpGet": {"path": "/readyz", "port": ADMIN_PORT}, "timeoutSeconds": 5, "periodSeconds": 2},
         "lifecycle": {
-            "postStart": {"exec": {"command": ["python3", "-ISc", _WAIT_FOR_GATE, f"127.0.0.1:{ADMIN_PORT}"]}},
+            "postStart": _post_start(),
             "preStop": {"exec": {"command": ["agentscaler", "gate", "--drain", f"--admin=:{ADMIN_PORT}"]}},
         },
         "resources": gate.resources if gate.resources is not None else default_resources(tuple(_containers(pod))),
         "securityContext": gate.security_context if gate.security_context is not None else _restricted(pod),
         "volumeMounts": list(mounts),
     }
+
+
+def _post_start() -> Body:
+    return {"exec": {"command": ["python3", "-ISc", _WAIT_FOR_GATE, f"127.0.0.1:{ADMIN_PORT}"]}}
 
 
 def _restricted(pod: Body) -> Body:

@@ -6,7 +6,7 @@ from copy import deepcopy
 from typing import Any, Final
 
 from agentscaler.kube.manifests.gate_peers import sidecar_of, with_peer_args
-from agentscaler.kube.manifests.gate_sidecar import GateError
+from agentscaler.kube.manifests.gate_sidecar import GateError, update_gate
 from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
 from agentscaler.kube.read.live_state_parser import deployment_facts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -24,27 +24,36 @@ def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> B
         image: The gate image to use unless the spec names one.
 
     Raises:
-        GateError: The Deployment cannot have a gate, or already has one with the spec's peers and sessions.
+        GateError: The Deployment cannot have a gate, or already has one that is up to date.
     """
     before = deployment["spec"]["template"]["spec"]
-    if sidecar := sidecar_of(before):
-        args = with_peer_args(sidecar.get("args") or (), record)
-        if set(args) != set(sidecar.get("args") or ()):
-            # An older gate exits on these arguments, so the image is updated with them.
-            _check_image_is_current(record)
-            updated = {"name": sidecar["name"], "image": image, "args": args}
-            return {"spec": {"template": {"spec": {"initContainers": [updated]}}}}
-        raise GateError(
-            f"Deployment {record.target_name} already has a gate. To change the gate, first remove it by applying your "
-            "own manifest again or by running `kubectl rollout undo`."
-        )
     after = deepcopy(before)
+    if sidecar_of(before):
+        _update(after, record, image)
+        if after == before:
+            raise GateError(
+                f"Deployment {record.target_name} already has a gate, and there is nothing to update. To change its "
+                "ports, runs, providers or cache, first remove the gate by applying your own manifest again or by "
+                "running `kubectl rollout undo`."
+            )
+        return {"spec": {"template": {"spec": _changes(before, after)}}}
     wanted = record.spec_raw.get("container") or deployment_facts(deployment).agent(settings_name(record))
     agent = next((each for each in after["containers"] if each["name"] == wanted), None)
     if agent is None:
         raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
     equip(after, agent, record, image)
     return {"spec": {"template": {"spec": _changes(before, after)}}}
+
+
+def _update(pod: Body, record: AgentDeploymentRecord, image: str) -> None:
+    sidecar = sidecar_of(pod)
+    args = with_peer_args(sidecar.get("args") or (), record)
+    if set(args) != set(sidecar.get("args") or ()):
+        # An older gate exits on these arguments, so the image is updated with them.
+        _check_image_is_current(record)
+        sidecar |= {"image": image, "args": args}
+    if record.spec is not None and record.spec.gate is not None:
+        update_gate(pod, record.spec.gate)
 
 
 def _check_image_is_current(record: AgentDeploymentRecord) -> None:
@@ -69,6 +78,7 @@ def _change(name: str, before: Any, after: Any) -> Any:
         return [{"name": each["name"], **_changes(known.get(each["name"], {}), each)} for each in changed]
     if isinstance(before, dict) and isinstance(after, dict):
         return _changes(before, after)
-    if isinstance(before, list) and isinstance(after, list):
+    # Kubernetes merges only lists of objects. A list of strings is replaced anyway, and cannot hold the directive.
+    if isinstance(before, list) and isinstance(after, list) and all(isinstance(each, dict) for each in before):
         return [{"$patch": "replace"}, *after]
     return after

@@ -274,6 +274,7 @@ def _no_pod_ready(inputs: Inputs, deployment: DeploymentFacts) -> str:
             f"No pod is ready ({stuck.kind}). The image {deployment.gate_image} cannot be pulled. If its registry is "
             f"private, create a pull secret in namespace {deployment.namespace} and list it in "
             "spec.gate.imagePullSecrets. To use another registry, set spec.gate.image."
+            + (" Then apply the patch from `agentscaler gate --patch` again." if inputs.live.adopted else "")
         )
     if stuck.container == CONTAINER:
         logs = f"kubectl logs --namespace {deployment.namespace} deployment/{deployment.name} --container {CONTAINER}"
