@@ -11,7 +11,7 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.measurement import Measurement
-from agentscaler.core.memory import Capacity
+from agentscaler.core.memory import Capacity, Trial
 from agentscaler.core.trials import ceiling_of
 from agentscaler.kube.stored import stored_memory
 from tests.closed_loop import Agent, Service
@@ -82,6 +82,25 @@ def test_the_backlog_of_the_first_pod_does_not_distort_the_ceiling(agent: Agent,
     service = NewService(replace(agent, grace=30), rate=lambda at: light if at < 150 else rate, pods=1, seed=seed)
     assert 0.8 * agent.pool <= (service.run(900).memory.capacity.ceiling or 0) <= 1.5 * agent.pool
     assert service.figures(600).failed_percent == 0
+
+
+def test_a_trial_adds_the_pods_that_the_arriving_runs_need() -> None:
+    """All 64 workers are free when the load rises fivefold, so no queue asks for pods."""
+    agent = Agent(pool=4, seconds=3, timeout=30, grace=30, cancels=False)
+    service = Service(agent, rate=lambda at: 0.7 if at < 400 else 3.5, pods=1).run(520)
+    assert next(each.trial for each in capacities(service, 400) if each.trial).replicas == 4
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_a_baseline_from_the_onset_of_an_overload_is_tested_again(seed: int) -> None:
+    """Three pods barely keep up. Runs are as slow as when the first pod filled up, which does not make that normal."""
+    service = Service(Agent(pool=4, seconds=3, grace=30), spec(), rate=lambda _: 3.6, pods=3, seed=seed).run(150)
+    onset = Measurement(service.epoch, 80.0, pods=1.7, running=11.0, queued=5.0, throughput=0.8, growth=0.9)
+    trial = Trial(onset, replicas=3, started_at=service.epoch, replicas_before=3)
+    service.memory = replace(service.memory, capacity=Capacity(baseline_seconds=onset.run_seconds, trial=trial))
+    assert service.run(750).figures().min_pods == 3
+    assert service.memory.capacity.ceiling in {4, 5, 6}
+    assert service.memory.capacity.baseline_seconds < 4
 
 
 def test_clients_that_wait_for_their_response_get_pods_without_a_latency_objective() -> None:

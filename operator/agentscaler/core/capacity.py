@@ -106,19 +106,17 @@ def _sample(ctx: DecisionContext) -> Measurement | None:
     # The rate covers a minute, so the gauges are averaged over the same minute.
     minute = [each for each in work if work[-1].at - each.at < RATE_SECONDS]
     first = minute[0] if len(minute) > 1 else work[0]
-    running, busiest = fmean(each.running for each in minute), ctx.amount(SignalName.IN_FLIGHT_MAX)
     return Measurement(
         started_at=ctx.now - RATE_SECONDS,
         seconds=RATE_SECONDS,
         pods=fmean(each.pods for each in minute),
-        running=running,
+        running=fmean(each.running for each in minute),
         queued=fmean(each.queued for each in minute),
         throughput=throughput,
         growth=(work[-1].running - first.running) / max(work[-1].at - first.at, 1.0),
         error_ratio=min(ctx.amount(SignalName.ERROR_RATIO), 1.0),
         latency_seconds=ctx.amount(SignalName.LATENCY),
-        # Only the last scrape shows the busiest pod. It is the one whose runs change, so the others are kept as seen.
-        busiest=busiest and max(running - (work[-1].running - busiest), 0.0),
+        busiest=fmean(each.busiest for each in minute),
         rate_seconds=ctx.observation.rate_seconds,
     )
 

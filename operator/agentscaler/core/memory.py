@@ -76,6 +76,8 @@ class Work:
     at: float = 0.0
     pods: float = 1.0
     """The pods that reported these runs."""
+    busiest: float = 0.0
+    """Runs in flight in the busiest pod, or 0 if that is unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,8 @@ SLOW = 1.25
 SMALL_TRIAL, LARGE_TRIAL, MIN_TRIAL = 1.5, 2.0, 1.2
 """Factors by which a trial multiplies the pods: the second if run time has at least doubled. If the maximum leaves less
 than the third, the effect would be lost in noise, and there is no trial."""
+MAX_TRIAL, ARRIVAL_SECONDS = 4.0, 35.0
+"""A trial multiplies the pods by up to this factor if the runs that arrived in about this time need that many."""
 UNPROVEN_GROWTH = 3.0
 """Factor by which load may multiply the pods during a trial while throughput has not risen. It protects a shared
 database, and delays scale-out only if a provider becomes more than this many times slower."""
@@ -91,13 +93,15 @@ def begin(
     if long_runs and not (overloaded or misses_latency(ctx, before)):
         return None  # runs outlast the grace period, so scale-in would take hours
     factor = LARGE_TRIAL if overloaded and capacity.bottleneck is None else SMALL_TRIAL
+    best_goodput = max(previous.best_goodput if previous else 0.0, before.pod_goodput)
+    factor = max(factor, min(_pods_for_arrivals(ctx, capacity, best_goodput) / max(before.pods, 1.0), MAX_TRIAL))
     trial = Trial(
         before,
         replicas=min(max(ceil(factor * round(before.pods, 1)), ctx.current.replicas), ctx.policy.replicas.max),
         started_at=ctx.now,
         replicas_before=previous.replicas_before if previous else ctx.current.replicas,
         unprovoked=_is_unprovoked(ctx, capacity, before, previous),
-        best_goodput=max(previous.best_goodput if previous else 0.0, before.pod_goodput),
+        best_goodput=best_goodput,
     )
     return replace(capacity, trial=trial, released=None) if can_add_pods(ctx, before.pods) else None
 
@@ -159,8 +163,7 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
     """Compare the service before and after a trial added pods. Return None if more samples are needed."""
     if after.growth * after.seconds < -DRAINING * after.running:
         return capacity  # the backlog inside the old pods is still draining, so the measurement starts again
-    if _has_straggler(after, capacity):
-        after = after.without_busiest()
+    after = after.without_busiest() if _has_straggler(after, capacity) else after
     trial = replace(trial, best_goodput=max(trial.best_goodput, _hidden_goodput(capacity, trial.before, after)))
     before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(ctx, capacity, after)
     speedup = before.run_seconds / after.run_seconds if after.run_seconds else 1.0
@@ -183,6 +186,9 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
         capacity, again = replace(capacity, bottleneck=None), True
     elif backlog:
         return _with_bottleneck(ctx, capacity)
+    elif _is_onset(before) and not _exceeds_baseline(before, capacity):
+        # The baseline is from the first moments of an overload, so it cannot show that these pods have room.
+        capacity, again = replace(capacity, baseline_seconds=after.run_seconds), True
     else:
         released = Sample(ctx.now, float(trial.replicas_before))
         capacity, again = replace(_without_effect(capacity, before, after), released=released), False
@@ -213,6 +219,18 @@ def ceiling_of(saturated: Measurement, baseline_seconds: float, best_goodput: fl
     return max(round(delivered * baseline_seconds + idle + 0.1), 1)
 
 
+def _pods_for_arrivals(ctx: DecisionContext, capacity: Capacity, best_goodput: float) -> float:
+    """Return the pods that the arriving runs need, if each completes as many as a pod has been seen to complete."""
+    recent = [each for each in ctx.memory.work if ctx.scraped_at - each.at < ARRIVAL_SECONDS]
+    if len(recent) < 2 or capacity.bottleneck is not None:
+        return 0.0
+    first, last, throughput = recent[0], recent[-1], ctx.amount(SignalName.REQUEST_RATE_60)
+    growth = (last.running + last.queued - first.running - first.queued) / max(last.at - first.at, 1.0)
+    goodput = throughput * (1.0 - min(ctx.amount(SignalName.ERROR_RATIO), 1.0)) / max(last.pods, 1.0)
+    delivered = max(best_goodput, goodput, capacity.verified_goodput)
+    return MIN_TRIAL * (throughput + growth) / delivered if delivered else 0.0
+
+
 def _with_ceiling(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity:
     # A ceiling that is too low costs pods until the next retest, so both estimates of run time are generous.
     baseline = min(capacity.baseline_seconds, after.run_seconds * sqrt(after.noise(capacity.dispersion)))
@@ -236,10 +254,10 @@ def _hidden_goodput(capacity: Capacity, before: Measurement, after: Measurement)
     That measurement only shows it if all pods were full all the time, and no runs timed out. Once the added pods keep
     up, a pod delivers at least their share of the load, and less than the share that overloaded the earlier pods.
     """
-    onset, partial = before.running < before.growth * before.seconds, _has_straggler(before, capacity)
-    # A baseline that was taken under overload cannot show whether the pods keep up.
-    keeps_up = before.run_seconds >= SLOW * capacity.baseline_seconds and not _is_slow(after, capacity)
-    if not keeps_up or not (onset or partial or before.error_ratio >= FAILING_SHARE):
+    partial = _has_straggler(before, capacity)
+    hidden = partial or _is_onset(before) or before.error_ratio >= FAILING_SHARE
+    keeps_up = _exceeds_baseline(before, capacity) and after.run_seconds < LARGE_TRIAL * capacity.baseline_seconds
+    if not hidden or not keeps_up:
         return 0.0
     low = max(before.pod_goodput, after.pod_throughput)
     high = after.throughput / (1.0 if partial else max(before.pods, 1.0))
@@ -315,6 +333,16 @@ def _load_has_left(ctx: DecisionContext, before: Measurement) -> bool:
 def _is_lopsided(measured: Measurement) -> bool:
     """Return whether the busiest pod has so much of the load that the added pods cannot have got their share."""
     return measured.busiest - NOISE_SIGMAS * sqrt(measured.busiest) > LARGE_TRIAL * measured.concurrency
+
+
+def _exceeds_baseline(before: Measurement, capacity: Capacity) -> bool:
+    """Return whether runs were known to be faster before a trial. If not, the baseline may include waiting."""
+    return before.run_seconds >= SLOW * capacity.baseline_seconds
+
+
+def _is_onset(measured: Measurement) -> bool:
+    """Return whether most of the runs in flight built up during a measurement."""
+    return measured.running < measured.growth * measured.seconds
 
 
 def _has_straggler(measured: Measurement, capacity: Capacity) -> bool:

@@ -51,7 +51,8 @@ def measure_work(ctx: DecisionContext) -> ControllerState:
         lasting = lasting if surged else max(lasting, _lasting(recent, running + in_time))
     ahead = max(lasting, ahead)  # in this order, because absurd inputs can make `ahead` NaN
     pods = ctx.value(SignalName.PODS_REPORTING) or float(ctx.serving_pods)
-    work = Work(running, queued, lasting, ahead, surge, ctx.knowledge is Knowledge.KNOWN, at, pods)
+    certain, busiest = ctx.knowledge is Knowledge.KNOWN, ctx.amount(SignalName.IN_FLIGHT_MAX)
+    work = Work(running, queued, lasting, ahead, surge, certain, at, pods, busiest)
     return replace(ctx.memory, work=(*past, work))
 
 
