@@ -86,7 +86,7 @@ def measure_all(directory: Path, rounds: int, seconds: float) -> list[Row]:
     admins = {port: free_port() for port in (alone, sharing, peer)}
     group = f"--peers=127.0.0.1:{sharing},127.0.0.1:{peer}"
     gates = {
-        port: gate_process(directory, agent, port, admin, "--workers=10000", *([] if port == alone else [group]))
+        port: gate_process(directory, url, port, admin, "--workers=10000", *([] if port == alone else [group]))
         for port, admin in admins.items()
     }
     go_proxy = Process([directory / "reverse_proxy", f"127.0.0.1:{proxy}", url], directory / "go.log")

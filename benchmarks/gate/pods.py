@@ -18,11 +18,14 @@ from e2e.harness.process import Process, free_port
 
 ROOT = Path(__file__).parents[2]
 _START_SECONDS = 300.0
+_AGENT_HOST = "127.0.0.2"
+"""For an agent on 127.0.0.1, a gate reads the kernel's connection table every second. In a pod, that table is small.
+Here it holds the connections of all gates, and reading it would dominate the measurement."""
 
 
-def gate_process(directory: Path, agent: int, port: int, admin: int, *options: str) -> Process:
+def gate_process(directory: Path, agent: str, port: int, admin: int, *options: str) -> Process:
     """Return a gate that has not been started."""
-    argv = [sys.executable, "-m", "agentscaler", "gate", f"--agent=http://127.0.0.1:{agent}"]
+    argv = [sys.executable, "-m", "agentscaler", "gate", f"--agent={agent}"]
     argv += [f"--listen=127.0.0.1:{port}", f"--admin=127.0.0.1:{admin}", f"--settings-dir={directory}/{port}", *options]
     (directory / str(port)).mkdir(exist_ok=True)
     return Process(argv, directory / f"gate-{port}.log", cwd=ROOT)
@@ -49,8 +52,8 @@ class Pods:
         if shared:
             options.append("--peers=" + ",".join(f"127.0.0.1:{each}" for each in self.ports))
         self.gates = [
-            gate_process(directory, *ports, *options)
-            for ports in zip(self._agents, self.ports, self._admins, strict=True)
+            gate_process(directory, f"http://{_AGENT_HOST}:{agent}", port, admin, *options)
+            for agent, port, admin in zip(self._agents, self.ports, self._admins, strict=True)
         ]
 
     @asynccontextmanager
@@ -61,7 +64,7 @@ class Pods:
                 runner = web.ServerRunner(web.Server(partial(self._run, pod), handler_cancellation=True))
                 await runner.setup()
                 stack.push_async_callback(runner.cleanup)
-                await web.TCPSite(runner, "127.0.0.1", port).start()
+                await web.TCPSite(runner, _AGENT_HOST, port).start()
             for gate in self.gates:
                 gate.start()
                 stack.callback(gate.kill)
