@@ -12,7 +12,7 @@ import psutil
 from benchmarks.gate.pods import Pods, client, send
 
 _DEPTH = 30
-_SETTLE_SECONDS = 2.0
+_SETTLE_SECONDS = 3.0
 _FOREVER_SECONDS = 3_600.0
 
 

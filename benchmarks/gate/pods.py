@@ -18,6 +18,7 @@ from e2e.harness.process import Process, free_port
 
 ROOT = Path(__file__).parents[2]
 _START_SECONDS = 300.0
+_STARTS_AT_ONCE = 5
 _AGENT_HOST = "127.0.0.2"
 """For an agent on 127.0.0.1, a gate reads the kernel's connection table every second. In a pod, that table is small.
 Here it holds the connections of all gates, and reading it would dominate the measurement."""
@@ -65,7 +66,9 @@ class Pods:
                 await runner.setup()
                 stack.push_async_callback(runner.cleanup)
                 await web.TCPSite(runner, _AGENT_HOST, port).start()
-            for gate in self.gates:
+            for pod, gate in enumerate(self.gates):
+                if pod >= _STARTS_AT_ONCE:
+                    await self.wait_ready(pod - _STARTS_AT_ONCE)
                 gate.start()
                 stack.callback(gate.kill)
             for pod in range(len(self.gates)):

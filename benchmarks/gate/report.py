@@ -17,7 +17,7 @@ def overhead(rows: Sequence[Row]) -> str:
     """Format the cost of each path to the agent."""
     return _section(
         "Overhead",
-        "One agent with free workers. The target for a gate at rest is "
+        "One agent with free workers.\nThe target for a gate at rest is "
         f"{MAX_REST_MEBIBYTES:.0f} MiB, and `--peers` must add no measurable latency or CPU time.",
         "Path | p50, ms | p99, ms | CPU per run, ms | Runs per second | Token delay, ms | MiB at rest "
         "| MiB with 200 streams | CPU until ready, s",

@@ -8,7 +8,7 @@ import signal
 from collections.abc import AsyncIterator
 
 import pytest
-from aiohttp import ClientError
+from aiohttp import ClientError, web
 
 from agentscaler.gate.command import gate
 from agentscaler.gate.peers import protocol
@@ -94,6 +94,45 @@ async def test_a_run_on_a_killed_peer_fails_and_is_not_repeated(stage: Stage) ->
     b.process.start()  # with a new key
     assert (await run).text == "b"
     assert (a.agent.count("/waits"), b.agent.count("/waits")) == (0, 1)
+
+
+async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: Stage) -> None:
+    a, b = pods = stage.create("ab")
+    may_accept, offers = asyncio.Event(), []
+
+    async def peer(request: web.BaseRequest) -> web.Response:
+        ticket = ""
+        if request.path == Call.OFFER:
+            offers.append(request)
+            if may_accept.is_set():
+                await site.stop()
+                ticket = "ticket"
+        response = web.Response(body=protocol.Reply("b", ticket=ticket).encode())
+        response.force_close()
+        return response
+
+    runner = web.ServerRunner(web.Server(peer))
+    await runner.setup()
+    try:
+        await (site := web.TCPSite(runner, "127.0.0.1", b.door)).start()
+        await stage.start([a], pods)
+        await a.occupy()
+        runs = []
+        for name in ("first", "second"):
+            runs.append(a.later(f"/plain?{name}", json={"jsonrpc": "2.0", "id": 1, "method": name}))
+            await a.reaches("agent_queue_depth", len(runs))
+        may_accept.set()
+        await a.reaches('agent_peer_offers_total{outcome="accepted"}', 1)
+        await a.reaches(UNREACHABLE, 1)
+        await a.reaches("agent_queue_depth", 2)
+    finally:
+        await runner.cleanup()
+    a.agent.release.set()
+    assert (await asyncio.gather(*runs))[0].text == 'POST {"jsonrpc": "2.0", "id": 1, "method": "first"}'
+    assert [each.query_string for each in a.agent.seen[1:]] == ["first", "second"]
+    assert not any(each.body_exists for each in offers)
+    assert await a.value("agent_queue_wait_seconds_count") == 3
+    assert await a.value('agent_peer_runs_total{direction="sent"}') == 0
 
 
 async def test_a_frozen_peer_holds_back_no_run(stage: Stage) -> None:

@@ -232,7 +232,8 @@ class Door:
             return refusal(503, "The request was not started because the pod that it was sent to has restarted.", 1)
         except (ClientError, OSError) as error:
             log.warning("The %s did not respond to a %s request: %s", exchange.upstream, request.method, reason(error))
-            return refusal(502, "The agent closed the connection without a response.", 1)
+            server = "agent" if exchange.to_peer is None else "pod that the request was forwarded to"
+            return refusal(502, f"The {server} closed the connection without a response.", 1)
 
     async def _relay(self, exchange: _Exchange, theirs: ClientResponse) -> web.StreamResponse:
         request, answer, progress = exchange.request, exchange.answer, exchange.progress

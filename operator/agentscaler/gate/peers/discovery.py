@@ -26,6 +26,8 @@ RESOLVE_SECONDS: Final = 2.0
 _HEALTH_CHECK_SECONDS: Final = 1.0
 """One ready peer is checked in this time, so the cost for a gate does not grow with the group."""
 _INTRODUCTION_SECONDS: Final = 5.0
+_MAX_HELLOS: Final = 16
+"""Hellos in progress. A starting gate in a large group would otherwise be too busy to read the replies in time."""
 _MAX_POD_LOOKUPS: Final = 2
 _POD_LOOKUP_PAUSE_SECONDS: Final = 0.1
 
@@ -170,8 +172,8 @@ class Discovery:
                 if ready := self._members.ready():
                     min(ready, key=lambda each: each.checked_at).check_soon()
             next_at = health_check_at
-            for peer in self._members:
-                if peer in self._checking:
+            for peer in sorted(self._members, key=lambda each: each.check_at):
+                if peer in self._checking or len(self._checking) >= _MAX_HELLOS:  # the end of a hello wakes this loop
                     continue
                 if peer.check_at <= now:
                     self._checking.add(peer)

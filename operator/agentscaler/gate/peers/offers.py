@@ -37,7 +37,7 @@ class Grant:
 
 def pause_seconds(declined_seconds: float) -> float:
     """Return the pause after a round of declined offers. It grows, because offers cannot help if all pods are full."""
-    return min(MAX_PAUSE_SECONDS, max(_MIN_PAUSE_SECONDS, declined_seconds / 5))
+    return min(MAX_PAUSE_SECONDS, max(_MIN_PAUSE_SECONDS, declined_seconds / 10))
 
 
 class Offers:
