@@ -1,4 +1,4 @@
-"""An agent that knows nothing of Agentscaler, behind its gate: no run is lost, whatever becomes of its pods."""
+"""An unmodified agent behind its gate loses no run when its pods are restarted or removed."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ PORT = 8000
 RUN_SECONDS = 2.0
 WORKERS = 3
 RATE = 2.6
-"""A second, in sum. Two pods of three workers do 3: workers are full, and runs wait, most of the time."""
+"""Runs per second in total. Two pods of three workers serve 3, so runs are queued most of the time."""
 GATE = "agentscaler-gate"
 SLEEP_SECONDS = 25
 UVICORN = ("uvicorn", "agent:app", "--host=0.0.0.0")
 END = ("bash", "-c", "kill 1; while : <>/dev/tcp/127.0.0.1/$PORT; do sleep 0.1; done 2>/dev/null")
-"""Ends the agent and waits until its port refuses: a run that it takes while it shuts is cut, behind any proxy."""
+"""Stops the agent and waits until its port is closed. A run that it accepts during shutdown is lost with any proxy."""
 
 
 def agent(image: str, **more: Any) -> dict[str, Any]:
-    """A pod template without a hook, a port of metrics or a settings file."""
+    """Return a pod template without a hook, a metrics port or a settings file."""
     health = {"httpGet": {"path": "/health", "port": "http"}, "timeoutSeconds": 5}
     container = {
         **more,
@@ -39,7 +39,7 @@ def agent(image: str, **more: Any) -> dict[str, Any]:
         "image": image,
         "env": [{"name": "RUN_SECONDS", "value": str(RUN_SECONDS)}],
         "ports": [{"name": "http", "containerPort": PORT}],
-        # On a busy node its start takes longer than the liveness probe waits, which would have it killed.
+        # On a busy node, startup takes longer than the liveness probe allows.
         "startupProbe": {**health, "periodSeconds": 1, "failureThreshold": int(READY_SECONDS)},
         "readinessProbe": {**health, "periodSeconds": 1},
         "livenessProbe": {**health, "periodSeconds": 5},
@@ -50,7 +50,7 @@ def agent(image: str, **more: Any) -> dict[str, Any]:
 
 
 @side_by_side
-def test_no_run_is_lost_in_a_restart_a_scale_in_and_without_the_gate_again(
+def test_no_run_is_lost_in_a_restart_a_scale_in_or_the_removal_of_the_gate(
     cluster: KindCluster, namespace: str
 ) -> None:
     name = "plain"
@@ -97,7 +97,7 @@ def test_no_run_is_lost_in_a_restart_a_scale_in_and_without_the_gate_again(
         first = [pod["metadata"]["name"] for pod in cluster.ready_pods_of(namespace, name)]
         change(cluster, namespace, name, {"template": {"metadata": {"annotations": {"restarted": "once"}}}})
         second = renewed(first, 2)
-        # Alone, uvicorn would close idle connections after 5 s, at times under a caller that has just taken one.
+        # Without the gate, uvicorn closes idle connections after 5 s, sometimes just as a client reuses one.
         patient = agent(cluster.images.fastapi, command=[*UVICORN, f"--port={PORT}", "--timeout-keep-alive=600"])
         change(cluster, namespace, name, {"gate": None, "template": patient})
         renewed(second, 2)
@@ -127,16 +127,16 @@ def test_new_runs_wait_while_the_agents_container_is_restarted(cluster: KindClus
         found = checked(cluster.request("GET", path)).get("status", {}).get(kind) or []
         return {each["name"]: each["restartCount"] for each in found}
 
-    def restarted(door: str) -> bool:
-        # The caller is more patient than the gate, so that it is the gate's answer that counts.
-        answer = requests.post(f"{door}/run", json={}, timeout=READY_SECONDS)
-        assert answer.status_code == 200, answer.text
+    def restarted(url: str) -> bool:
+        # The client's timeout is longer than the gate's, so the gate's response is what counts.
+        response = requests.post(f"{url}/run", json={}, timeout=READY_SECONDS)
+        assert response.status_code == 200, response.text
         return statuses("containerStatuses") == {"agent": 1}
 
     of_the_gate, where = statuses("initContainerStatuses")[GATE], (f"--namespace={namespace}", pod)
-    with cluster.port_forward(namespace, f"pod/{pod}", PORT) as door:
+    with cluster.port_forward(namespace, f"pod/{pod}", PORT) as url:
         ended = cluster.kubectl("exec", *where, "--container=agent", "--", *END, check=False)  # may die with the agent
-        wait(lambda: restarted(door), f"a new container of the agent, and an answer to each run ({ended.stderr=})")
+        wait(lambda: restarted(url), f"a new container of the agent, and an answer to each run ({ended.stderr=})")
     assert "Runs are queued" in cluster.kubectl("logs", *where, f"--container={GATE}").stdout
     assert statuses("initContainerStatuses") == {GATE: of_the_gate}
 
@@ -154,10 +154,10 @@ def test_sleep_hook_keeps_a_terminating_pod_accepting_runs(cluster: KindCluster,
 
     def refused(url: str) -> bool:
         try:
-            answer = requests.post(f"{url}/run", json={}, timeout=READY_SECONDS)
+            response = requests.post(f"{url}/run", json={}, timeout=READY_SECONDS)
         except requests.ConnectionError:
             return True
-        assert answer.status_code == 200, answer.text
+        assert response.status_code == 200, response.text
         return False
 
     with cluster.port_forward(namespace, f"pod/{pod}", 15080) as url:

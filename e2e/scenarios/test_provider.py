@@ -1,4 +1,4 @@
-"""A model provider that fails, then throttles, then is well again."""
+"""A model provider that fails, then rate-limits, then recovers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CALM_SECONDS = 10.0
 STILL_SECONDS = 15.0
 TUNING = {
     "replicas": {"min": 2, "max": 6, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
-    "workers": {"min": 2, "max": 12, "initial": 10},  # two pods are enough, also when runs take twice as long
+    "workers": {"min": 2, "max": 12, "initial": 10},  # two pods suffice, even if runs take twice as long
     "circuitBreaker": {
         "failureRateThresholdPercent": {"min": 20, "max": 80, "initial": 60},
         "waitDurationInOpenStateSeconds": {"min": 5, "max": 60, "initial": 5},
@@ -33,25 +33,25 @@ TUNING = {
 
 
 class Provider:
-    """The provider of a namespace, and what it was asked in vain."""
+    """The provider of a namespace, with counts of its wasted calls."""
 
     def __init__(self, cluster: KindCluster, namespace: str) -> None:
         self._cluster = cluster
         self._namespace = namespace
 
-    def feels(self, mode: str, **numbers: float) -> None:
+    def set_mode(self, mode: str, **numbers: float) -> None:
         """Change its mode."""
         workload.set_mode(self._cluster, self._namespace, mode, **numbers)
 
-    def in_vain(self, mode: str, seconds: float) -> int:
-        """Calls of a mode that are answered with a failure, or never, within so many seconds from now on."""
-        before, until = self._in_vain(mode), time.monotonic() + seconds
+    def wasted_calls(self, mode: str, seconds: float) -> int:
+        """Count the calls in this mode that fail or hang during the next seconds."""
+        before, until = self._wasted_calls(mode), time.monotonic() + seconds
         wait_until(lambda: time.monotonic() >= until, seconds + 30, "the end of the count")
-        return self._in_vain(mode) - before
+        return self._wasted_calls(mode) - before
 
-    def _in_vain(self, mode: str) -> int:
+    def _wasted_calls(self, mode: str) -> int:
         found = workload.upstream_stats(self._cluster, self._namespace)["by_mode"][mode]
-        # A call that is never answered counts as failed only when its caller gives up.
+        # A hanging call counts as failed only when its client gives up.
         return int(found["calls"] if mode == "failing" else found["failed"])
 
 
@@ -61,7 +61,7 @@ def breaker(settings: dict[str, Any]) -> tuple[int, int]:
 
 
 @long_side_by_side
-def test_an_outage_and_throttling_move_the_breaker_and_no_replica_and_pass(
+def test_outage_and_rate_limit_tune_the_breaker_without_scaling_and_recover(
     cluster: KindCluster, namespace: str
 ) -> None:
     name = "dependent"
@@ -73,47 +73,47 @@ def test_an_outage_and_throttling_move_the_breaker_and_no_replica_and_pass(
         Timeline(cluster, namespace, name, agents=True) as seen,
         PodLoad(cluster, namespace, name, rate_per_second=RATE, max_duration_seconds=1800, timeout_seconds=60) as load,
     ):
-        # The breaker's own window and the operator's have to know what healthy is.
+        # The windows of the breaker and of the operator must first contain healthy traffic.
         wait(lambda: load.stats()["finished"] >= 20 * RATE, "a healthy time")
-        # A size that moves by itself would say nothing of the outage.
+        # Wait for a stable replica count, so that any later change is caused by the outage.
         wait_until(
             lambda: len(seen.replicas_between(time.time() - STILL_SECONDS, time.time())) == 1,
             READY_SECONDS,
-            "replicas that stand still",
+            "a stable replica count",
         )
         first = breaker(seen.written[-1].settings)
 
-        # Beside other scenarios a run takes longer, and may have been worth another pod.
-        ill, size = time.time(), seen.replicas
-        provider.feels("failing", error_share=1.0)
-        early = provider.in_vain("failing", EARLY_SECONDS)
+        # With other scenarios running, runs take longer, and the service may have needed another pod.
+        failing_since, size = time.time(), seen.replicas
+        provider.set_mode("failing", error_share=1.0)
+        early = provider.wasted_calls("failing", EARLY_SECONDS)
         wait_until(lambda: breaker(seen.written[-1].settings) != first, READY_SECONDS, "another setting of the breaker")
-        late = provider.in_vain("failing", LATE_SECONDS)
+        late = provider.wasted_calls("failing", LATE_SECONDS)
         moved = breaker(seen.written[-1].settings)
         print(f"outage: {early} failed calls, then {late}; breaker {first} -> {moved}")
         assert moved[0] < first[0] or moved[1] > first[1]
         assert late < early
 
-        provider.feels("rate_limited", requests_per_second=THROTTLED_RATE)
-        throttled = provider.in_vain("rate_limited", EARLY_SECONDS)
-        throttled_late = provider.in_vain("rate_limited", LATE_SECONDS)
+        provider.set_mode("rate_limited", requests_per_second=THROTTLED_RATE)
+        throttled = provider.wasted_calls("rate_limited", EARLY_SECONDS)
+        throttled_late = provider.wasted_calls("rate_limited", LATE_SECONDS)
         print(f"throttled: {throttled} failed calls, then {throttled_late}")
         assert late + throttled_late < early + throttled
-        well = time.time()
-        # Calls that hang look like work until the first ones time out: only a pod that was ordered then may go again.
-        known = next(each.at for each in seen.written if each.at > ill and breaker(each.settings) != first)
-        sizes = seen.replicas_between(known, well)
+        healthy_since = time.time()
+        # Hanging calls look like load until the first ones time out. Only a pod added in that time may be removed.
+        known = next(each.at for each in seen.written if each.at > failing_since and breaker(each.settings) != first)
+        sizes = seen.replicas_between(known, healthy_since)
         assert sizes == sorted(sizes, reverse=True)
-        assert min(seen.replicas_between(ill, well)) == size
+        assert min(seen.replicas_between(failing_since, healthy_since)) == size
 
-        provider.feels("healthy")
+        provider.set_mode("healthy")
 
         def all_closed() -> bool:
-            last = {each.pod: each.breaker_state for each in seen.agents if each.at > well + 2}
+            last = {each.pod: each.breaker_state for each in seen.agents if each.at > healthy_since + 2}
             return {last.get(pod["metadata"]["name"]) for pod in cluster.ready_pods_of(namespace, name)} == {0}
 
         wait(all_closed, "closed breakers")
-        print(f"closed after {time.time() - well:.1f} s")
+        print(f"closed after {time.time() - healthy_since:.1f} s")
         closed = time.time()
         wait(lambda: load.stats(since=closed)["finished"] >= CALM_SECONDS * RATE, "a healthy time")
         assert other_than_ok(load, since=closed) == {}

@@ -45,7 +45,7 @@ async def test_gate_image_changes_with_the_template_and_not_with_the_operator(st
 
     path = AGENT_DEPLOYMENTS.path(stage.namespace, "one")
     stage.merge(path, {"spec": {"template": {"metadata": {"annotations": {"changed": "yes"}}}}})
-    await stage.until(lambda: images(stage) == ["gate:2"], "the image of now")
+    await stage.until(lambda: images(stage) == ["gate:2"], "the new image")
     await stage.until(lambda: stage.status()["gate"] == {"image": "gate:2"}, "the same in status")
 
 
@@ -58,9 +58,9 @@ async def test_removing_the_gate_restores_the_original_pods(stage: Stage) -> Non
     await stage.until(lambda: images(stage) == [], "no gate")
     made, plain = (stage.deployment(name)["spec"]["template"]["spec"] for name in ("one", "plain"))
     for pod in (made, plain):
-        del pod["volumes"]  # of the settings, which each has of its own
+        del pod["volumes"]  # each has its own settings volume
     assert made == plain
-    await stage.until(lambda: "gate" not in stage.status(), "nothing of it in status")
+    await stage.until(lambda: "gate" not in stage.status(), "no gate in the status")
 
 
 async def test_pod_that_cannot_have_a_gate_is_reported(stage: Stage) -> None:
@@ -81,9 +81,9 @@ async def test_egress_proxy_sets_base_urls_and_is_removed_cleanly(stage: Stage) 
     template["spec"]["containers"][0]["env"] = [{"name": "OPENAI_BASE_URL", "value": "http://litellm:4000/v1"}]
     stage.apply(template=template, gate={"line": ["openai", "anthropic"]})
     await stage.settle()
-    told = {each["name"]: each["value"] for each in agent_of(stage)["env"]}
-    assert told["OPENAI_BASE_URL"] == "http://127.0.0.1:15081/openai"
-    assert told["ANTHROPIC_BASE_URL"] == "http://127.0.0.1:15081/anthropic"
+    values = {each["name"]: each["value"] for each in agent_of(stage)["env"]}
+    assert values["OPENAI_BASE_URL"] == "http://127.0.0.1:15081/openai"
+    assert values["ANTHROPIC_BASE_URL"] == "http://127.0.0.1:15081/anthropic"
     (gate,) = stage.deployment()["spec"]["template"]["spec"]["initContainers"]
     assert gate["args"][-3:] == [
         "--line=127.0.0.1:15081",
@@ -93,7 +93,7 @@ async def test_egress_proxy_sets_base_urls_and_is_removed_cleanly(stage: Stage) 
     assert gate["env"] == template["spec"]["containers"][0]["env"]
 
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"gate": {"line": None}}})
-    await stage.until(lambda: agent_of(stage)["env"] == gate["env"], "the variables of before")
+    await stage.until(lambda: agent_of(stage)["env"] == gate["env"], "the original variables")
 
 
 async def test_ambiguous_provider_url_is_reported(stage: Stage) -> None:
@@ -116,12 +116,12 @@ async def test_the_calls_of_a_service_are_divided_over_its_pods(stage: Stage) ->
     assert stage.status()["settings"]["maxConcurrentCalls"] == 6
     path = AGENT_DEPLOYMENTS.path(stage.namespace, "one")
     stage.merge(path, {"spec": {"replicas": 4}})
-    most = 12
+    peak = 12
     while calls() != (3, 4):
         await stage.tick()
         share, replicas = calls()
-        most = max(most, share * replicas)
-    assert most == 12, "the pods that are ordered are counted before they come"
+        peak = max(peak, share * replicas)
+    assert peak == 12, "requested pods are counted before they start"
     stage.merge(path, {"spec": {"replicas": 13}})
     await stage.until(
         lambda: stage.condition("ScalingLimited")["reason"] == "MorePodsThanCalls", "more pods than calls"
@@ -134,15 +134,15 @@ async def test_settings_that_a_gate_lacks_are_not_delivered(stage: Stage) -> Non
     await stage.settle()
     assert {"cache", "circuitBreaker"} <= stage.tuning().keys()
     path = AGENT_DEPLOYMENTS.path(stage.namespace, "one")
-    for gate, knobs in (({}, set()), ({"line": ["openai"]}, {"circuitBreaker"})):
+    for gate, expected in (({}, set()), ({"line": ["openai"]}, {"circuitBreaker"})):
         stage.merge(path, {"spec": {"gate": gate}})
         await stage.until(
             lambda: stage.status()["observedGeneration"] == stage.object()["metadata"]["generation"], "it"
         )
         await stage.settle()
         status = stage.status()
-        for told in (stage.tuning(), status["settings"], status["effective"]["tuning"]):
-            assert told.keys() & {"cache", "circuitBreaker"} == knobs
+        for values in (stage.tuning(), status["settings"], status["effective"]["tuning"]):
+            assert values.keys() & {"cache", "circuitBreaker"} == expected
 
 
 async def test_bypassed_is_reported_and_removed_with_the_gate(stage: Stage) -> None:
@@ -151,9 +151,9 @@ async def test_bypassed_is_reported_and_removed_with_the_gate(stage: Stage) -> N
     await stage.until(lambda: stage.conditions().get("Bypassed") == "True", "Bypassed")
     assert "targetPort" in stage.condition("Bypassed")["message"]
     stage.agents.values[SignalName.BYPASSING] = 0.0
-    await stage.until(lambda: stage.conditions().get("Bypassed") == "False", "nobody")
+    await stage.until(lambda: stage.conditions().get("Bypassed") == "False", "Bypassed=False")
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"gate": None}})
-    await stage.until(lambda: "Bypassed" not in stage.conditions(), "no word of it")
+    await stage.until(lambda: "Bypassed" not in stage.conditions(), "the removal of the condition")
 
 
 async def test_mesh_proxy_that_stops_first_is_reported_until_it_is_native(stage: Stage) -> None:
@@ -201,7 +201,7 @@ async def test_unscraped_gates_are_reported_with_the_remedy(stage: Stage, promet
         ("ErrImagePull", "list it in spec.gate.imagePullSecrets"),
     ],
 )
-async def test_a_gate_that_does_not_start_is_named(stage: Stage, reason: str, advice: str) -> None:
+async def test_gate_that_does_not_start_is_reported(stage: Stage, reason: str, advice: str) -> None:
     stage.apply(template=with_a_port(nodeName="nowhere"), gate={})
     (pod,) = await stage.until(stage.pods, "its pod")
     waits = {"name": "agentscaler-gate", "image": "gate:1", "imageID": "", "ready": False, "restartCount": 3}
@@ -212,7 +212,7 @@ async def test_a_gate_that_does_not_start_is_named(stage: Stage, reason: str, ad
     assert advice in stage.condition("Ready")["message"]
 
 
-async def test_an_adopted_deployment_gets_its_gate_by_the_command_that_its_condition_says(stage: Stage) -> None:
+async def test_command_in_the_condition_adds_the_gate_to_an_adopted_deployment(stage: Stage) -> None:
     containers = with_a_port()["spec"]["containers"]
     containers[0]["env"] = [{"name": "OPENAI_API_BASE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]
     containers[0]["lifecycle"] = {"preStop": {"exec": {"command": ["sh", "-c", "sleep 20"]}}}
@@ -221,7 +221,7 @@ async def test_an_adopted_deployment_gets_its_gate_by_the_command_that_its_condi
     adopted = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"}
     options = {"securityContext": {"runAsUser": 1000}, "imagePullSecrets": [{"name": "registry"}]}
     stage.apply(scaleTargetRef=adopted, gate={"line": ["openai"], **options})
-    await stage.until(lambda: stage.condition("Delivered").get("reason") == "NoGate", "what to do")
+    await stage.until(lambda: stage.condition("Delivered").get("reason") == "NoGate", "NoGate")
     assert stage.condition("MetricsAvailable")["message"] == stage.condition("Delivered")["message"]
     command = stage.condition("Delivered")["message"].split("`")[1]
     assert stage.deployment("theirs")["spec"]["template"]["spec"]["containers"][0]["ports"][0]["containerPort"] == 8000

@@ -26,7 +26,7 @@ async def test_metrics_outage_reduces_nothing(stage: Stage) -> None:
     assert stage.tuning() == settings
     assert stage.deployment()["spec"]["replicas"] == 2
     assert stage.conditions()["Delivered"] == "True"
-    assert stage.conditions()["Ready"] == "True", "others wait on it, and most outages are over soon"
+    assert stage.conditions()["Ready"] == "True", "other tools wait on Ready, and most outages are brief"
     stage.now += write_progress.REPORT_AFTER_SECONDS
     await stage.tick(3)
     assert (stage.conditions()["MetricsAvailable"], stage.conditions()["Ready"]) == ("False", "False")
@@ -34,7 +34,7 @@ async def test_metrics_outage_reduces_nothing(stage: Stage) -> None:
     await stage.settle()
 
 
-async def test_a_burst_moves_replicas_in_one_tick(stage: Stage) -> None:
+async def test_burst_scales_out_in_one_tick(stage: Stage) -> None:
     stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}, "workers": {"min": 4, "max": 16}})
     await stage.settle()
     stage.agents.values |= {
@@ -85,7 +85,7 @@ def assert_held_by(stage: Stage, cause: str, size: int) -> None:
 async def test_scale_in_that_waits_for_workers_is_announced_once(stage: Stage) -> None:
     await quiet(stage, 3)
     size = stage.deployment()["spec"]["replicas"]
-    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "a wish to scale in")
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the held scale-in")
     stage.agents.in_flight = {pod["metadata"]["name"]: 0.0 for pod in stage.pods()}
     more = {"spec": {"tuning": {"workers": {"min": 100, "max": 100}}}}
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), more)
@@ -115,16 +115,16 @@ async def test_scale_in_is_held_while_runs_per_pod_are_unknown(stage: Stage) -> 
     await quiet(stage, 3)
     size = stage.deployment()["spec"]["replicas"]
     await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
-    records, told = stage.status().get("records"), stage.events()
+    records, events = stage.status().get("records"), stage.events()
     assert_held_by(stage, "unknown-pod-runs", size)
     watched = stage.loop._watched[stage.object()["metadata"]["uid"]]
     assert watched.memory is not None
     tokens = watched.memory.cut_tokens
     await stage.tick(3)
     assert stage.deployment()["spec"]["replicas"] == size
-    assert stage.status().get("records") == records, "what did not move is not told as a move"
-    assert stage.events() == told
-    assert watched.memory.cut_tokens >= tokens, "nor is it paid for"
+    assert stage.status().get("records") == records, "a held scale-in is not recorded as a change"
+    assert stage.events() == events
+    assert watched.memory.cut_tokens >= tokens, "it uses none of the budget for interrupted runs"
 
 
 async def test_spec_replicas_is_applied_although_another_write_fails(
@@ -153,19 +153,19 @@ async def test_held_spec_replicas_is_reported_on_every_pass_and_survives_a_resta
     slow = {"intervalSeconds": 15, "replicas": {"min": 1, "max": 20}}
     stage.apply(tuning=slow | {"workers": {"min": 4, "max": 4}}, replicas=3)
     await stage.settle()
-    stage.now += STARTING_SECONDS  # a new object is decided in every tick
+    stage.now += STARTING_SECONDS  # a new object is decided in every pass
     await stage.settle()
     stage.apply(tuning=slow | {"workers": {"min": 6, "max": 6}}, replicas=2)
-    for _ in range(5):  # some decide, some only follow what is on its way
+    for _ in range(5):  # some passes decide, and others only track pending writes
         await stage.tick()
         assert stage.condition("AbleToScale")["reason"] == "WaitingForReport"
         assert stage.deployment()["spec"]["replicas"] == 3
     stage.agents.values = {}
     stage.start()
-    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 2, "the size that the user asked for")
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 2, "the requested replica count")
 
 
-async def test_a_clock_that_goes_back_stops_no_decision(stage: Stage) -> None:
+async def test_decisions_continue_after_the_clock_moves_backwards(stage: Stage) -> None:
     stage.apply(tuning={"intervalSeconds": 15, "replicas": {"min": 1, "max": 20}})
     await stage.settle()
     stage.now -= 3600
@@ -175,7 +175,7 @@ async def test_a_clock_that_goes_back_stops_no_decision(stage: Stage) -> None:
     assert stage.deployment()["spec"]["replicas"] > 1
 
 
-async def test_scale_in_takes_the_idle_pods(stage: Stage) -> None:
+async def test_scale_in_removes_the_idle_pods(stage: Stage) -> None:
     await quiet(stage, 3)
     names = sorted(pod["metadata"]["name"] for pod in stage.pods())
     busy = names[1]
@@ -201,7 +201,7 @@ async def test_users_deletion_cost_takes_precedence(stage: Stage) -> None:
     assert stage.pods()[0]["metadata"]["name"] == names[-1]
 
 
-async def test_zero_means_zero_whatever_is_known(stage: Stage) -> None:
+async def test_zero_replicas_apply_without_metrics(stage: Stage) -> None:
     stage.apply(tuning=AT_LEAST_TWO)
     await stage.settle()
     stage.agents.values = {}
@@ -225,8 +225,8 @@ async def test_concurrent_replica_change_is_not_overwritten(stage: Stage, monkey
     monkeypatch.setattr(stage.api, "patch", raced)
     stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=4")
     await stage.tick()
-    assert stage.deployment()["spec"]["replicas"] == 7, "a 409 is an answer: look again at the next tick"
-    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 4, "the size that the user asked for")
+    assert stage.deployment()["spec"]["replicas"] == 7, "after a 409, the operator rereads in the next pass"
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 4, "the requested replica count")
 
 
 async def test_resource_version_conflict_is_retried_in_the_same_pass(

@@ -1,4 +1,4 @@
-"""The gate as a real process between real connections: what it limits, and what it must not spoil."""
+"""The gate as a real process with real connections: what it limits, and what it must forward unchanged."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ PIECE = 1 << 20
 
 
 class Server:
-    """An agent: what it was asked, and what it does about it."""
+    """A fake agent that records its requests. The path selects the handler."""
 
     def __init__(self) -> None:
         self.seen: list[web.Request] = []
@@ -146,7 +146,7 @@ class Server:
 
 
 class Gate:
-    """A gate in front of the server."""
+    """A gate process in front of the fake agent."""
 
     def __init__(self, directory: Path, *more: str) -> None:
         self.directory = directory
@@ -168,7 +168,7 @@ async def server() -> AsyncIterator[Server]:
 
 @pytest.fixture
 def gate(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Gate]:
-    """A test's parameter is more arguments."""
+    """The gate. An indirect parameter adds flags."""
     one = Gate(tmp_path, *getattr(request, "param", ()))
     one.process.start()
     try:
@@ -190,7 +190,7 @@ def megabytes(gate: Gate) -> float:
 
 
 async def until(session: ClientSession, url: str, status: int) -> str:
-    """Ask until it answers so."""
+    """Poll the URL until it responds with this status, and return the body."""
     async with asyncio.timeout(PATIENCE_SECONDS):
         while True:
             try:
@@ -217,7 +217,7 @@ async def metric(session: ClientSession, gate: Gate, name: str, value: float) ->
 
 
 @pytest.mark.parametrize("gate", [("--workers=2", "--queue-size=3")], indirect=True, ids=["two_workers"])
-async def test_runs_are_limited_queued_and_refused(gate: Gate, server: Server, caller: ClientSession) -> None:
+async def test_runs_are_limited_queued_and_rejected(gate: Gate, server: Server, caller: ClientSession) -> None:
     async def run() -> tuple[int, dict[str, str]]:
         async with caller.post(f"{gate.url}/waits") as answer:
             return answer.status, dict(answer.headers)
@@ -226,27 +226,27 @@ async def test_runs_are_limited_queued_and_refused(gate: Gate, server: Server, c
     await metric(caller, gate, 'agent_rejected_total{reason="queue_full"}', 3)
     found = await metrics(caller, gate)
     assert (found["agent_inflight_requests"], found["agent_queue_depth"], found["agent_worker_limit"]) == (2, 3, 2)
-    async with caller.get(f"{gate.url}/plain") as answer:  # what is no run never waits
+    async with caller.get(f"{gate.url}/plain") as answer:  # a request that is not a run never waits
         assert await answer.text() == "GET "
     server.go_on.set()
     answers = await asyncio.gather(*runs)
     assert sorted(status for status, _ in answers) == [200] * 5 + [503] * 3
     assert all(int(headers["Retry-After"]) >= 1 for status, headers in answers if status == 503)
     assert all(float(headers["X-Queue-Wait-Seconds"]) >= 0 for status, headers in answers if status == 200)
-    assert server.most <= 3  # two runs, and the one that is none
+    assert server.most <= 3  # two runs and the GET
     found = await metrics(caller, gate)
     assert found['agent_requests_total{status="success"}'] == found["agent_queue_wait_seconds_count"] == 5
-    assert not [name for name in found if name.startswith("process_")]  # they would pass for the agent's
+    assert not [name for name in found if name.startswith("process_")]  # they would be mistaken for the agent's
 
 
-async def test_settings_are_in_force_while_it_serves(gate: Gate, caller: ClientSession) -> None:
+async def test_settings_apply_while_the_gate_serves(gate: Gate, caller: ClientSession) -> None:
     settings = {"schemaVersion": 1, "generation": 7, "workers": {"maxConcurrent": 3}}
     (gate.directory / "tuning.json").write_text(json.dumps(settings))
     await metric(caller, gate, "agent_tuning_applied_generation", 7)
     assert (await metrics(caller, gate))["agent_worker_limit"] == 3
 
 
-async def test_requests_and_answers_pass_as_they_are(gate: Gate, server: Server, caller: ClientSession) -> None:
+async def test_requests_and_responses_pass_unchanged(gate: Gate, server: Server, caller: ClientSession) -> None:
     async with caller.post(f"{gate.url}/headers", headers={"X-Own": "ä".encode().decode("latin-1")}) as answer:
         assert (answer.status, answer.reason) == (201, "Made So")
         assert answer.headers.getall("Set-Cookie") == ["a=1", "b=2"]
@@ -263,7 +263,7 @@ async def test_requests_and_answers_pass_as_they_are(gate: Gate, server: Server,
     packed = gzip.compress(b"packed" * 1000)
     async with caller.post(f"{gate.url}/back", data=packed, headers={"Content-Encoding": "gzip"}) as answer:
         assert await answer.read() == packed
-    for target in (f"{gate.url}/whole?a=b", "*"):  # as a proxy asks, and of the server as such
+    for target in (f"{gate.url}/whole?a=b", "*"):  # absolute form and asterisk form
         asked = f"OPTIONS {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
         assert (await raw(gate.door, asked.encode())).startswith(b"HTTP/1.1 200")
     assert server.seen[-2].raw_path == "/whole?a=b"
@@ -272,7 +272,7 @@ async def test_requests_and_answers_pass_as_they_are(gate: Gate, server: Server,
 
 
 async def raw(port: int, request: bytes) -> bytes:
-    """All that comes until the connection is closed."""
+    """Send raw bytes, and read until the connection is closed."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(request)
     answer = await asyncio.wait_for(reader.read(), PATIENCE_SECONDS)
@@ -281,12 +281,12 @@ async def raw(port: int, request: bytes) -> bytes:
     return answer
 
 
-async def test_headers_pass_byte_by_byte_and_however_many_they_are(gate: Gate) -> None:
-    """What Node and WSGI write for `ü` is one byte, and no UTF-8."""
+async def test_non_utf8_and_numerous_headers_pass_unchanged(gate: Gate) -> None:
+    """Node and WSGI write `ü` as one byte, which is not valid UTF-8."""
     seen = asyncio.get_running_loop().create_future()
 
     async def agent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with suppress(asyncio.IncompleteReadError):  # the gate looks whether anybody listens
+        with suppress(asyncio.IncompleteReadError):  # the gate's own connection check sends nothing
             seen.set_result(await reader.readuntil(b"\r\n\r\n"))
             writer.write(b"HTTP/1.1 200 OK\r\nX-Name: J\xfcrgen\r\n" + many + b"Content-Length: 0\r\n\r\n")
         writer.close()
@@ -303,12 +303,12 @@ async def test_headers_pass_byte_by_byte_and_however_many_they_are(gate: Gate) -
 
 
 @pytest.mark.usefixtures("caller")
-async def test_callers_that_speak_http_1_0_learn_where_a_stream_ends(gate: Gate) -> None:
+async def test_stream_to_an_http_1_0_client_ends_with_the_connection(gate: Gate) -> None:
     answer = await raw(gate.door, b"POST /pieces HTTP/1.0\r\nConnection: keep-alive\r\nContent-Length: 0\r\n\r\n")
     assert answer.endswith(b"\r\n\r\none two")
 
 
-async def test_a_stream_comes_piece_by_piece_and_its_reader_may_leave_at_the_last(
+async def test_stream_is_not_buffered_and_its_client_may_leave_after_the_last_event(
     gate: Gate, server: Server, caller: ClientSession
 ) -> None:
     async with caller.post(f"{gate.url}/events") as answer:
@@ -335,22 +335,20 @@ async def test_an_upload_streams_through(gate: Gate, caller: ClientSession) -> N
 
 
 @pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
-async def test_uploads_that_wait_for_a_worker_take_little_memory(
-    gate: Gate, server: Server, caller: ClientSession
-) -> None:
+async def test_queued_uploads_use_little_memory(gate: Gate, server: Server, caller: ClientSession) -> None:
     before = megabytes(gate)
     runs = [asyncio.create_task(caller.post(f"{gate.url}/waits", data=BytesIO(bytes(4 * PIECE)))) for _ in range(50)]
     await metric(caller, gate, "agent_queue_depth", 49)
-    await asyncio.sleep(1)  # for what comes of the bodies meanwhile
+    await asyncio.sleep(1)  # let the bodies arrive
     assert megabytes(gate) - before < 15
     server.go_on.set()
     for run in runs:
-        async with await run as answer:  # one that is let go without its connection makes a later test fail
+        async with await run as answer:  # an unreleased response would fail a later test
             assert answer.status == 200
 
 
 @pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
-async def test_who_hangs_up_frees_the_worker(gate: Gate, server: Server, caller: ClientSession) -> None:
+async def test_client_disconnect_frees_the_worker(gate: Gate, server: Server, caller: ClientSession) -> None:
     runs = [asyncio.create_task(caller.post(f"{gate.url}/waits")) for _ in range(2)]
     await metric(caller, gate, "agent_queue_depth", 1)
     await until_true(lambda: server.running == 1, "the agent has the first run")
@@ -358,15 +356,13 @@ async def test_who_hangs_up_frees_the_worker(gate: Gate, server: Server, caller:
         run.cancel()
     await metric(caller, gate, "agent_inflight_requests", 0)
     await metric(caller, gate, "agent_queue_depth", 0)
-    await until_true(lambda: server.gone >= 1 and not server.running, "the agent learns of it")
-    # Who waited may have had the worker for a moment, before the gate learned that he had gone, too.
+    await until_true(lambda: server.gone >= 1 and not server.running, "the cancellation in the agent")
+    # The queued run may have had the worker briefly, before the gate noticed that its client had left too.
     assert (await metrics(caller, gate))['agent_requests_total{status="error"}'] in {1, 2}
 
 
-async def test_who_leaves_a_stream_that_began_well_is_no_failure_of_the_agent(
-    gate: Gate, caller: ClientSession
-) -> None:
-    for _ in range(30):  # whether a piece is written to a connection that closes is a matter of luck
+async def test_disconnect_from_a_successful_stream_is_not_an_agent_failure(gate: Gate, caller: ClientSession) -> None:
+    for _ in range(30):  # a write to a closing connection is a race
         reader, writer = await asyncio.open_connection("127.0.0.1", gate.door)
         writer.write(b"POST /flood HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
         assert await reader.read(30_000)
@@ -375,7 +371,7 @@ async def test_who_leaves_a_stream_that_began_well_is_no_failure_of_the_agent(
     assert "The agent closed the connection" not in (gate.directory / "gate.log").read_text()
 
 
-async def test_what_the_agent_cuts_is_cut_and_what_fails_is_counted(gate: Gate, caller: ClientSession) -> None:
+async def test_truncated_and_failed_responses_are_forwarded_and_counted(gate: Gate, caller: ClientSession) -> None:
     async with caller.post(f"{gate.url}/cut") as answer:
         with pytest.raises(ClientError):
             await answer.read()
@@ -384,14 +380,14 @@ async def test_what_the_agent_cuts_is_cut_and_what_fails_is_counted(gate: Gate, 
     await metric(caller, gate, 'agent_requests_total{status="error"}', 2)
     log = (gate.directory / "gate.log").read_text()
     assert "The agent closed the connection in the middle of its response to a POST" in log
-    assert "/cut" not in log  # paths hold tokens of webhooks, and what people wrote
+    assert "/cut" not in log  # paths can contain webhook tokens and user input
 
 
-async def test_an_answer_that_ends_with_its_connection_is_cut_where_that_is_reset(gate: Gate) -> None:
-    """It tells no length, so that only the reset tells a piece from the whole."""
+async def test_close_delimited_response_is_truncated_on_a_reset(gate: Gate) -> None:
+    """Without a length, only the reset distinguishes a partial response from a complete one."""
 
     async def agent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with suppress(asyncio.IncompleteReadError):  # the gate looks whether anybody listens
+        with suppress(asyncio.IncompleteReadError):  # the gate's own connection check sends nothing
             asked = await reader.readuntil(b"\r\n\r\n")
             writer.write(b"HTTP/1.1 200 OK\r\n\r\nhalf of")
             await asyncio.sleep(0.1)
@@ -423,12 +419,12 @@ async def test_web_sockets(gate: Gate, caller: ClientSession) -> None:
         b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     )
     await reader.readuntil(b"\r\n\r\n")
-    writer.transport.abort()  # as when a tab of a browser is closed
+    writer.transport.abort()  # as when a browser tab is closed
     await metric(caller, gate, 'agent_requests_total{status="success"}', 2)
     with pytest.raises(WSServerHandshakeError) as refused:
         await caller.ws_connect(f"{gate.url}/no_chat")
     assert refused.value.status == 403
-    # `curl --http2` and Java offer this with every call, and take an ordinary answer.
+    # `curl --http2` and Java offer this upgrade with every request, and accept an ordinary response.
     offer = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAMAAABkAAQAoAAAAAIAAAAA"}
     async with caller.post(f"{gate.url}/plain", data=b"x", headers=offer) as answer:
         assert await answer.text() == "POST x"
@@ -444,7 +440,7 @@ async def test_a_request_that_the_agent_dropped_is_not_sent_again(
 
 
 @pytest.mark.parametrize("gate", [("--workers=1", "--run-path=/runs/*")], indirect=True, ids=["one_worker"])
-async def test_web_sockets_beside_the_runs_take_no_worker(gate: Gate, caller: ClientSession) -> None:
+async def test_web_sockets_outside_the_run_paths_take_no_worker(gate: Gate, caller: ClientSession) -> None:
     async with caller.ws_connect(f"{gate.url}/chat") as one, caller.ws_connect(f"{gate.url}/chat") as other:
         for socket in (one, other):
             await socket.send_str("hello")
@@ -453,8 +449,9 @@ async def test_web_sockets_beside_the_runs_take_no_worker(gate: Gate, caller: Cl
 
 
 @pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
-async def test_a_pod_that_ends_loses_no_run(gate: Gate, server: Server, caller: ClientSession) -> None:
-    async with caller.get(f"{gate.admin_url}/drained") as answer:  # a liveness probe restarts the agent alone
+async def test_terminating_pod_loses_no_run(gate: Gate, server: Server, caller: ClientSession) -> None:
+    # A failed liveness probe restarts only the agent, without a drain.
+    async with caller.get(f"{gate.admin_url}/drained") as answer:
         assert await answer.text() == "not draining\n"
 
     async def run() -> tuple[int, str | None]:
@@ -473,7 +470,7 @@ async def test_a_pod_that_ends_loses_no_run(gate: Gate, server: Server, caller: 
     assert hook.returncode == 0
     await until(caller, f"{gate.admin_url}/readyz", 503)
     drained = asyncio.create_task(until(caller, f"{gate.admin_url}/drained", 200))
-    await asyncio.sleep(1)  # past the least length of the drain: who still comes is on an old connection
+    await asyncio.sleep(1)  # After the minimum drain time, a new run can only arrive on an existing connection.
     runs.append(asyncio.create_task(run()))
     await metric(caller, gate, "agent_queue_depth", 2)
     assert not drained.done()
@@ -486,10 +483,8 @@ async def test_a_pod_that_ends_loses_no_run(gate: Gate, server: Server, caller: 
     assert gate.process.returncode == 0
 
 
-async def test_nobody_gets_in_once_the_agent_may_go_until_the_drain_is_taken_back(
-    gate: Gate, caller: ClientSession
-) -> None:
-    """A run that came later would find no agent, and a refused connection is tried at another pod."""
+async def test_connections_are_refused_after_a_drain_until_it_is_cancelled(gate: Gate, caller: ClientSession) -> None:
+    """A later run would find no agent, whereas a refused connection is retried at another pod."""
     kept, writer = await asyncio.open_connection("127.0.0.1", gate.door)
     with closing(writer):
         writer.write(b"POST /plain HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
@@ -506,10 +501,10 @@ async def test_nobody_gets_in_once_the_agent_may_go_until_the_drain_is_taken_bac
 
 
 @pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
-async def test_a_gate_that_is_told_to_end_has_no_run_wait_for_an_agent_that_is_gone(
+async def test_terminating_gate_rejects_queued_runs_if_the_agent_has_exited(
     gate: Gate, server: Server, caller: ClientSession
 ) -> None:
-    """They would be cut at the end of the grace period, and their callers not know that nothing was started."""
+    """Otherwise they would be cut after the grace period, and their clients would not know that nothing had started."""
     await server.stop()
     runs = [asyncio.create_task(caller.post(f"{gate.url}/plain")) for _ in range(3)]
     await metric(caller, gate, "agent_queue_depth", 2)
@@ -537,12 +532,12 @@ async def test_runs_wait_while_the_agent_is_restarted(gate: Gate, server: Server
         await again.stop()
 
 
-async def test_runs_wait_no_longer_than_the_patience_for_an_agent_that_stays_away(
+async def test_runs_wait_only_a_limited_time_for_an_unavailable_agent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agentscaler.gate.agent.PATIENCE_SECONDS", 1.0)
-    nobody, door, admin = free_port(), Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
-    gate = asyncio.create_task(serve(Options(URL(f"http://127.0.0.1:{nobody}"), door, admin, tmp_path, workers=1)))
+    unused_port, door, admin = free_port(), Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
+    gate = asyncio.create_task(serve(Options(URL(f"http://127.0.0.1:{unused_port}"), door, admin, tmp_path, workers=1)))
     try:
         async with ClientSession() as caller, asyncio.timeout(PATIENCE_SECONDS):
             await until(caller, f"http://{admin}/livez", 200)
@@ -554,8 +549,8 @@ async def test_runs_wait_no_longer_than_the_patience_for_an_agent_that_stays_awa
         await asyncio.wait([gate])
 
 
-async def test_only_the_pod_itself_begins_its_end(gate: Gate, caller: ClientSession) -> None:
-    """The proxy of a mesh calls from 127.0.0.6, on behalf of others."""
+async def test_drain_and_resume_are_accepted_only_from_localhost(gate: Gate, caller: ClientSession) -> None:
+    """A mesh proxy connects from 127.0.0.6 on behalf of remote clients."""
     async with ClientSession(connector=TCPConnector(local_addr=("127.0.0.6", 0))) as other:
         for path in ("drain", "resume"):
             async with other.post(f"{gate.admin_url}/{path}") as answer:
@@ -570,7 +565,7 @@ def test_the_old_flag_names_are_aliases() -> None:
 
 
 @pytest.mark.parametrize(
-    ("option", "said"),
+    ("option", "expected"),
     [
         ("--agent=127.0.0.1:8080", "Use http://HOST:PORT"),
         ("--agent=https://agent", "Use http://HOST:PORT"),
@@ -580,9 +575,9 @@ def test_the_old_flag_names_are_aliases() -> None:
         ("--work=1", "unrecognized arguments: --work=1"),
     ],
 )
-def test_what_cannot_be_is_said(tmp_path: Path, option: str, said: str) -> None:
+def test_invalid_option_exits_2_with_a_remedy(tmp_path: Path, option: str, expected: str) -> None:
     process = Process([sys.executable, "-m", "agentscaler", "gate", option], log=tmp_path / "gate.log", cwd=ROOT)
     process.start()
     wait_until(lambda: not process.alive, PATIENCE_SECONDS, "it ends")
     assert process.returncode == 2
-    assert said in (tmp_path / "gate.log").read_text()
+    assert expected in (tmp_path / "gate.log").read_text()

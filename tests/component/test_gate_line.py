@@ -25,7 +25,7 @@ from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import ROOT, Gate, Server, metric, metrics, until
 
 KEY = "sk-never-to-be-seen"
-TELLS_ALL = """
+DEBUG_LOGGING = """
 import logging, sys
 logging.basicConfig(level=logging.DEBUG, stream=sys.stderr)
 from agentscaler.__main__ import main
@@ -123,7 +123,7 @@ async def caller(gate: Line) -> AsyncIterator[ClientSession]:
         yield session
 
 
-async def test_calls_pass_as_they_are_and_are_counted(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_calls_pass_unchanged_and_are_counted(gate: Line, provider: Provider, caller: ClientSession) -> None:
     headers = {"Authorization": "Bearer key", "x-own": "1", "Accept-Encoding": "gzip, br", "User-Agent": "own"}
     async with caller.post(
         URL(f"{gate.line}/openai/v1/chat?a=%2F", encoded=True), data=b'{"a":1}', headers=headers
@@ -155,18 +155,18 @@ async def test_calls_pass_as_they_are_and_are_counted(gate: Line, provider: Prov
         async with caller.post(f"{gate.line}/openai/v1/chat") as answer:
             assert (answer.status, await answer.text()) == (code, f"says {code}")
             assert answer.headers.get("Retry-After") == ("7" if code == 429 else None)
-    told = await metrics(caller, gate)
-    assert told['agent_provider_calls_total{outcome="success",provider="openai"}'] == 4
-    assert told['agent_provider_calls_total{outcome="429",provider="openai"}'] == 1
-    assert told['agent_provider_calls_total{outcome="5xx",provider="openai"}'] == 1
-    assert told['agent_provider_calls_total{outcome="timeout",provider="openai"}'] == 0
-    assert told['agent_provider_tokens_total{direction="in",provider="openai"}'] == 5  # GETs create no tokens
-    assert told['agent_provider_tokens_total{direction="out",provider="own"}'] == 0
-    assert told["agent_calls_outside_runs_total"] == 12
-    assert told['agent_upstream_calls_total{outcome="success"}'] == 9
+    scraped = await metrics(caller, gate)
+    assert scraped['agent_provider_calls_total{outcome="success",provider="openai"}'] == 4
+    assert scraped['agent_provider_calls_total{outcome="429",provider="openai"}'] == 1
+    assert scraped['agent_provider_calls_total{outcome="5xx",provider="openai"}'] == 1
+    assert scraped['agent_provider_calls_total{outcome="timeout",provider="openai"}'] == 0
+    assert scraped['agent_provider_tokens_total{direction="in",provider="openai"}'] == 5  # GETs create no tokens
+    assert scraped['agent_provider_tokens_total{direction="out",provider="own"}'] == 0
+    assert scraped["agent_calls_outside_runs_total"] == 12
+    assert scraped['agent_upstream_calls_total{outcome="success"}'] == 9
 
 
-async def test_a_stream_comes_piece_by_piece_with_its_tokens(
+async def test_stream_is_not_buffered_and_its_tokens_are_counted(
     gate: Line, provider: Provider, caller: ClientSession
 ) -> None:
     async def streams(request: web.Request) -> web.StreamResponse:
@@ -205,7 +205,9 @@ async def test_web_sockets(gate: Line, provider: Provider, caller: ClientSession
     await metric(caller, gate, 'agent_provider_calls_total{outcome="success",provider="openai"}', 1)
 
 
-async def test_calls_wait_while_a_provider_is_away(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_calls_wait_while_a_provider_is_unavailable(
+    gate: Line, provider: Provider, caller: ClientSession
+) -> None:
     """The client gets one successful response, whether the provider refuses calls or connections."""
 
     async def call() -> tuple[int, bytes]:
@@ -228,7 +230,7 @@ async def test_calls_wait_while_a_provider_is_away(gate: Line, provider: Provide
     assert (await metrics(caller, gate))['agent_provider_held_calls{provider="openai"}'] == 0
 
 
-async def test_runs_on_the_openai_sdk_outlive_an_outage(gate: Line, provider: Provider, caller: ClientSession) -> None:  # noqa: ARG001 (it waits for the gate)
+async def test_runs_on_the_openai_sdk_survive_an_outage(gate: Line, provider: Provider, caller: ClientSession) -> None:  # noqa: ARG001 (it waits for the gate)
     """The SDK alone gives up after three attempts within three seconds."""
     provider.answers += [status(503)] * 8
     program = ROOT / "benchmarks/gate/runs.py"
@@ -242,12 +244,12 @@ async def test_runs_on_the_openai_sdk_outlive_an_outage(gate: Line, provider: Pr
     assert len(provider.seen) == 8 + 2 * 2
 
 
-async def test_a_call_waits_for_half_of_its_time_out(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_call_is_held_for_half_of_its_timeout(gate: Line, provider: Provider, caller: ClientSession) -> None:
     await provider.stop()
     for header in ("x-stainless-read-timeout", "x-stainless-timeout"):
         began = time.monotonic()
         async with caller.post(f"{gate.line}/openai/v1/chat", data=b"x", headers={header: "4"}) as answer:
-            assert answer.status in (502, 503)  # by the last attempt, or by the breaker
+            assert answer.status in (502, 503)  # from the last attempt, or from the breaker
             assert int(answer.headers["Retry-After"]) >= 1
             assert answer.headers["x-should-retry"] == "false"
         assert time.monotonic() - began >= 0.9
@@ -259,14 +261,18 @@ async def test_a_call_waits_for_half_of_its_time_out(gate: Line, provider: Provi
         assert answer.status == 200
 
 
-async def test_who_hangs_up_when_its_time_out_is_over_tells_of_the_provider(
+async def test_disconnect_at_the_client_timeout_counts_as_a_provider_timeout(
     gate: Line, provider: Provider, caller: ClientSession
 ) -> None:
     provider.answers += [provider.waits] * 3
-    for told, outcome in (({"x-stainless-read-timeout": "60"}, 0), ({}, 0), ({"x-stainless-read-timeout": "0.5"}, 1)):
+    for headers, outcome in (
+        ({"x-stainless-read-timeout": "60"}, 0),
+        ({}, 0),
+        ({"x-stainless-read-timeout": "0.5"}, 1),
+    ):
         with pytest.raises(TimeoutError):
-            await caller.post(f"{gate.line}/openai/v1/chat", headers=told, timeout=ClientTimeout(total=0.6))
-        await until_true(lambda: provider.running == 0, "the provider learns of it")
+            await caller.post(f"{gate.line}/openai/v1/chat", headers=headers, timeout=ClientTimeout(total=0.6))
+        await until_true(lambda: provider.running == 0, "the cancellation in the provider")
         await metric(caller, gate, 'agent_provider_calls_total{outcome="timeout",provider="openai"}', outcome)
     assert (await metrics(caller, gate))['agent_upstream_errors_total{kind="timeout"}'] == 1
 
@@ -284,22 +290,22 @@ async def test_large_bodies_stream_through(gate: Line, provider: Provider, calle
     assert [len(body) for _, body in provider.seen] == [20 << 20] * 2
 
 
-async def test_calls_that_are_cut_while_they_come_leave_no_trace(
-    gate: Line, provider: Provider, caller: ClientSession
-) -> None:
+async def test_aborted_uploads_release_their_buffers(gate: Line, provider: Provider, caller: ClientSession) -> None:
     for _ in range(8):
         reader, writer = await asyncio.open_connection("127.0.0.1", gate.port)
         writer.write(b"POST /openai/v1/chat HTTP/1.1\r\nHost: x\r\nContent-Length: 7000000\r\n\r\n" + bytes(6_000_000))
         await writer.drain()
-        await asyncio.sleep(0.1)  # what has not come by then is thrown away with the connection
+        await asyncio.sleep(0.1)  # data that has not arrived by then is discarded
         writer.close()
         assert await reader.read() == b""
     provider.answers.append(status(503))
     async with caller.post(f"{gate.line}/openai/v1/chat", data=BytesIO(bytes(7_000_000))) as answer:
-        assert answer.status == 200  # there is room to keep it, and so it was sent again
+        assert answer.status == 200  # the body fit into the buffer, so it was retried
 
 
-async def test_what_a_provider_cuts_is_cut(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_truncated_provider_response_is_truncated_for_the_client(
+    gate: Line, provider: Provider, caller: ClientSession
+) -> None:
     async def cut(request: web.Request) -> web.StreamResponse:
         answer = web.StreamResponse()
         await answer.prepare(request)
@@ -316,14 +322,14 @@ async def test_what_a_provider_cuts_is_cut(gate: Line, provider: Provider, calle
     await metric(caller, gate, 'agent_provider_calls_total{outcome="5xx",provider="openai"}', 1)
 
 
-async def test_the_pods_share_of_calls_is_kept(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_call_limit_of_the_pod_is_enforced(gate: Line, provider: Provider, caller: ClientSession) -> None:
     (gate.directory / "tuning.json").write_text('{"generation": 2, "providers": {"maxConcurrentCalls": 2}}')
     await metric(caller, gate, "agent_tuning_applied_generation", 2)
     provider.answers += [provider.waits] * 6
     calls = [asyncio.create_task(caller.post(f"{gate.line}/{name}/v1/x")) for name in ("openai", "own") * 3]
     await until_true(lambda: provider.running == 2, "two are sent")
     held = [f'agent_provider_held_calls{{provider="{name}"}}' for name in ("openai", "own")]
-    await until_metrics(caller, gate, lambda told: sum(told[each] for each in held) == 4)
+    await until_metrics(caller, gate, lambda scraped: sum(scraped[each] for each in held) == 4)
     provider.go_on.set()
     assert [(await (await each).read(), each.result().status)[1] for each in calls] == [200] * 6
     assert provider.most == 2
@@ -344,14 +350,14 @@ async def send(port: int, text: str) -> bytes:
     return answer
 
 
-async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Provider) -> None:
+async def test_keys_and_bodies_are_never_logged_or_exported(tmp_path: Path, provider: Provider) -> None:
     """Keys and bodies appear neither in the debug log nor in the metrics, whether calls succeed or fail."""
     gate = Line(tmp_path, provider.port)
-    gate.process.argv[1:3] = ["-X", "dev", "-c", TELLS_ALL]
+    gate.process.argv[1:3] = ["-X", "dev", "-c", DEBUG_LOGGING]
     agent = await asyncio.start_server(odd, "127.0.0.1", gate.agent_port)
     gate.process.start()
 
-    async def nonsense(request: web.Request) -> web.StreamResponse:
+    async def malformed(request: web.Request) -> web.StreamResponse:
         assert request.transport is not None
         request.transport.write(f"HTTP/1.1 200 OK\r\n{KEY}\r\n\r\n".encode())
         request.transport.close()
@@ -369,7 +375,7 @@ async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Pr
     try:
         async with ClientSession() as caller:
             await until(caller, f"{gate.admin_url}/readyz", 200)
-            for answer in (well, status(401), status(503), status(429), nonsense, cuts, provider.waits):
+            for answer in (well, status(401), status(503), status(429), malformed, cuts, provider.waits):
                 provider.answers = [answer]
                 for url in (f"{gate.line}/openai/v1/chat?key={KEY}", f"{gate.url}/{answer.__name__}?key={KEY}"):
                     with suppress(ClientError, TimeoutError):
@@ -385,7 +391,7 @@ async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Pr
                 assert b" 400 " in await send(port, f"{KEY}\r\n\r\n")
                 assert b" 431 " in await send(port, f"POST / HTTP/1.1\r\nHost: a\r\nx: {KEY * 3500}\r\n\r\n")
             async with caller.get(f"{gate.admin_url}/metrics") as answered:
-                told = await answered.text()
+                scraped = await answered.text()
     finally:
         gate.process.stop()
         agent.close()
@@ -393,8 +399,8 @@ async def test_keys_and_contents_are_told_to_nobody(tmp_path: Path, provider: Pr
     assert "DEBUG" in log
     assert "Provider openai closed the connection in the middle" in log
     assert "The agent did not respond to a POST" in log
-    assert 'agent_provider_calls_total{outcome="429",provider="openai"} 1.0' in told
-    assert [line for line in (log + told).splitlines() if KEY in line] == []
+    assert 'agent_provider_calls_total{outcome="429",provider="openai"} 1.0' in scraped
+    assert [line for line in (log + scraped).splitlines() if KEY in line] == []
 
 
 async def odd(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -456,7 +462,7 @@ async def test_forward_proxy_and_ca_certificates(tmp_path: Path, proxy_variable:
 
 
 @pytest.mark.parametrize(
-    ("texts", "said"),
+    ("texts", "expected"),
     [
         (["https://a"], "Use NAME=URL"),
         (["a/b=https://a"], "Use NAME=URL"),
@@ -467,27 +473,27 @@ async def test_forward_proxy_and_ca_certificates(tmp_path: Path, proxy_variable:
         (["a=https://a", "a=https://b"], "The name a is used twice"),
     ],
 )
-def test_what_is_no_provider_is_said(texts: list[str], said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_invalid_provider_is_rejected_with_a_remedy(texts: list[str], expected: str) -> None:
+    with pytest.raises(ValueError, match=expected):
         parse_providers(texts)
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "expected"),
     [
         (["--line=:1", "--provider=openai"], "--provider: The URL of openai is not valid"),
         (["--provider=openai=https://a"], "requires the egress proxy"),
     ],
 )
-def test_what_cannot_be_is_said(tmp_path: Path, options: list[str], said: str) -> None:
+def test_invalid_provider_option_exits_2_with_a_remedy(tmp_path: Path, options: list[str], expected: str) -> None:
     process = Process([sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT)
     process.start()
     wait_until(lambda: not process.alive, PATIENCE_SECONDS, "it ends")
     assert process.returncode == 2
-    assert said in (tmp_path / "gate.log").read_text()
+    assert expected in (tmp_path / "gate.log").read_text()
 
 
-async def test_new_runs_are_refused_while_those_that_go_on_wait(
+async def test_new_runs_are_rejected_while_calls_of_running_ones_wait(
     gate: Line, provider: Provider, caller: ClientSession
 ) -> None:
     agent = Server()
@@ -511,7 +517,7 @@ async def test_new_runs_are_refused_while_those_that_go_on_wait(
         await agent.stop()
 
 
-async def test_a_drain_can_be_taken_back(gate: Line, caller: ClientSession) -> None:
+async def test_drain_can_be_cancelled(gate: Line, caller: ClientSession) -> None:
     server = Server()
     await server.start(gate.agent_port)
     try:

@@ -1,4 +1,4 @@
-"""Whom the kernel's table of connections shows at the agent's port."""
+"""Detection of clients that bypass the gate, from the kernel's table of connections."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from agentscaler.gate.bypass import TABLES, foreign
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 REST = "00000000:00000000 00:00000000 00000000     0        0 1 1 0000000000000000 20 4 30 10 -1"
-# 8000 is 1F40; 10.244.0.5 is the pod, 10.244.0.1 somebody else.
+# 8000 is 1F40 in hex. 10.244.0.5 is the pod, and 10.244.0.1 is another host.
 POD, OTHER, LOOPBACK = "0500F40A", "0100F40A", "0100007F"
 HOSTS = ("127.0.0.2", "10.1.2.3")
 MAPPED = "0000000000000000FFFF0000"
@@ -28,21 +28,21 @@ def table(*connections: tuple[str, str, str]) -> str:
 
 
 @pytest.mark.skipif("sys.byteorder != 'little'", reason="the samples are of such a machine")
-def test_only_callers_from_outside_of_the_pod_bypass_the_gate() -> None:
+def test_only_clients_outside_the_pod_bypass_the_gate() -> None:
     text = table(
         (f"{POD}:1F40", f"{OTHER}:C350", "01"),
         (f"{POD}:1F40", f"{OTHER}:C351", "06"),  # closed already
         (f"{POD}:3AE8", f"{OTHER}:C352", "01"),  # to the gate
         (f"{LOOPBACK}:1F40", f"{LOOPBACK}:C353", "01"),  # from the gate
         (f"{POD}:1F40", f"{POD}:C354", "01"),  # from another container
-        (f"{POD}:C355", f"{OTHER}:1F40", "01"),  # a call of the agent's own
+        (f"{POD}:C355", f"{OTHER}:1F40", "01"),  # an outgoing call of the agent
         ("00000000:1F40", "00000000:0000", "0A"),  # the agent listens
     )
     assert list(foreign(text.splitlines(), 8000)) == [(f"{POD}:1F40", f"{OTHER}:C350")]
 
 
 @pytest.mark.skipif("sys.byteorder != 'little'", reason="the samples are of such a machine")
-def test_an_agent_that_listens_on_ipv6_sees_callers_of_both() -> None:
+def test_ipv6_listener_shows_clients_of_both_families() -> None:
     text = table(
         (f"{MAPPED}{POD}:1F40", f"{MAPPED}{OTHER}:C350", "01"),
         (f"{MAPPED}{LOOPBACK}:1F40", f"{MAPPED}{LOOPBACK}:C351", "01"),
@@ -65,14 +65,14 @@ def test_the_table_of_this_kernel_is_read() -> None:
         assert remote == f"{elsewhere}:{caller.getsockname()[1]:04X}"
 
 
-async def test_a_short_run_past_the_gate_is_seen_by_the_next_scrape(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_short_direct_request_is_reported_at_the_next_scrape(monkeypatch: pytest.MonkeyPatch) -> None:
     looks = chain([set(), {("a", "b")}, {("a", "b")}], repeat(set()))
     monkeypatch.setattr(bypass, "_now", lambda _: next(looks))
     monkeypatch.setattr(bypass, "LOOKS_APART_SECONDS", 0.001)
     registry = CollectorRegistry()
-    told: list[float | None] = []
+    reported: list[float | None] = []
     async with bypass.watched(URL("http://127.0.0.1:8000"), registry):
-        while not told or told[-1] == 1 or 1 not in told:
-            told.append(registry.get_sample_value("agent_bypassing_connections"))
+        while not reported or reported[-1] == 1 or 1 not in reported:
+            reported.append(registry.get_sample_value("agent_bypassing_connections"))
             await asyncio.sleep(0)
-    assert told.count(1) > 1, "it is told for a while, and not for ever"
+    assert reported.count(1) > 1, "it is reported for a limited time"

@@ -1,4 +1,4 @@
-"""What leads an agent's calls through its gate."""
+"""The environment variables that route an agent's calls through its gate."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ HERE = "http://127.0.0.1:15081"
 SECRET = {"valueFrom": {"secretKeyRef": {"name": "litellm", "key": "url"}}}
 
 
-def led(providers: list[str], *env: dict[str, Any], **agent: Any) -> tuple[dict[str, Any], Egress]:
-    """The agent's variables by name, and what the gate gets."""
+def routed(providers: list[str], *env: dict[str, Any], **agent: Any) -> tuple[dict[str, Any], Egress]:
+    """Return the agent's variables by name, and the gate's configuration."""
     container = {"name": "agent", "env": list(env), **copy.deepcopy(agent)}
     line = route_through_gate(container, providers)
     return {each["name"]: each.get("value", each.get("valueFrom")) for each in container["env"]}, line
 
 
 def test_base_urls_point_to_the_egress_proxy() -> None:
-    env, line = led(["openai", "anthropic", "google"], {"name": "A", "value": "b"})
+    env, line = routed(["openai", "anthropic", "google"], {"name": "A", "value": "b"})
     assert env == {
         "A": "b",
         "OPENAI_BASE_URL": f"{HERE}/openai/v1",
@@ -41,7 +41,7 @@ def test_base_urls_point_to_the_egress_proxy() -> None:
 @pytest.mark.parametrize("address", [{"value": "http://litellm:4000/v1"}, SECRET])
 @pytest.mark.parametrize("variable", ["OPENAI_BASE_URL", "OPENAI_API_BASE"])
 def test_custom_base_url_becomes_the_upstream(variable: str, address: dict[str, Any]) -> None:
-    env, line = led(["openai"], {"name": variable, **address})
+    env, line = routed(["openai"], {"name": variable, **address})
     assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": f"{HERE}/openai"}
     assert line.args[1:] == [f"--provider=openai=$({variable})"]
     assert line.env == [{"name": variable, **address}]
@@ -49,15 +49,15 @@ def test_custom_base_url_becomes_the_upstream(variable: str, address: dict[str, 
 
 def test_custom_provider_is_selected_by_variable_name() -> None:
     azure = {"name": "AZURE_OPENAI_ENDPOINT", "value": "https://mine.openai.azure.com"}
-    env, line = led(["AZURE_OPENAI_ENDPOINT"], azure)
+    env, line = routed(["AZURE_OPENAI_ENDPOINT"], azure)
     assert env == {"AZURE_OPENAI_ENDPOINT": f"{HERE}/azure_openai_endpoint"}
     assert line.args[1:] == ["--provider=azure_openai_endpoint=$(AZURE_OPENAI_ENDPOINT)"]
     with pytest.raises(EgressError, match="does not set AZURE_OPENAI_ENDPOINT"):
-        led(["AZURE_OPENAI_ENDPOINT"])
+        routed(["AZURE_OPENAI_ENDPOINT"])
 
 
 def test_variable_references_are_copied_and_keep_their_order() -> None:
-    env, line = led(
+    env, line = routed(
         ["openai"],
         {"name": "ZONE", "value": "eu"},
         {"name": "HOST", "value": "litellm.$(ZONE)"},
@@ -71,8 +71,8 @@ def test_variable_references_are_copied_and_keep_their_order() -> None:
 def test_env_from_requires_an_explicit_base_url() -> None:
     hidden = [{"secretRef": {"name": "keys"}}]
     with pytest.raises(EgressError, match=r"envFrom.*OPENAI_BASE_URL: https://api\.openai\.com/v1$"):
-        led(["openai"], envFrom=hidden)
-    _, line = led(["openai"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}, envFrom=hidden)
+        routed(["openai"], envFrom=hidden)
+    _, line = routed(["openai"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}, envFrom=hidden)
     assert line.args[1:] == ["--provider=openai=$(OPENAI_BASE_URL)"]
 
 
@@ -81,38 +81,38 @@ def test_optional_base_url_is_rejected() -> None:
     host = {"name": "OPENAI_BASE_URL", "value": "http://$(LLM_HOST)/v1"}
     optional = {"configMapKeyRef": {"name": "company", "key": "llm", "optional": True}}
     with pytest.raises(EgressError, match="OPENAI_BASE_URL from an optional key"):
-        led(["openai"], {"name": "OPENAI_BASE_URL", "valueFrom": optional})
+        routed(["openai"], {"name": "OPENAI_BASE_URL", "valueFrom": optional})
     with pytest.raises(EgressError, match="envFrom"):
-        led(["openai"], host, envFrom=hidden)
-    _, line = led(["openai"], host)  # of a Service, say, whose variables every container has
+        routed(["openai"], host, envFrom=hidden)
+    _, line = routed(["openai"], host)  # for example a Service variable, which every container has
     assert line.env == [host]
 
 
 def test_http_proxy_is_used_by_the_gate_and_bypassed_for_localhost() -> None:
     proxy = {"name": "HTTPS_PROXY", "value": "http://proxy:3128"}
-    env, line = led(["openai"], proxy, {"name": "NO_PROXY", "value": ".svc"})
+    env, line = routed(["openai"], proxy, {"name": "NO_PROXY", "value": ".svc"})
     assert (env["NO_PROXY"], env["no_proxy"]) == (".svc,127.0.0.1,localhost",) * 2
     assert line.env == [proxy, {"name": "NO_PROXY", "value": ".svc"}]
-    env, _ = led(["openai"], proxy)
+    env, _ = routed(["openai"], proxy)
     assert (env["NO_PROXY"], env["no_proxy"]) == ("127.0.0.1,localhost",) * 2
-    env, _ = led(["openai"], proxy, {"name": "no_proxy", **SECRET})
+    env, _ = routed(["openai"], proxy, {"name": "no_proxy", **SECRET})
     assert env["AGENTSCALER_no_proxy"] == SECRET["valueFrom"]
     assert env["no_proxy"] == "$(AGENTSCALER_no_proxy),127.0.0.1,localhost"
-    env, _ = led(["openai"], {"name": "NO_PROXY", "value": ".svc"})
+    env, _ = routed(["openai"], {"name": "NO_PROXY", "value": ".svc"})
     assert env["NO_PROXY"] == ".svc"
 
 
 def test_second_variable_with_another_url_is_not_redirected() -> None:
     public = {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}
-    env, _ = led(["openai"], public, {"name": "OPENAI_API_BASE", "value": "http://private/v1"})
+    env, _ = routed(["openai"], public, {"name": "OPENAI_API_BASE", "value": "http://private/v1"})
     assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": "http://private/v1"}
     for same in ("https://api.openai.com/v1/", "$(OPENAI_BASE_URL)"):
-        env, _ = led(["openai"], public, {"name": "OPENAI_API_BASE", "value": same})
+        env, _ = routed(["openai"], public, {"name": "OPENAI_API_BASE", "value": same})
         assert set(env.values()) == {f"{HERE}/openai"}
 
 
 def test_only_unset_urls_are_assumed() -> None:
-    _, line = led(["openai", "anthropic"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com"})
+    _, line = routed(["openai", "anthropic"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com"})
     assert assumed_variables(line.args) == ("ANTHROPIC_BASE_URL",)
 
 
@@ -120,5 +120,5 @@ def test_only_unset_urls_are_assumed() -> None:
 def test_ca_certificates_are_copied_to_the_gate(variable: str) -> None:
     authority = {"name": variable, "value": "/etc/company/ca.pem"}
     mounts = [{"name": "company", "mountPath": "/etc/company/"}, {"name": "data", "mountPath": "/data"}]
-    _, line = led(["openai"], authority, volumeMounts=mounts)
+    _, line = routed(["openai"], authority, volumeMounts=mounts)
     assert (line.env, line.mounts) == ([authority], mounts[:1])

@@ -33,7 +33,7 @@ def adopting(**spec: Any) -> AgentDeploymentRecord:
     return record({"scaleTargetRef": TARGET, "gate": {}, "container": "agent", **spec})
 
 
-def test_only_what_changes_is_in_it() -> None:
+def test_patch_contains_only_the_changes() -> None:
     pod = gate_patch(adopting(), deployment(), "gate:1")["spec"]["template"]["spec"]
     assert set(pod) == {"containers", "initContainers", "volumes"}
     (agent,), (gate,) = pod["containers"], pod["initContainers"]
@@ -74,8 +74,8 @@ def test_deployment_that_cannot_be_patched_is_reported() -> None:
         gate_patch(adopting(), deployment(hostNetwork=True), "gate:1")
 
 
-def test_kubectl_asks_for_it_too() -> None:
-    """`kubectl agentscaler` reads its words with another parser, which has to leave those of the gate as they are."""
+def test_patch_works_through_the_kubectl_plugin() -> None:
+    """`kubectl agentscaler` uses another parser, which must pass the gate's arguments on unchanged."""
     result = CliRunner().invoke(app, ["gate", "-n", "agents", "--patch", "pod/one"])
     assert (result.exit_code, result.stderr) == (2, "agentscaler: --patch pod/one: expected deployment/NAME\n")
     assert "--settings-dir" in CliRunner().invoke(app, ["gate", "--help"]).stdout

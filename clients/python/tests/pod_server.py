@@ -17,10 +17,10 @@ async def serve(port: int, settings_directory: str, upstream: str) -> None:
 
         async def run(_: web.Request) -> web.Response:
             try:
-                async with runtime.run(), runtime.provider("upstream").call(), session.get(upstream) as answer:
-                    return web.Response(text=await answer.text())
-            except RejectedError as refusal:
-                return web.Response(status=503, text=refusal.reason)
+                async with runtime.run(), runtime.provider("upstream").call(), session.get(upstream) as response:
+                    return web.Response(text=await response.text())
+            except RejectedError as rejection:
+                return web.Response(status=503, text=rejection.reason)
 
         async def metrics(_: web.Request) -> web.Response:
             return web.Response(body=runtime.render_metrics(), headers={"Content-Type": CONTENT_TYPE})

@@ -1,4 +1,4 @@
-"""What several tests need."""
+"""Helpers that several test modules share."""
 
 import asyncio
 import mmap
@@ -9,14 +9,14 @@ from hypothesis import HealthCheck, settings
 
 from agentscaler_runtime import Metrics
 
-# For properties: a busy machine is no reason to fail.
+# Hypothesis settings that do not fail on a busy machine.
 PATIENCE_SECONDS = 60.0
-"""Only a failure has to wait for so long."""
+"""The timeout of waits. Only a failing test takes this long."""
 unhurried = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
 class Clock:
-    """Time that moves when told."""
+    """A fake clock."""
 
     def __init__(self) -> None:
         self.now = 1000.0
@@ -39,13 +39,13 @@ async def until(condition: Callable[[], object], what: str, timeout_seconds: flo
 
 
 async def settle() -> None:
-    """Lets every task go as far as it can without time passing."""
+    """Let all tasks run until they block, without advancing time."""
     for _ in range(10):
         await asyncio.sleep(0)
 
 
 def held_block(size_bytes: int) -> mmap.mmap:
-    """Memory that is new to the process. The allocator may have as much left over from other tests."""
+    """Map memory that is new to the process. The allocator could reuse memory that other tests have freed."""
     block = mmap.mmap(-1, size_bytes)
     for page in range(0, size_bytes, mmap.PAGESIZE):
         block[page] = 1

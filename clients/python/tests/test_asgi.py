@@ -16,15 +16,15 @@ from clients.python.tests.web import serving
 
 
 class Agent:
-    """An application whose runs last until they are let go."""
+    """An application whose runs block until `go` is set."""
 
     def __init__(self) -> None:
         self.go = asyncio.Event()
-        self.running = self.most = 0
+        self.running = self.peak = 0
 
     async def work(self, request: Any) -> PlainTextResponse:
         self.running += 1
-        self.most = max(self.most, self.running)
+        self.peak = max(self.peak, self.running)
         try:
             await self.go.wait()
             if request.query_params.get("fail"):
@@ -50,7 +50,7 @@ class Agent:
         return app
 
 
-async def test_runs_are_limited_queued_refused_and_counted() -> None:
+async def test_runs_are_limited_queued_rejected_and_counted() -> None:
     agent = Agent()
     async with serving(agent.app()) as url, httpx.AsyncClient(base_url=url, timeout=30) as client:
         runs = [asyncio.create_task(client.post("/runs")) for _ in range(4)]
@@ -58,12 +58,12 @@ async def test_runs_are_limited_queued_refused_and_counted() -> None:
         assert (await client.get("/")).text == "hello"
         assert (await client.get("/readyz")).status_code == 200
         agent.go.set()
-        answers = sorted(await asyncio.gather(*runs), key=lambda answer: answer.status_code)
-        assert [answer.status_code for answer in answers] == [200, 200, 200, 503]
-        assert answers[3].headers["retry-after"]
-        assert "queue_full" in answers[3].text
-        assert all("x-queue-wait-seconds" in answer.headers for answer in answers[:3])
-        assert agent.most == 2
+        responses = sorted(await asyncio.gather(*runs), key=lambda response: response.status_code)
+        assert [response.status_code for response in responses] == [200, 200, 200, 503]
+        assert responses[3].headers["retry-after"]
+        assert "queue_full" in responses[3].text
+        assert all("x-queue-wait-seconds" in response.headers for response in responses[:3])
+        assert agent.peak == 2
         assert (await client.post("/runs?fail=1")).status_code == 500
         metrics = (await client.get("/metrics")).text
     assert 'agent_requests_total{status="success"} 3.0' in metrics
@@ -104,7 +104,7 @@ async def test_the_connection_header_is_sent_once_and_only_over_http1(version: s
 
 
 @pytest.mark.parametrize(("path", "runs"), [("/talk", 1), ("/never", 0)])
-async def test_a_websocket_is_a_run_and_other_paths_are_none(path: str, runs: int) -> None:
+async def test_websocket_is_a_run_only_on_a_listed_path(path: str, runs: int) -> None:
     agent = Agent()
     agent.go.set()
     app = agent.app(runs=Runs(paths=(path,)))
@@ -112,10 +112,10 @@ async def test_a_websocket_is_a_run_and_other_paths_are_none(path: str, runs: in
         async with client.ws_connect("/talk") as socket:
             await socket.send_str("hello")
             assert await socket.receive_str() == "hello"
-        async with client.post("/runs") as answer:
-            assert "X-Queue-Wait-Seconds" not in answer.headers
-        async with client.get("/metrics") as answer:
-            assert f'agent_requests_total{{status="success"}} {runs}.0' in await answer.text()
+        async with client.post("/runs") as response:
+            assert "X-Queue-Wait-Seconds" not in response.headers
+        async with client.get("/metrics") as response:
+            assert f'agent_requests_total{{status="success"}} {runs}.0' in await response.text()
 
 
 async def test_a_websocket_holds_a_worker_only_while_it_is_active() -> None:
@@ -149,7 +149,7 @@ async def test_a_websocket_holds_a_worker_only_while_it_is_active() -> None:
 
 
 @pytest.mark.parametrize("lifespan", ["auto", "off"])
-async def test_an_application_that_knows_no_lifespan(lifespan: str) -> None:
+async def test_application_without_lifespan_support_is_served(lifespan: str) -> None:
     async def bare(scope: Any, _: Any, send: Any) -> None:
         assert scope["type"] == "http", "no lifespan here"
         await send({"type": "http.response.start", "status": 200, "headers": []})
@@ -160,12 +160,12 @@ async def test_an_application_that_knows_no_lifespan(lifespan: str) -> None:
         assert 'agent_requests_total{status="success"} 1.0' in (await client.get("/metrics")).text
 
 
-def test_an_application_that_is_started_again_as_in_tests_serves_again() -> None:
+def test_application_can_be_started_repeatedly() -> None:
     agent = Agent()
     agent.go.set()
     app = agent.app()
     for _ in range(2):
         with TestClient(app) as client:
             assert (client.post("/runs").status_code, client.get("/readyz").status_code) == (200, 200)
-        client = TestClient(app)  # no lifespan, and an event loop for each request
+        client = TestClient(app)  # without lifespan, and with an event loop per request
         assert [client.post("/runs").status_code for _ in range(2)] == [200, 200]

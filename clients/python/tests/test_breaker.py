@@ -28,7 +28,7 @@ async def bad() -> str:
     raise ConnectionError("no answer")
 
 
-async def refused_by_us() -> str:
+async def own_error() -> str:
     raise ValueError("a bug, not the upstream")
 
 
@@ -40,7 +40,7 @@ async def try_call(breaker: CircuitBreaker, func: Callable[[], Awaitable[str]]) 
 
 
 def state_of(breaker: CircuitBreaker) -> BreakerState:
-    return breaker.state  # through a function: mypy takes a property for a constant
+    return breaker.state  # A function, because mypy assumes that a property does not change.
 
 
 async def opened(breaker: CircuitBreaker) -> CircuitBreaker:
@@ -65,22 +65,22 @@ def breaker(metrics: Metrics, clock: Clock) -> CircuitBreaker:
     return CircuitBreaker(SETTINGS, metrics, clock=clock)
 
 
-async def test_it_opens_at_the_threshold_and_then_sends_nothing(breaker: CircuitBreaker, metrics: Metrics) -> None:
+async def test_opens_at_the_threshold_and_rejects_calls(breaker: CircuitBreaker, metrics: Metrics) -> None:
     for func in (good, good, bad):
         await try_call(breaker, func)
     assert state_of(breaker) is BreakerState.CLOSED
     await try_call(breaker, bad)
     assert state_of(breaker) is BreakerState.OPEN
     assert sample(metrics, "agent_breaker_state") == 2
-    with pytest.raises(CircuitOpenError) as refusal:
+    with pytest.raises(CircuitOpenError) as rejection:
         await breaker.call(good)
-    assert refusal.value.retry_after_seconds == 30
+    assert rejection.value.retry_after_seconds == 30
     assert sample(metrics, "agent_upstream_calls_total", outcome="success") == 2
     assert sample(metrics, "agent_upstream_calls_total", outcome="failure") == 2
     assert sample(metrics, "agent_upstream_errors_total", kind="5xx") == 2
 
 
-async def test_too_few_calls_never_open_it(breaker: CircuitBreaker) -> None:
+async def test_stays_closed_below_the_minimum_number_of_calls(breaker: CircuitBreaker) -> None:
     for _ in range(3):
         await try_call(breaker, bad)
     assert state_of(breaker) is BreakerState.CLOSED
@@ -94,7 +94,7 @@ async def test_calls_older_than_the_window_do_not_count(breaker: CircuitBreaker,
     assert state_of(breaker) is BreakerState.CLOSED
 
 
-async def test_a_window_by_count_forgets_older_calls(metrics: Metrics, clock: Clock) -> None:
+async def test_count_based_window_drops_older_calls(metrics: Metrics, clock: Clock) -> None:
     breaker = CircuitBreaker(SETTINGS, metrics, clock=clock, window_calls=4)
     for func in (good, good, good, good, good, bad):
         await try_call(breaker, func)
@@ -110,9 +110,9 @@ async def test_a_window_smaller_than_the_minimum_still_opens(metrics: Metrics, c
     assert state_of(breaker) is BreakerState.OPEN
 
 
-async def test_what_is_not_the_upstreams_fault_counts_neither_way(breaker: CircuitBreaker, metrics: Metrics) -> None:
+async def test_own_errors_and_cancellations_are_not_counted(breaker: CircuitBreaker, metrics: Metrics) -> None:
     for _ in range(10):
-        assert await try_call(breaker, refused_by_us) == "ValueError"
+        assert await try_call(breaker, own_error) == "ValueError"
     stuck = asyncio.create_task(breaker.call(asyncio.Event().wait))
     await settle()
     stuck.cancel()
@@ -122,7 +122,7 @@ async def test_what_is_not_the_upstreams_fault_counts_neither_way(breaker: Circu
     assert sample(metrics, "agent_upstream_calls_total", outcome="success") == 0
 
 
-async def test_after_the_wait_the_permitted_calls_pass_and_no_more(breaker: CircuitBreaker, clock: Clock) -> None:
+async def test_half_open_allows_only_the_permitted_calls(breaker: CircuitBreaker, clock: Clock) -> None:
     await opened(breaker)
     clock.now += 30
     assert state_of(breaker) is BreakerState.HALF_OPEN
@@ -140,10 +140,10 @@ async def test_after_the_wait_the_permitted_calls_pass_and_no_more(breaker: Circ
     assert state_of(breaker) is BreakerState.CLOSED
 
 
-async def test_a_lost_cause_opens_again_at_once(breaker: CircuitBreaker, clock: Clock) -> None:
+async def test_reopens_as_soon_as_the_trial_cannot_succeed(breaker: CircuitBreaker, clock: Clock) -> None:
     await opened(breaker)
     clock.now += 30
-    await try_call(breaker, bad)  # one of two is the threshold already
+    await try_call(breaker, bad)  # one of two already reaches the threshold
     assert state_of(breaker) is BreakerState.OPEN
     clock.now += 29
     assert state_of(breaker) is BreakerState.OPEN
@@ -151,7 +151,7 @@ async def test_a_lost_cause_opens_again_at_once(breaker: CircuitBreaker, clock: 
     assert state_of(breaker) is BreakerState.HALF_OPEN
 
 
-async def test_after_closing_it_starts_with_an_empty_window(breaker: CircuitBreaker, clock: Clock) -> None:
+async def test_window_is_empty_after_closing(breaker: CircuitBreaker, clock: Clock) -> None:
     await opened(breaker)
     clock.now += 30
     for func in (good, good, bad, bad, bad):
@@ -179,7 +179,7 @@ async def test_calls_from_before_the_opening_do_not_decide_the_trial(breaker: Ci
     assert state_of(breaker) is BreakerState.CLOSED
 
 
-async def test_a_cancelled_trial_makes_room_for_another(breaker: CircuitBreaker, clock: Clock) -> None:
+async def test_cancelled_trial_frees_its_permit(breaker: CircuitBreaker, clock: Clock) -> None:
     await opened(breaker)
     clock.now += 30
     stuck = [asyncio.create_task(breaker.call(asyncio.Event().wait)) for _ in range(2)]
@@ -191,7 +191,7 @@ async def test_a_cancelled_trial_makes_room_for_another(breaker: CircuitBreaker,
     assert await try_call(breaker, good) == "answer"
 
 
-async def test_a_classifier_that_fails_does_not_leave_it_half_open(metrics: Metrics, clock: Clock) -> None:
+async def test_failing_classifier_does_not_leak_trial_permits(metrics: Metrics, clock: Clock) -> None:
     def classify(error: Exception) -> None:
         raise KeyError(error)
 
@@ -215,14 +215,14 @@ async def test_a_reserved_trial_is_kept_for_its_run(breaker: CircuitBreaker, clo
     assert await try_call(breaker, good) == "CircuitOpenError", "a call without a reservation took a reserved one"
     reservation_of_run.set(mine)
     assert await try_call(breaker, good) == "answer"
-    breaker.cancel_reservation(mine)  # used: nothing to give back
+    breaker.cancel_reservation(mine)  # already used, so nothing is returned
     with pytest.raises(CircuitOpenError):
         breaker.check()
     breaker.cancel_reservation(other)
     breaker.check()
 
 
-async def test_a_reservation_from_an_earlier_trial_lets_nothing_through(breaker: CircuitBreaker, clock: Clock) -> None:
+async def test_reservation_from_an_earlier_trial_is_invalid(breaker: CircuitBreaker, clock: Clock) -> None:
     await opened(breaker)
     clock.now += 30
     reservation_of_run.set(breaker.reserve())
@@ -244,7 +244,7 @@ async def test_new_settings_keep_state_and_window(breaker: CircuitBreaker, clock
     assert state_of(breaker) is BreakerState.HALF_OPEN
 
 
-async def test_fewer_trials_asked_for_while_half_open_come_to_a_verdict(breaker: CircuitBreaker, clock: Clock) -> None:
+async def test_lowering_the_permitted_calls_completes_the_trial(breaker: CircuitBreaker, clock: Clock) -> None:
     breaker.retune(replace(SETTINGS, permitted_calls_in_half_open_state=10))
     await opened(breaker)
     clock.now += 30
@@ -255,7 +255,7 @@ async def test_fewer_trials_asked_for_while_half_open_come_to_a_verdict(breaker:
     assert state_of(breaker) is BreakerState.CLOSED
 
 
-MOVES = st.lists(
+ACTIONS = st.lists(
     st.one_of(
         st.sampled_from(["good", "bad", "bug"]).map(lambda name: (name, 0)),
         st.tuples(st.just("wait"), st.integers(1, 40)),
@@ -267,27 +267,27 @@ MOVES = st.lists(
 
 
 @unhurried
-@given(MOVES)
-def test_it_never_gets_stuck_and_an_open_one_sends_nothing(moves: list[tuple[str, int]]) -> None:
+@given(ACTIONS)
+def test_breaker_always_recovers_and_rejects_only_while_open(actions: list[tuple[str, int]]) -> None:
     async def scenario() -> None:
         clock = Clock()
         breaker = CircuitBreaker(SETTINGS, Metrics(), clock=clock)
         settings = SETTINGS
-        functions = {"good": good, "bad": bad, "bug": refused_by_us}
-        for move, number in moves:
-            if move == "wait":
+        functions = {"good": good, "bad": bad, "bug": own_error}
+        for action, number in actions:
+            if action == "wait":
                 clock.now += number
-            elif move == "permit":
+            elif action == "permit":
                 settings = replace(settings, permitted_calls_in_half_open_state=number)
                 breaker.retune(settings)
-            elif move == "threshold":
+            elif action == "threshold":
                 settings = replace(settings, failure_rate_threshold_percent=number)
                 breaker.retune(settings)
             else:
                 before = state_of(breaker)
-                answer = await try_call(breaker, functions[move])
+                answer = await try_call(breaker, functions[action])
                 assert (answer == "CircuitOpenError") is (before is BreakerState.OPEN)
-        # However it got here, good calls alone close it.
+        # From any state, successful calls close it.
         for _ in range(10):
             clock.now += 30
             await try_call(breaker, good)

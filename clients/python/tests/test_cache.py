@@ -14,7 +14,7 @@ ENTRY = 1000 + sys.getsizeof("a") + ENTRY_OVERHEAD_BYTES
 
 
 class Loader:
-    """Counts its loads; each value tells which load made it."""
+    """Counts its loads, and returns the number of the load as the value."""
 
     def __init__(self, gate: asyncio.Event | None = None, error: Exception | None = None) -> None:
         self.loads = 0
@@ -58,7 +58,7 @@ async def test_a_value_is_loaded_once(cache: Cache, metrics: Metrics) -> None:
     assert sample(metrics, "agent_cache_bytes") == ENTRY
 
 
-async def test_the_least_recently_used_goes_first(cache: Cache, metrics: Metrics) -> None:
+async def test_least_recently_used_entry_is_evicted_first(cache: Cache, metrics: Metrics) -> None:
     for key in ("a", "b", "c", "a", "d"):  # a is used again before d needs room
         await get(cache, key)
     kept = Loader()
@@ -69,7 +69,7 @@ async def test_the_least_recently_used_goes_first(cache: Cache, metrics: Metrics
     assert sample(metrics, "agent_cache_evictions_total") == 2
 
 
-async def test_an_old_value_is_loaded_anew(cache: Cache, clock: Clock, metrics: Metrics) -> None:
+async def test_expired_value_is_reloaded(cache: Cache, clock: Clock, metrics: Metrics) -> None:
     loader = Loader()
     await get(cache, "a", loader)
     clock.now += 59
@@ -80,7 +80,7 @@ async def test_an_old_value_is_loaded_anew(cache: Cache, clock: Clock, metrics: 
     assert sample(metrics, "agent_cache_evictions_total") == 0
 
 
-async def test_sweeping_frees_what_nobody_asks_for_again(cache: Cache, clock: Clock, metrics: Metrics) -> None:
+async def test_sweep_removes_expired_entries(cache: Cache, clock: Clock, metrics: Metrics) -> None:
     await get(cache, "a")
     clock.now += 30
     await get(cache, "b")
@@ -91,7 +91,7 @@ async def test_sweeping_frees_what_nobody_asks_for_again(cache: Cache, clock: Cl
     assert sample(metrics, "agent_cache_expired_total") == 1
 
 
-async def test_a_lower_ttl_counts_for_what_is_stored(cache: Cache, clock: Clock) -> None:
+async def test_new_ttl_applies_to_stored_entries(cache: Cache, clock: Clock) -> None:
     await get(cache, "a")
     clock.now += 20
     await get(cache, "b")
@@ -104,7 +104,7 @@ async def test_a_lower_ttl_counts_for_what_is_stored(cache: Cache, clock: Clock)
     assert loader.loads == 0
 
 
-async def test_a_smaller_size_is_in_force_at_once(cache: Cache, metrics: Metrics) -> None:
+async def test_smaller_size_applies_at_once(cache: Cache, metrics: Metrics) -> None:
     for key in "abc":
         await get(cache, key)
     cache.retune(CacheSettings(max_bytes=ENTRY, ttl_seconds=60))
@@ -120,7 +120,7 @@ async def test_a_smaller_size_is_in_force_at_once(cache: Cache, metrics: Metrics
     assert len(cache) == 0
 
 
-async def test_a_value_larger_than_the_cache_pushes_nothing_out(cache: Cache) -> None:
+async def test_value_larger_than_the_cache_evicts_nothing(cache: Cache) -> None:
     for key in "abc":
         await get(cache, key)
     assert await get(cache, "huge", size_bytes=3 * ENTRY) == "load 1"
@@ -128,7 +128,7 @@ async def test_a_value_larger_than_the_cache_pushes_nothing_out(cache: Cache) ->
 
 
 @pytest.mark.parametrize("key", ["p" * 5000, b"p" * 5000, ("model", "p" * 5000), frozenset({("a", "p" * 5000)})])
-async def test_a_long_key_counts_too(cache: Cache, key: Hashable) -> None:
+async def test_key_size_counts_toward_the_limit(cache: Cache, key: Hashable) -> None:
     async def load() -> str:
         return "a short answer"
 
@@ -139,7 +139,7 @@ async def test_a_long_key_counts_too(cache: Cache, key: Hashable) -> None:
     assert 5000 < cache.size_bytes < 6000
 
 
-async def test_callers_of_one_key_share_a_load(cache: Cache, metrics: Metrics) -> None:
+async def test_concurrent_lookups_of_one_key_share_a_load(cache: Cache, metrics: Metrics) -> None:
     loader = Loader(gate=asyncio.Event())
     callers = [asyncio.create_task(get(cache, "a", loader)) for _ in range(5)]
     await settle()
@@ -150,7 +150,7 @@ async def test_callers_of_one_key_share_a_load(cache: Cache, metrics: Metrics) -
     assert sample(metrics, "agent_cache_hits_total") == 4
 
 
-async def test_an_error_goes_to_every_caller_and_is_not_kept(cache: Cache) -> None:
+async def test_load_error_reaches_every_waiter_and_is_not_cached(cache: Cache) -> None:
     failing = Loader(gate=asyncio.Event(), error=ConnectionError("gone"))
     callers = [asyncio.create_task(get(cache, "a", failing)) for _ in range(2)]
     await settle()
@@ -161,7 +161,7 @@ async def test_an_error_goes_to_every_caller_and_is_not_kept(cache: Cache) -> No
     assert await get(cache, "a") == "load 1"
 
 
-async def test_a_load_outlives_the_caller_who_began_it(cache: Cache) -> None:
+async def test_load_continues_when_its_first_waiter_is_cancelled(cache: Cache) -> None:
     loader = Loader(gate=asyncio.Event())
     first = asyncio.create_task(get(cache, "a", loader))
     second = asyncio.create_task(get(cache, "a", loader))
@@ -174,7 +174,7 @@ async def test_a_load_outlives_the_caller_who_began_it(cache: Cache) -> None:
     assert first.cancelled()
 
 
-async def test_a_load_that_nobody_waits_for_is_cancelled(cache: Cache) -> None:
+async def test_load_without_waiters_is_cancelled(cache: Cache) -> None:
     stuck = Loader(gate=asyncio.Event())
     callers = [asyncio.create_task(get(cache, "a", stuck)) for _ in range(2)]
     await settle()
@@ -198,7 +198,7 @@ OPERATIONS = st.lists(
 
 @unhurried
 @given(OPERATIONS)
-def test_the_cache_never_holds_more_than_its_limit_nor_serves_what_is_too_old(
+def test_cache_never_exceeds_its_limit_or_serves_expired_values(
     operations: list[tuple[str, int, int]],
 ) -> None:
     async def scenario() -> None:

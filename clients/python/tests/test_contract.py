@@ -1,4 +1,4 @@
-"""docs/reference/agent-contract.md against what the runtime really exports."""
+"""The metrics in docs/reference/agent-contract.md match those that the runtime exports."""
 
 import re
 from pathlib import Path
@@ -38,7 +38,7 @@ def test_the_table_and_the_scrape_name_the_same_metrics() -> None:
     assert {name for name in table if name.startswith("process_")} <= set(exported())
 
 
-def test_every_series_of_the_table_is_there_from_the_start() -> None:
+def test_every_series_is_exported_from_the_start() -> None:
     families = exported()
     for name, (kind, _, labels, at_start, _) in rows().items():
         family = families[name]
@@ -72,7 +72,7 @@ def test_the_buckets_are_those_of_the_contract() -> None:
         assert sorted(set(bounds)) == [*expected, float("inf")], name
 
 
-def test_the_agents_own_metrics_in_the_same_registry_are_served_whole() -> None:
+def test_custom_metrics_in_the_registry_are_served_unchanged() -> None:
     registry = CollectorRegistry()
     Gauge("tickets_created", "Tickets that exist.", registry=registry).set(3)
     Counter("files_created", "Files ever made.", registry=registry).inc(4)

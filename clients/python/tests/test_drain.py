@@ -12,7 +12,7 @@ from clients.python.tests.support import PATIENCE_SECONDS, sample, settle
 ONE_WORKER = Settings(workers=WorkerSettings(max_concurrent=1))
 
 
-async def test_a_drain_finishes_what_runs_and_refuses_the_rest(tmp_path: Path) -> None:
+async def test_drain_finishes_running_runs_and_rejects_the_rest(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=ONE_WORKER) as runtime:
         finish = asyncio.Event()
 
@@ -39,7 +39,7 @@ async def test_a_drain_finishes_what_runs_and_refuses_the_rest(tmp_path: Path) -
         assert sample(runtime.metrics, "agent_rejected_total", reason="draining") == 2
 
 
-async def test_runs_that_come_before_the_proxies_know_are_served(tmp_path: Path) -> None:
+async def test_runs_are_served_during_the_drain_delay(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=ONE_WORKER, drain_delay_seconds=0.3) as runtime:
         runtime.drain()
         assert not runtime.ready
@@ -51,7 +51,7 @@ async def test_runs_that_come_before_the_proxies_know_are_served(tmp_path: Path)
                 pass
 
 
-async def test_a_drain_that_serves_ends_after_those_that_waited(tmp_path: Path) -> None:
+async def test_drain_with_serve_while_draining_waits_for_queued_runs(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=ONE_WORKER, serve_while_draining=True) as runtime:
         finish = [asyncio.Event() for _ in range(3)]
 
@@ -71,9 +71,9 @@ async def test_a_drain_that_serves_ends_after_those_that_waited(tmp_path: Path) 
         assert all(run.done() for run in runs)
 
 
-async def test_a_drain_can_be_taken_back(tmp_path: Path) -> None:
+async def test_drain_can_be_cancelled(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=ONE_WORKER, drain_delay_seconds=0.05) as runtime:
-        runtime.resume()  # nothing to take back
+        runtime.resume()  # no drain to cancel
         drained = asyncio.create_task(runtime.wait_drained())
         async with runtime.run():
             runtime.drain()
@@ -84,7 +84,7 @@ async def test_a_drain_can_be_taken_back(tmp_path: Path) -> None:
             pass
         runtime.drain()
         runtime.resume()
-        await asyncio.sleep(0.1)  # past the delay of the drain that is none
+        await asyncio.sleep(0.1)  # past the delay of the cancelled drain
         async with runtime.run():
             assert not drained.done()
         runtime.drain()

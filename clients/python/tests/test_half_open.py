@@ -37,7 +37,7 @@ async def half_open(clock: Clock) -> CircuitBreaker:
     return breaker
 
 
-async def test_a_trial_that_a_run_keeps_and_does_not_use_goes_to_others() -> None:
+async def test_unused_trial_reservation_expires() -> None:
     clock = Clock()
     breaker = await half_open(clock)
     kept = [breaker.reserve(), breaker.reserve()]
@@ -47,12 +47,12 @@ async def test_a_trial_that_a_run_keeps_and_does_not_use_goes_to_others() -> Non
     clock.now += 1
     assert await try_call(breaker, well=False) == "ConnectionError"
     for each in kept:
-        breaker.cancel_reservation(each)  # lapsed: there is nothing left to give back
+        breaker.cancel_reservation(each)  # expired, so nothing is returned
     assert await try_call(breaker, well=False) == "ConnectionError"
     assert await try_call(breaker) == "CircuitOpenError", "more trials than permitted"
 
 
-async def test_a_run_goes_on_beyond_the_permitted_calls_only_while_it_is_answered() -> None:
+async def test_run_exceeds_the_permitted_calls_only_while_they_succeed() -> None:
     breaker = await half_open(Clock())
     breaker.retune(
         CircuitBreakerSettings(permitted_calls_in_half_open_state=9, wait_duration_in_open_state_seconds=WAIT_SECONDS)

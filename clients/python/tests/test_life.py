@@ -1,4 +1,4 @@
-"""A runtime is entered to serve; what a person does otherwise is told, not swallowed."""
+"""The lifecycle of a runtime. Misuse raises an error or logs a warning."""
 
 import asyncio
 import signal
@@ -11,15 +11,15 @@ from agentscaler_runtime import RejectedError, Runtime
 from clients.python.tests.support import until
 
 
-async def test_a_runtime_that_was_not_entered_says_so(tmp_path: Path) -> None:
+async def test_using_a_runtime_that_was_not_entered_raises(tmp_path: Path) -> None:
     runtime = Runtime(settings_directory=tmp_path)
     assert not runtime.ready
     with pytest.raises(RuntimeError, match="async with runtime"):
         async with runtime.run():
-            pytest.fail("nobody follows the settings, nobody measures memory")
+            pytest.fail("the run started without settings and memory checks")
 
 
-async def test_a_runtime_serves_until_it_is_left_and_again_when_it_is_entered_again(tmp_path: Path) -> None:
+async def test_runtime_can_be_entered_again_after_exit(tmp_path: Path) -> None:
     runtime = Runtime(settings_directory=tmp_path)
     for _ in range(2):
         async with runtime:
@@ -33,7 +33,7 @@ async def test_a_runtime_serves_until_it_is_left_and_again_when_it_is_entered_ag
                 pytest.fail("the run started")
 
 
-def test_sigterm_outside_of_the_main_thread_is_an_error_that_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_sigterm_handling_outside_the_main_thread_raises_and_leaks_no_task(tmp_path: Path) -> None:
     async def enter() -> set[str]:
         with pytest.raises((ValueError, RuntimeError)):
             await Runtime(settings_directory=tmp_path, drain_on_sigterm=True).__aenter__()
@@ -45,7 +45,9 @@ def test_sigterm_outside_of_the_main_thread_is_an_error_that_leaves_nothing_behi
     assert "agentscaler-runtime" not in asyncio.run(in_a_thread())
 
 
-async def test_taking_sigterm_away_from_a_server_is_noted(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_replacing_the_sigterm_handler_of_a_server_logs_a_warning(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async with Runtime(settings_directory=tmp_path, drain_on_sigterm=True):
         assert not caplog.records
     loop = asyncio.get_running_loop()
@@ -54,9 +56,7 @@ async def test_taking_sigterm_away_from_a_server_is_noted(tmp_path: Path, caplog
         assert "leave drain_on_sigterm off" in caplog.text
 
 
-async def test_settings_whose_application_failed_are_applied_at_the_next_attempt(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_settings_that_failed_to_apply_are_retried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with Runtime(settings_directory=tmp_path) as runtime:
         failed = asyncio.Event()
 
@@ -74,6 +74,6 @@ async def test_settings_whose_application_failed_are_applied_at_the_next_attempt
 
 
 @pytest.mark.parametrize("arguments", [{"memory_limit_bytes": 0}, {"queue_size": -1}, {"memory_wait_seconds": -1.0}])
-def test_arguments_under_which_no_run_could_ever_wait_or_start_are_refused(arguments: dict[str, Any]) -> None:
+def test_invalid_limits_are_rejected(arguments: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=next(iter(arguments))):
         Runtime(**arguments)

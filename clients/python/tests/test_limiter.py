@@ -40,12 +40,12 @@ async def test_runs_wait_in_order_of_arrival(metrics: Metrics) -> None:
     await asyncio.gather(*tasks)
 
 
-async def test_who_comes_later_does_not_overtake(metrics: Metrics) -> None:
+async def test_later_run_does_not_overtake_a_queued_one(metrics: Metrics) -> None:
     open_gate = False
     limiter = WorkerLimiter(5, 10, metrics, may_start=lambda _running: open_gate)
     first = asyncio.create_task(limiter.acquire())
     await settle()
-    open_gate = True  # but nobody pumped yet: the first one still waits
+    open_gate = True  # pump() has not run, so the first one still waits
     second = asyncio.create_task(limiter.acquire())
     await settle()
     assert not second.done()
@@ -53,7 +53,7 @@ async def test_who_comes_later_does_not_overtake(metrics: Metrics) -> None:
     await asyncio.gather(first, second)
 
 
-async def test_growing_starts_waiting_runs_at_once(metrics: Metrics) -> None:
+async def test_raising_the_limit_starts_queued_runs_at_once(metrics: Metrics) -> None:
     limiter = make(metrics)
     await limiter.acquire()
     waiting = [asyncio.create_task(limiter.acquire()) for _ in range(3)]
@@ -67,7 +67,7 @@ async def test_growing_starts_waiting_runs_at_once(metrics: Metrics) -> None:
     await asyncio.gather(*waiting)
 
 
-async def test_shrinking_interrupts_nothing_and_starts_nothing_until_it_fits(metrics: Metrics) -> None:
+async def test_lowering_the_limit_interrupts_no_run(metrics: Metrics) -> None:
     limiter = make(metrics, limit=3)
     for _ in range(3):
         await limiter.acquire()
@@ -84,14 +84,14 @@ async def test_shrinking_interrupts_nothing_and_starts_nothing_until_it_fits(met
     assert limiter.running == 1
 
 
-async def test_a_full_queue_refuses(metrics: Metrics) -> None:
+async def test_full_queue_rejects(metrics: Metrics) -> None:
     limiter = make(metrics, queue_size=1)
     await limiter.acquire()
     waiting = asyncio.create_task(limiter.acquire())
     await settle()
-    with pytest.raises(RejectedError) as refusal:
+    with pytest.raises(RejectedError) as rejection:
         await limiter.acquire()
-    assert refusal.value.reason is RejectReason.QUEUE_FULL
+    assert rejection.value.reason is RejectReason.QUEUE_FULL
     limiter.release()
     await waiting
 
@@ -103,7 +103,7 @@ async def test_without_a_queue_a_free_worker_still_serves(metrics: Metrics) -> N
         await limiter.acquire()
 
 
-async def test_a_caller_who_gives_up_leaves_the_queue(metrics: Metrics) -> None:
+async def test_cancelled_run_leaves_the_queue(metrics: Metrics) -> None:
     limiter = make(metrics)
     await limiter.acquire()
     quitter = asyncio.create_task(limiter.acquire())
@@ -118,9 +118,7 @@ async def test_a_caller_who_gives_up_leaves_the_queue(metrics: Metrics) -> None:
 
 
 @pytest.mark.parametrize("release_first", [True, False])
-async def test_a_caller_who_gives_up_as_its_turn_comes_hands_the_worker_on(
-    metrics: Metrics, release_first: bool
-) -> None:
+async def test_run_cancelled_at_its_turn_passes_the_worker_on(metrics: Metrics, release_first: bool) -> None:
     limiter = make(metrics)
     await limiter.acquire()
     quitter = asyncio.create_task(limiter.acquire())
@@ -155,7 +153,7 @@ async def test_every_wait_that_ends_is_measured(metrics: Metrics) -> None:
     assert sample(metrics, "agent_queue_wait_seconds_sum") == 12
 
 
-async def test_only_those_who_waited_long_enough_are_refused(metrics: Metrics) -> None:
+async def test_only_runs_queued_long_enough_are_rejected(metrics: Metrics) -> None:
     clock = Clock()
     limiter = WorkerLimiter(1, 10, metrics, clock=clock)
     await limiter.acquire()
@@ -173,7 +171,7 @@ async def test_only_those_who_waited_long_enough_are_refused(metrics: Metrics) -
     await young
 
 
-async def test_idle_means_that_nothing_runs(metrics: Metrics) -> None:
+async def test_wait_idle_returns_when_nothing_runs(metrics: Metrics) -> None:
     limiter = make(metrics)
     await limiter.wait_idle()
     await limiter.acquire()
@@ -219,7 +217,7 @@ def test_no_run_starts_above_the_limit_and_no_worker_is_lost(
                 holders -= 1
                 limiter.release()
             elif step == "resize":
-                await settle()  # whoever was started under the old limit looks at it under the old limit
+                await settle()  # Let runs that started under the old limit check it before it changes.
                 limiter.resize(number)
             elif step == "cancel" and number < len(tasks):
                 tasks[number].cancel()

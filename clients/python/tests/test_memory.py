@@ -14,7 +14,7 @@ def write(directory: Path, **files: str) -> None:
         (directory / name.replace("__", ".")).write_text(content)
 
 
-def test_resident_memory_follows_what_is_held() -> None:
+def test_resident_memory_reflects_allocations() -> None:
     before = resident_bytes()
     assert before is not None
     with held_block(40_000_000):
@@ -53,14 +53,14 @@ def test_a_cgroup_v1_limit_is_found(tmp_path: Path, inside_container: bool) -> N
     assert (budget.limit_bytes, budget.used_bytes()) == (1_000_000, 400_000)
 
 
-def test_no_limit_is_no_budget(tmp_path: Path) -> None:
+def test_no_budget_without_a_limit(tmp_path: Path) -> None:
     write(tmp_path / "memory", memory__limit_in_bytes=V1_UNLIMITED)
     write(tmp_path, memory__max="max\n", cgroup="4:memory:/\n0::/\n")
     assert cgroup_budget(tmp_path, tmp_path / "cgroup") is None
     assert cgroup_budget(tmp_path, tmp_path / "nowhere") is None
 
 
-def test_the_gate_shuts_above_the_mark_and_says_since_when() -> None:
+def test_admission_stops_above_the_high_water_mark() -> None:
     clock, used = Clock(), [900]
     gate = MemoryGate(MemoryBudget(1000, lambda: used[0]), 90, clock=clock)
     assert gate.may_start(0)
@@ -75,7 +75,7 @@ def test_the_gate_shuts_above_the_mark_and_says_since_when() -> None:
     assert gate.shut_since is None
 
 
-def test_after_it_was_shut_runs_start_one_by_one_for_a_while() -> None:
+def test_runs_start_one_at_a_time_after_admission_resumes() -> None:
     clock, used = Clock(), [950]
     gate = MemoryGate(MemoryBudget(1000, lambda: used[0]), 90, clock=clock)
     assert not gate.may_start(0)
@@ -87,7 +87,7 @@ def test_after_it_was_shut_runs_start_one_by_one_for_a_while() -> None:
     assert [gate.may_start(0) for _ in range(3)] == [True] * 3
 
 
-def test_without_a_budget_or_a_measurement_the_gate_is_open() -> None:
+def test_runs_are_admitted_without_a_budget_or_a_measurement() -> None:
     assert MemoryGate(None, 90).may_start(0)
     assert MemoryGate(MemoryBudget(1, lambda: None), 90).may_start(0)
     with pytest.raises(ValueError, match="high_water_percent"):
@@ -95,7 +95,7 @@ def test_without_a_budget_or_a_measurement_the_gate_is_open() -> None:
 
 
 def learned(gate: MemoryGate, clock: Clock, used: list[int], base: int, per_run: int) -> None:
-    """Lets the gate see some seconds of work between two and four runs."""
+    """Feed the gate ten seconds of samples with two to four runs."""
     for step in range(40):
         running = 2 + step % 3
         used[0] = base + per_run * running
@@ -103,18 +103,18 @@ def learned(gate: MemoryGate, clock: Clock, used: list[int], base: int, per_run:
         gate.measure(running)
 
 
-def test_what_a_run_will_take_is_counted_before_it_is_taken() -> None:
+def test_expected_memory_of_a_run_is_reserved_at_admission() -> None:
     clock, used = Clock(), [0]
     gate = MemoryGate(MemoryBudget(1000, lambda: used[0]), 90, clock=clock)
     learned(gate, clock, used, base=100, per_run=100)
-    used[0] = 300  # two runs, and each further one takes its 100 only after all have started
+    used[0] = 300  # Two runs. Each further run allocates its 100 only after all have started.
     assert [gate.may_start(running) for running in range(2, 9)] == [True] * 6 + [False]
     assert gate.shut_since is None
-    used[0] = 850  # something else holds memory: what is really used counts
+    used[0] = 850  # measured use counts, whatever causes it
     assert not gate.may_start(2)
 
 
-def test_the_law_of_a_run_is_forgotten_when_runs_become_smaller() -> None:
+def test_memory_per_run_adapts_when_runs_become_smaller() -> None:
     clock, used = Clock(), [0]
     gate = MemoryGate(MemoryBudget(1000, lambda: used[0]), 90, clock=clock)
     learned(gate, clock, used, base=100, per_run=200)
@@ -125,7 +125,7 @@ def test_the_law_of_a_run_is_forgotten_when_runs_become_smaller() -> None:
     assert gate.may_start(20)
 
 
-def test_a_run_that_is_alone_starts_whatever_the_law_says() -> None:
+def test_only_run_is_admitted_regardless_of_the_estimate() -> None:
     clock, used = Clock(), [0]
     gate = MemoryGate(MemoryBudget(1000, lambda: used[0]), 90, clock=clock)
     learned(gate, clock, used, base=100, per_run=240)
@@ -134,7 +134,7 @@ def test_a_run_that_is_alone_starts_whatever_the_law_says() -> None:
     assert not gate.may_start(1)
 
 
-def test_where_runs_differ_much_the_gate_leaves_room_for_twice_their_spread() -> None:
+def test_varying_runs_reserve_two_standard_deviations() -> None:
     clock, used = Clock(), [0]
     gate = MemoryGate(MemoryBudget(1000, lambda: used[0]), 90, clock=clock)
     for step in range(80):
@@ -143,4 +143,5 @@ def test_where_runs_differ_much_the_gate_leaves_room_for_twice_their_spread() ->
         clock.now += 0.25
         gate.measure(running)
     used[0] = 300
-    assert [gate.may_start(running) for running in range(2, 8)] == [True] * 4 + [False] * 2  # an even law lets 7 run
+    # Without variance, 7 runs would fit.
+    assert [gate.may_start(running) for running in range(2, 8)] == [True] * 4 + [False] * 2

@@ -1,4 +1,4 @@
-"""Memory is short and runs wait: what the runtime gives up before it refuses them."""
+"""The memory that the runtime frees before it rejects queued runs."""
 
 import asyncio
 from collections.abc import Callable
@@ -24,7 +24,7 @@ def leave_a_heap_with_holes() -> None:
 
 
 @pytest.mark.parametrize("leave_behind", [leave_a_cycle, leave_a_heap_with_holes])
-async def test_memory_that_a_run_left_behind_does_not_shut_the_gate_for_ever(
+async def test_memory_left_by_a_run_does_not_block_admission_forever(
     tmp_path: Path, leave_behind: Callable[[], None]
 ) -> None:
     resident = resident_bytes()
@@ -38,7 +38,7 @@ async def test_memory_that_a_run_left_behind_does_not_shut_the_gate_for_ever(
             pass
 
 
-async def test_the_cache_gives_way_to_runs_that_wait_though_another_runs_on(tmp_path: Path) -> None:
+async def test_cache_is_cleared_for_queued_runs_while_another_run_continues(tmp_path: Path) -> None:
     defaults = Settings(workers=WorkerSettings(max_concurrent=2), cache=CacheSettings(max_bytes=600_000))
     async with Runtime(settings_directory=tmp_path, defaults=defaults, memory_wait_seconds=8) as runtime:
         runtime._gate._budget = MemoryBudget(1_000_000, lambda: 500_000 + runtime.cache.size_bytes)

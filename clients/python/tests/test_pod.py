@@ -1,4 +1,4 @@
-"""A server of three processes is one pod: its settings hold for all of them together, and a scrape tells their sums."""
+"""Several server processes form one pod: its settings apply to them together, and a scrape reports their sums."""
 
 import asyncio
 import json
@@ -23,17 +23,17 @@ MEBIBYTE = 2**20
 
 
 class Upstream:
-    """Counts the runs that go on in all processes at a time; each run is one call, which ends when it may."""
+    """A fake provider that counts the concurrent runs of all processes. Each run is one call that waits for `open`."""
 
     def __init__(self) -> None:
         self.running = 0
-        self.most = 0
+        self.peak = 0
         self.open = asyncio.Event()
         self.seconds = 0.02
 
     async def answer(self, _: web.Request) -> web.Response:
         self.running += 1
-        self.most = max(self.most, self.running)
+        self.peak = max(self.peak, self.running)
         try:
             await self.open.wait()
             await asyncio.sleep(self.seconds)
@@ -49,7 +49,7 @@ class Pod:
         self._generation = 0
         self._upstream_url = ""
 
-    def order(self, **settings: dict[str, int]) -> int:
+    def write_settings(self, **settings: dict[str, int]) -> int:
         self._generation += 1
         new = self.settings / "new"
         new.write_text(json.dumps({"generation": self._generation, **settings}))
@@ -57,7 +57,7 @@ class Pod:
         return self._generation
 
     async def scrape(self) -> dict[str, float]:
-        """Of whichever process answers: the kernel chooses."""
+        """Scrape one of the processes. The kernel chooses which."""
         async with self._session.get(f"http://127.0.0.1:{self.port}/metrics") as answer:
             text = await answer.text()
         return {
@@ -67,13 +67,13 @@ class Pod:
         }
 
     async def until(self, **expected: float) -> dict[str, float]:
-        """Every process says so: many scrapes in a row, each by a new connection."""
+        """Wait until several consecutive scrapes, each on a new connection, have the expected values."""
         for _ in range(int(PATIENCE_SECONDS * 10)):
-            told = [await self.scrape() for _ in range(8)]
-            if all(each.get(name) == value for each in told for name, value in expected.items()):
-                return told[-1]
+            scraped = [await self.scrape() for _ in range(8)]
+            if all(each.get(name) == value for each in scraped for name, value in expected.items()):
+                return scraped[-1]
             await asyncio.sleep(0.1)
-        pytest.fail(f"not within {PATIENCE_SECONDS} s: {expected}; the last scrape: {told[-1]}")
+        pytest.fail(f"not within {PATIENCE_SECONDS} s: {expected}; the last scrape: {scraped[-1]}")
 
     async def run(self) -> int:
         async with self._session.get(f"http://127.0.0.1:{self.port}/run") as answer:
@@ -85,17 +85,17 @@ async def pod(directory: Path, processes: int, **settings: dict[str, int]) -> As
     upstream = Upstream()
     application = web.Application()
     application.add_routes([web.get("/", upstream.answer)])
-    runner = web.AppRunner(application, handler_cancellation=True)  # a killed process makes no calls
+    runner = web.AppRunner(application, handler_cancellation=True)  # the calls of a killed process end
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    # No connection is kept: each request may reach another process.
+    # Connections are not reused, so each request can reach another process.
     async with ClientSession(connector=TCPConnector(limit=0, force_close=True)) as session:
         with socket.socket() as free:
             free.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             free.bind(("127.0.0.1", 0))
             started = Pod(directory, free.getsockname()[1], upstream, session)
             started.settings.mkdir()
-            generation = started.order(**settings)
+            generation = started.write_settings(**settings)
             environment = {
                 **os.environ,
                 "PROMETHEUS_MULTIPROC_DIR": str(directory / "shared"),
@@ -132,66 +132,69 @@ async def _listening(port: int) -> None:
         else:
             writer.close()
             return
-    pytest.fail("nobody listens")
+    pytest.fail("no process is listening")
 
 
-async def test_three_processes_run_what_one_pod_was_ordered_and_a_scrape_tells_their_sums(tmp_path: Path) -> None:
+async def test_three_processes_share_the_pod_limits_and_report_sums(tmp_path: Path) -> None:
     async with pod(tmp_path, 3, workers={"maxConcurrent": 5}, cache={"maxBytes": 100 * MEBIBYTE + 1}) as agent:
-        told = await agent.until(agent_worker_limit=5, agent_cache_limit_bytes=100 * MEBIBYTE + 1)
-        assert told["process_resident_memory_bytes"] > 3 * 10 * MEBIBYTE
-        assert told["process_cpu_seconds_total"] > 0
+        scraped = await agent.until(agent_worker_limit=5, agent_cache_limit_bytes=100 * MEBIBYTE + 1)
+        assert scraped["process_resident_memory_bytes"] > 3 * 10 * MEBIBYTE
+        assert scraped["process_cpu_seconds_total"] > 0
 
         runs = [asyncio.create_task(agent.run()) for _ in range(40)]
         await agent.until(agent_inflight_requests=5, agent_queue_depth=35)
         agent.upstream.open.set()
         assert await asyncio.gather(*runs) == [200] * 40
-        assert agent.upstream.most == 5
+        assert agent.upstream.peak == 5
         await agent.until(**{"agent_requests_total:success": 40, "agent_inflight_requests": 0, "agent_queue_depth": 0})
 
-        generation = agent.order(workers={"maxConcurrent": 8})
+        generation = agent.write_settings(workers={"maxConcurrent": 8})
         await agent.until(agent_worker_limit=8, agent_tuning_applied_generation=generation)
         agent.upstream.open.clear()
         runs = [asyncio.create_task(agent.run()) for _ in range(20)]
-        await until(lambda: agent.upstream.running == 8, "the new order is in force")
+        await until(lambda: agent.upstream.running == 8, "the new limit is applied")
         agent.upstream.open.set()
         await asyncio.gather(*runs)
-        assert agent.upstream.most == 8
+        assert agent.upstream.peak == 8
 
 
-async def test_what_killed_processes_held_goes_to_the_one_that_lives(tmp_path: Path) -> None:
+async def test_surviving_process_takes_over_the_shares_of_killed_ones(tmp_path: Path) -> None:
     async with pod(tmp_path, 3, workers={"maxConcurrent": 6}, cache={"maxBytes": 90 * MEBIBYTE}) as agent:
         lost = [asyncio.create_task(agent.run()) for _ in range(30)]
         await agent.until(agent_inflight_requests=6, agent_queue_depth=24)
         for process in agent.processes[:2]:
             process.send_signal(signal.SIGKILL)
             await process.wait()
-        await until(lambda: len(list((tmp_path / "shared").glob("gauge_livemin_*"))) == 1, "the dead are struck off")
+        await until(
+            lambda: len(list((tmp_path / "shared").glob("gauge_livemin_*"))) == 1, "the killed processes are removed"
+        )
         runs = [asyncio.create_task(agent.run()) for _ in range(10)]
         await until(lambda: agent.upstream.running == 6, "one process has all workers")
         await agent.until(agent_inflight_requests=6, agent_worker_limit=6, agent_cache_limit_bytes=90 * MEBIBYTE)
         agent.upstream.open.set()
         assert await asyncio.gather(*runs) == [200] * 10
-        assert agent.upstream.most == 6
+        assert agent.upstream.peak == 6
         await asyncio.gather(*lost, return_exceptions=True)
 
 
-async def test_fewer_workers_than_processes_keep_no_process_from_running(tmp_path: Path) -> None:
+async def test_fewer_workers_than_processes_starves_no_process(tmp_path: Path) -> None:
     async with pod(tmp_path, 3, workers={"maxConcurrent": 1}) as agent:
         agent.upstream.open.set()
         assert await asyncio.gather(*(agent.run() for _ in range(30))) == [200] * 30
-        assert agent.upstream.most == 1
+        assert agent.upstream.peak == 1
 
 
-async def test_the_pods_share_of_calls_is_divided(tmp_path: Path) -> None:
+async def test_provider_call_limit_is_divided_among_processes(tmp_path: Path) -> None:
     settings = {"workers": {"maxConcurrent": 60}, "providers": {"maxConcurrentCalls": 6}}
     async with pod(tmp_path, 3, **settings) as agent:
-        await agent.until(agent_tuning_applied_generation=agent.order(**settings))  # each knows of the others then
+        # After this, each process knows the others.
+        await agent.until(agent_tuning_applied_generation=agent.write_settings(**settings))
         runs = [asyncio.create_task(agent.run()) for _ in range(60)]
         await agent.until(agent_inflight_requests=60)
         assert agent.upstream.running == 6
         agent.upstream.open.set()
         assert await asyncio.gather(*runs) == [200] * 60
-        assert agent.upstream.most == 6
+        assert agent.upstream.peak == 6
 
 
 LIMITED = """
@@ -233,7 +236,9 @@ async def test_memory_of_all_processes_counts_against_the_limit(tmp_path: Path) 
     assert answer == b"memory\n"
 
 
-async def test_processes_that_do_not_share_are_told_how_to(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_processes_without_a_shared_directory_log_the_remedy(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async with Runtime(settings_directory=tmp_path):
         assert not caplog.records
         async with Runtime(settings_directory=tmp_path):

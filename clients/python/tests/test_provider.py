@@ -34,30 +34,30 @@ async def fail(runtime: Runtime, name: str) -> None:
     assert runtime.provider(name).state is BreakerState.OPEN
 
 
-async def test_calls_wait_for_an_open_breaker_and_any_of_them_is_the_trial(tmp_path: Path) -> None:
+async def test_calls_wait_for_an_open_breaker_and_one_becomes_the_trial(tmp_path: Path) -> None:
     async with runtime_in(tmp_path) as runtime:
         provider = runtime.provider("one")
         assert provider is runtime.provider("one")
-        running = most = 0
+        running = peak = 0
         trial_may_end = asyncio.Event()
 
         async def work() -> None:
-            nonlocal running, most
+            nonlocal running, peak
             async with provider.call(hold_seconds=30) as call:
                 running += 1
-                most = max(most, running)
+                peak = max(peak, running)
                 await trial_may_end.wait()
                 call.answered(200)
                 running -= 1
 
-        async with runtime.run():  # admitted before; its calls come without the context of a run
+        async with runtime.run():  # Admitted before the outage. Its calls have no run context.
             await fail(runtime, "one")
             held = [asyncio.create_task(work()) for _ in range(5)]
             await settle()
             assert (provider.held, running) == (5, 0)
             await until(lambda: running, "the open wait ends")
             await settle()
-            assert (most, provider.held, provider.state) == (1, 4, BreakerState.HALF_OPEN)
+            assert (peak, provider.held, provider.state) == (1, 4, BreakerState.HALF_OPEN)
             trial_may_end.set()
             await asyncio.gather(*held)
         assert (provider.state, provider.held) == (BreakerState.CLOSED, 0)
@@ -65,9 +65,7 @@ async def test_calls_wait_for_an_open_breaker_and_any_of_them_is_the_trial(tmp_p
         assert sample(runtime.metrics, "agent_upstream_errors_total", kind="5xx") == 2
 
 
-async def test_a_long_call_that_is_the_trial_keeps_the_others_waiting_for_a_moment_only(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_slow_trial_call_delays_the_others_only_briefly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agentscaler_runtime.provider._SLOW_SECONDS", 0.2)
     async with runtime_in(tmp_path) as runtime:
         provider = runtime.provider("one")
@@ -82,14 +80,14 @@ async def test_a_long_call_that_is_the_trial_keeps_the_others_waiting_for_a_mome
                 call.answered(200)
 
         calls = [asyncio.create_task(work(number)) for number in range(2)]
-        await until(lambda: begun == [0, 1], "another trial begins beside the long one")
+        await until(lambda: begun == [0, 1], "another trial starts during the slow one")
         answers[1].set()
         await until(lambda: provider.state is BreakerState.CLOSED, "its answer closes the breaker")
         answers[0].set()
         await calls[0]
 
 
-async def test_a_call_is_refused_when_it_has_waited_long_enough(tmp_path: Path) -> None:
+async def test_call_is_rejected_after_its_hold_time(tmp_path: Path) -> None:
     async with runtime_in(tmp_path) as runtime:
         await fail(runtime, "one")
         for seconds in (0, 0.1):
@@ -100,9 +98,9 @@ async def test_a_call_is_refused_when_it_has_waited_long_enough(tmp_path: Path) 
         assert runtime.provider("one").held == 0
 
 
-async def test_new_runs_are_refused_for_providers_that_runs_have_used(tmp_path: Path) -> None:
+async def test_new_runs_are_rejected_only_for_providers_that_runs_use(tmp_path: Path) -> None:
     async with runtime_in(tmp_path) as runtime:
-        await fail(runtime, "of nobody's run")
+        await fail(runtime, "outside runs")
         async with runtime.run():
             assert sample(runtime.metrics, "agent_breaker_state") == BreakerState.OPEN
             assert runtime.breaker.state is runtime.provider("another").state is BreakerState.CLOSED
@@ -117,7 +115,7 @@ async def test_new_runs_are_refused_for_providers_that_runs_have_used(tmp_path: 
         assert runtime.provider("of a run").state is BreakerState.CLOSED
 
 
-async def test_how_a_call_ends_is_told_by_its_status_or_its_exception(tmp_path: Path) -> None:
+async def test_call_outcome_follows_its_status_or_exception(tmp_path: Path) -> None:
     async with runtime_in(tmp_path) as runtime:
         provider = runtime.provider("one")
         for status, error, outcome in (
@@ -128,8 +126,8 @@ async def test_how_a_call_ends_is_told_by_its_status_or_its_exception(tmp_path: 
             (None, TimeoutError, UpstreamErrorKind.TIMEOUT),
             (None, ValueError, None),
             (None, asyncio.CancelledError, None),
-            (200, asyncio.CancelledError, "success"),  # who reads a stream may leave at its last event
-            (200, ConnectionError, UpstreamErrorKind.SERVER_ERROR),  # cut in the middle
+            (200, asyncio.CancelledError, "success"),  # A client may stop reading a stream at its last event.
+            (200, ConnectionError, UpstreamErrorKind.SERVER_ERROR),  # the stream was cut
         ):
             with suppress(BaseException):
                 async with provider.call(hold_seconds=10) as call:
@@ -142,21 +140,21 @@ async def test_how_a_call_ends_is_told_by_its_status_or_its_exception(tmp_path: 
         assert sample(runtime.metrics, "agent_upstream_calls_total", outcome="failure") == 3
 
 
-async def test_which_failures_are_kept_from_the_caller(tmp_path: Path) -> None:
+async def test_retry_delay_depends_on_status_and_headers(tmp_path: Path) -> None:
     async with runtime_in(tmp_path) as runtime:
         provider = runtime.provider("one")
         assert [provider.pause_seconds(attempt, None, {}) for attempt in (0, 1, 2, 30)] == [0.5, 1, 2, 2]
         assert provider.pause_seconds(0, 503, {"Retry-After": "20"}) == 20
-        assert provider.pause_seconds(1, 503, {"Retry-After": "0"}) == 1  # not at once, and again, and again
+        assert provider.pause_seconds(1, 503, {"Retry-After": "0"}) == 1  # never retried without a delay
         assert provider.pause_seconds(0, 529, {"Retry-After": "Fri, 31 Dec 1999 23:59:59 GMT"}) == 0.5
         assert provider.pause_seconds(0, 503, {"x-should-retry": "false"}) is None
-        told = (200, 400, 429, 500)
-        assert [provider.pause_seconds(0, status, {}) for status in told] == [None] * 4
+        statuses = (200, 400, 429, 500)
+        assert [provider.pause_seconds(0, status, {}) for status in statuses] == [None] * 4
         await fail(runtime, "one")
-        assert [provider.pause_seconds(0, status, {}) for status in told] == [None, None, None, 0.5]
+        assert [provider.pause_seconds(0, status, {}) for status in statuses] == [None, None, None, 0.5]
 
 
-async def test_the_pods_share_of_calls_is_kept_over_all_providers_and_in_order(tmp_path: Path) -> None:
+async def test_call_limit_is_shared_by_all_providers_in_fifo_order(tmp_path: Path) -> None:
     async with runtime_in(tmp_path, calls=2) as runtime:
         begun: list[int] = []
         may_end = asyncio.Event()
@@ -171,7 +169,7 @@ async def test_the_pods_share_of_calls_is_kept_over_all_providers_and_in_order(t
         assert begun == [0, 1]
         calls[2].cancel()
         (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "providers": {"maxConcurrentCalls": 4}}))
-        await until(lambda: runtime.applied_generation == 1, "the file is in force")
+        await until(lambda: runtime.applied_generation == 1, "the file is applied")
         await settle()
         assert begun == [0, 1, 3, 4]
         may_end.set()
@@ -179,7 +177,7 @@ async def test_the_pods_share_of_calls_is_kept_over_all_providers_and_in_order(t
         assert begun == [0, 1, 3, 4, 5, 6, 7]
 
 
-async def test_a_provider_that_is_away_keeps_no_call_to_another_one_waiting(tmp_path: Path) -> None:
+async def test_unavailable_provider_does_not_delay_calls_to_another(tmp_path: Path) -> None:
     async with runtime_in(tmp_path, calls=1) as runtime:
         await fail(runtime, "away")
 
@@ -194,12 +192,12 @@ async def test_a_provider_that_is_away_keeps_no_call_to_another_one_waiting(tmp_
         await waits
 
 
-async def test_all_breakers_follow_the_file(tmp_path: Path) -> None:
+async def test_settings_file_applies_to_all_breakers(tmp_path: Path) -> None:
     async with runtime_in(tmp_path) as runtime:
         await fail(runtime, "one")
         wait = {"waitDurationInOpenStateSeconds": 3600}
         (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": wait}))
-        await until(lambda: runtime.applied_generation == 1, "the file is in force")
+        await until(lambda: runtime.applied_generation == 1, "the file is applied")
         for name in ("one", "made later"):
             await fail(runtime, name) if name != "one" else None
             with pytest.raises(CircuitOpenError) as refused:

@@ -29,7 +29,7 @@ def write(directory: Path, generation: int, **sections: object) -> None:
 
 
 async def applied(runtime: Runtime, generation: int) -> None:
-    await until(lambda: runtime.applied_generation == generation, f"generation {generation} is in force")
+    await until(lambda: runtime.applied_generation == generation, f"generation {generation} is applied")
 
 
 async def fail() -> None:
@@ -44,7 +44,7 @@ async def trip(runtime: Runtime) -> None:
     assert runtime.breaker.state is BreakerState.OPEN
 
 
-async def test_the_file_that_is_there_at_the_start_is_in_force_at_once(tmp_path: Path) -> None:
+async def test_existing_file_is_applied_at_startup(tmp_path: Path) -> None:
     write(tmp_path, 5, workers={"maxConcurrent": 3}, cache={"maxBytes": 0})
     async with Runtime(settings_directory=tmp_path) as runtime:
         assert runtime.settings.workers.max_concurrent == 3
@@ -60,7 +60,7 @@ async def test_the_directory_may_come_from_the_environment(tmp_path: Path, monke
         assert runtime.applied_generation == 2
 
 
-async def test_without_a_file_the_defaults_are_in_force(tmp_path: Path) -> None:
+async def test_defaults_apply_without_a_file(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path / "missing", defaults=ONE_WORKER) as runtime:
         assert runtime.settings == ONE_WORKER
         assert runtime.applied_generation == 0
@@ -97,7 +97,7 @@ async def test_retuning_all_parts_under_load_loses_no_run(tmp_path: Path) -> Non
         assert sample(runtime.metrics, "agent_requests_total", status="error") == 0
 
 
-async def test_the_breaker_obeys_the_file(tmp_path: Path) -> None:
+async def test_settings_file_configures_the_breaker(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path) as runtime:
         write(tmp_path, 1, circuitBreaker={"minimumNumberOfCalls": 1, "waitDurationInOpenStateSeconds": 100})
         await applied(runtime, 1)
@@ -111,7 +111,7 @@ async def test_a_broken_file_leaves_the_last_good_settings(tmp_path: Path) -> No
     async with Runtime(settings_directory=tmp_path) as runtime:
         write(tmp_path, 2, workers={"maxConcurrent": 9}, cache={"maxBytes": -1})
         await until(lambda: sample(runtime.metrics, "agent_tuning_errors_total") == 1, "the error is counted")
-        assert runtime.settings.workers.max_concurrent == 4, "a file is applied whole or not at all"
+        assert runtime.settings.workers.max_concurrent == 4, "a file is applied completely or not at all"
         assert runtime.applied_generation == 1
         write(tmp_path, 3, workers={"maxConcurrent": 9})
         await applied(runtime, 3)
@@ -141,18 +141,18 @@ async def test_runs_are_counted_by_how_they_end(tmp_path: Path) -> None:
         assert sample(runtime.metrics, "agent_inflight_requests") == 0
 
 
-async def test_an_open_breaker_refuses_runs_before_they_start(tmp_path: Path) -> None:
+async def test_open_breaker_rejects_runs_before_they_start(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=QUICK_BREAKER) as runtime:
         await trip(runtime)
-        with pytest.raises(RejectedError) as refusal:
+        with pytest.raises(RejectedError) as rejection:
             async with runtime.run():
                 pytest.fail("the run started")
-        assert refusal.value.reason is RejectReason.BREAKER
-        assert 0 < refusal.value.retry_after_seconds <= 1
+        assert rejection.value.reason is RejectReason.BREAKER
+        assert 0 < rejection.value.retry_after_seconds <= 1
         assert sample(runtime.metrics, "agent_rejected_total", reason="breaker") == 1
 
 
-async def test_an_open_breaker_refuses_at_once_though_all_workers_are_busy(tmp_path: Path) -> None:
+async def test_open_breaker_rejects_at_once_while_all_workers_are_busy(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=QUICK_BREAKER) as runtime:
         finish = asyncio.Event()
 
@@ -171,7 +171,7 @@ async def test_an_open_breaker_refuses_at_once_though_all_workers_are_busy(tmp_p
         await asyncio.gather(*busy)
 
 
-async def test_runs_that_wait_when_the_breaker_opens_are_refused_at_their_turn(tmp_path: Path) -> None:
+async def test_queued_runs_are_rejected_at_their_turn_if_the_breaker_opened(tmp_path: Path) -> None:
     defaults = Settings(workers=WorkerSettings(max_concurrent=1), circuit_breaker=QUICK_BREAKER.circuit_breaker)
     async with Runtime(settings_directory=tmp_path, defaults=defaults) as runtime:
 
@@ -194,13 +194,13 @@ async def test_half_open_admits_as_many_runs_as_trial_calls_are_left(tmp_path: P
 
         async def work() -> str:
             async with runtime.run():
-                await begun.wait()  # something else first: the trial call is kept
+                await begun.wait()  # the trial permit stays reserved meanwhile
                 await runtime.breaker.call(lambda: asyncio.sleep(0))
                 return "answer"
 
         async def cached() -> None:
             async with runtime.run():
-                pass  # no call: its trial call is given back
+                pass  # without a call, its trial permit is returned
 
         await cached()
         tasks = [asyncio.create_task(work()) for _ in range(5)]
@@ -211,7 +211,7 @@ async def test_half_open_admits_as_many_runs_as_trial_calls_are_left(tmp_path: P
         assert runtime.breaker.state is BreakerState.CLOSED
 
 
-async def test_above_the_high_water_mark_runs_wait_and_go_on_when_memory_falls(tmp_path: Path) -> None:
+async def test_runs_wait_above_the_high_water_mark_until_memory_falls(tmp_path: Path) -> None:
     resident = resident_bytes()
     assert resident is not None
     limit = int((resident + 60_000_000) / 0.9)
@@ -226,7 +226,7 @@ async def test_above_the_high_water_mark_runs_wait_and_go_on_when_memory_falls(t
         await asyncio.wait_for(waiting, PATIENCE_SECONDS)
 
 
-async def test_who_waits_too_long_for_memory_is_refused_and_the_cache_gives_way(tmp_path: Path) -> None:
+async def test_run_waiting_too_long_for_memory_is_rejected_and_the_cache_is_cleared(tmp_path: Path) -> None:
     used = 95
     async with Runtime(
         settings_directory=tmp_path, defaults=Settings(cache=CacheSettings(max_bytes=10_000)), memory_wait_seconds=0.6
@@ -237,10 +237,10 @@ async def test_who_waits_too_long_for_memory_is_refused_and_the_cache_gives_way(
             return "a value"
 
         await runtime.cache.get_or_load("key", load)
-        with pytest.raises(RejectedError) as refusal:
+        with pytest.raises(RejectedError) as rejection:
             async with runtime.run():
                 pytest.fail("the run started")
-        assert refusal.value.reason is RejectReason.MEMORY
+        assert rejection.value.reason is RejectReason.MEMORY
         assert sample(runtime.metrics, "agent_rejected_total", reason="memory") == 1
         assert runtime.cache.size_bytes == 0
         used = 50
@@ -248,7 +248,7 @@ async def test_who_waits_too_long_for_memory_is_refused_and_the_cache_gives_way(
             pass
 
 
-async def test_settings_are_still_followed_after_a_surprise(
+async def test_settings_are_still_applied_after_an_unexpected_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with Runtime(settings_directory=tmp_path) as runtime:
@@ -259,7 +259,7 @@ async def test_settings_are_still_followed_after_a_surprise(
         await applied(runtime, 8)
 
 
-async def test_half_open_an_admitted_run_whose_trial_succeeds_makes_all_its_calls(tmp_path: Path) -> None:
+async def test_admitted_run_whose_trial_succeeds_can_make_further_calls(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=QUICK_BREAKER) as runtime:
         await trip(runtime)
         await until(lambda: runtime.breaker.state is BreakerState.HALF_OPEN, "the wait is over")

@@ -19,7 +19,7 @@ QUICK = CircuitBreakerSettings(minimum_number_of_calls=2, wait_duration_in_open_
 
 
 class ModelProvider:
-    """Answers in two pieces, the second one when it is let go; or with a bad status."""
+    """Responds in two chunks, the second after it is released, or with an error status."""
 
     def __init__(self) -> None:
         self.status = 200
@@ -45,7 +45,7 @@ async def ready() -> AsyncIterator[tuple[ModelProvider, str, Runtime]]:
 
 
 @pytest.mark.parametrize("library", [httpx, httpx2])
-async def test_calls_wait_while_their_provider_is_ill(library: ModuleType) -> None:
+async def test_calls_wait_while_their_provider_is_failing(library: ModuleType) -> None:
     async with ready() as (provider, url, runtime), library.AsyncClient(transport=Transport(runtime)) as client:
         assert (await client.post(url)).text == "one two"
         provider.status = 503
@@ -74,7 +74,7 @@ async def test_a_call_lasts_as_long_as_its_stream(library: ModuleType) -> None:
         assert sample(runtime.metrics, "agent_upstream_calls_total", outcome="success") == 1
 
 
-async def test_aiohttp_tells_an_exhausted_quota_from_a_rate_limit() -> None:
+async def test_aiohttp_distinguishes_an_exhausted_quota_from_a_rate_limit() -> None:
     async with (
         ready() as (provider, url, runtime),
         aiohttp.ClientSession(middlewares=[aiohttp_middleware(runtime)]) as client,
@@ -88,7 +88,7 @@ async def test_aiohttp_tells_an_exhausted_quota_from_a_rate_limit() -> None:
             assert runtime.provider("127.0.0.1").state is state
 
 
-async def test_aiohttp_and_a_provider_that_cannot_be_reached() -> None:
+async def test_aiohttp_handles_an_unreachable_provider() -> None:
     async with ready() as (provider, url, runtime):
         async with aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(family=socket.AF_INET),

@@ -71,7 +71,7 @@ def test_every_key_is_read() -> None:
     )
 
 
-def test_an_absent_key_means_the_agents_own_default() -> None:
+def test_absent_key_keeps_the_default() -> None:
     assert parse(b'{"generation": 1}', DEFAULTS).settings == DEFAULTS
     settings = parse(b'{"generation": 2, "cache": {"ttlSeconds": 5}}', DEFAULTS).settings
     assert settings.cache == CacheSettings(max_bytes=1000, ttl_seconds=5)
@@ -102,7 +102,7 @@ def test_a_value_out_of_bounds_is_named_with_its_bounds() -> None:
 
 
 @pytest.mark.parametrize(("value", "good"), [("12.0", True), ("1.2e1", True), ("12.5", False), ("1e400", False)])
-def test_a_number_is_whole_by_its_value_not_by_its_spelling(value: str, good: bool) -> None:
+def test_integers_are_recognized_by_value_not_notation(value: str, good: bool) -> None:
     text = '{"generation": 1, "workers": {"maxConcurrent": ' + value + "}}"
     assert VALIDATOR.is_valid(json.loads(text)) is good
     if good:
@@ -141,7 +141,7 @@ def test_the_runtime_accepts_what_the_schema_accepts_and_nothing_else(document: 
     assert accepts(document) is VALIDATOR.is_valid(document)
 
 
-def test_unknown_keys_are_ignored_and_named_though_the_writers_schema_forbids_them() -> None:
+def test_unknown_keys_are_ignored_and_listed_although_the_schema_forbids_them() -> None:
     document = {**FULL, "workers": {"maxConcurrent": 5, "stealing": True}, "gpu": {"share": 1}}
     tuning = parse(json.dumps(document).encode(), DEFAULTS)
     assert tuning.settings.workers.max_concurrent == 5
@@ -165,7 +165,7 @@ def test_unknown_keys_are_ignored_and_named_though_the_writers_schema_forbids_th
         b'{"generation": 1}' + b" " * 70_000,
     ],
 )
-def test_what_is_not_a_settings_file_is_refused(content: bytes) -> None:
+def test_invalid_content_is_rejected(content: bytes) -> None:
     with pytest.raises(TuningError):
         parse(content, DEFAULTS)
 

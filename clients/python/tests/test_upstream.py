@@ -63,11 +63,11 @@ def requests_error(status: int) -> HTTPError:
     ],
     ids=repr,
 )
-def test_errors_are_told_apart(error: Exception, kind: UpstreamErrorKind | None) -> None:
+def test_errors_are_classified(error: Exception, kind: UpstreamErrorKind | None) -> None:
     assert classify_error(error) is kind
 
 
-async def test_an_answer_cut_short_is_the_upstreams_failure() -> None:
+async def test_truncated_response_is_an_upstream_error() -> None:
     async def answer_a_part(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\na part")

@@ -15,7 +15,7 @@ def document(generation: int, workers: int = 5) -> str:
 
 
 def swap(directory: Path, version: str, content: str) -> None:
-    """Writes a ConfigMap volume as the kubelet does: a new directory, and `..data` swapped over to it."""
+    """Write a ConfigMap volume as the kubelet does: create a directory and point `..data` to it."""
     target = directory / f"..{version}"
     target.mkdir()
     (target / "tuning.json").write_text(content)
@@ -55,7 +55,7 @@ def test_each_swap_of_a_configmap_volume_is_seen_once(tmp_path: Path, file: Sett
         assert file.poll() is None
 
 
-def test_a_change_of_equal_size_and_time_in_place_is_seen(tmp_path: Path, file: SettingsFile) -> None:
+def test_in_place_change_with_the_same_size_and_mtime_is_detected(tmp_path: Path, file: SettingsFile) -> None:
     path = tmp_path / "tuning.json"
     path.write_text(document(1))
     os.utime(path, ns=(1, 1))

@@ -1,4 +1,4 @@
-"""A real server for an ASGI application, on a free port of this machine."""
+"""Serves an ASGI application with uvicorn on a free local port."""
 
 import asyncio
 from collections.abc import AsyncIterator
