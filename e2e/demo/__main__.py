@@ -53,8 +53,10 @@ def main() -> int:
     # Only a user who explores the cluster afterwards needs kubectl.
     needed = (*tools.CONTROL_PLANE, "prometheus", *(["kubectl"] if asked.kept else []))
     try:
-        binaries = tools.ensure(*needed)
-        versions = ", ".join(f"{name} {tools.version(name, path)}" for name, path in binaries.items())
+        binaries = tools.ensure(*map(tools.quickest, needed))
+        versions = ", ".join(
+            f"{name.removesuffix('-old')} {tools.version(name, path)}" for name, path in binaries.items()
+        )
     except RuntimeError as error:
         console.print(f"The demo cannot start: {error}", markup=False, highlight=False, soft_wrap=True)
         return 2

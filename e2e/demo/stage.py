@@ -30,6 +30,7 @@ from e2e.demo.plan import (
     Manifest,
 )
 from e2e.demo.pressure import FACTORS, GATED_FACTORS, Pressure
+from e2e.harness import tools
 from e2e.harness.cluster import ControlPlane
 from e2e.harness.fleet import Fleet
 from e2e.harness.load import Load
@@ -106,13 +107,16 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
     with ExitStack() as stack:
         directory = stack.enter_context(Workspace(None, "demo")).path
         upstream = stack.enter_context(Upstream(directory, time_scale=TIME_SCALE))
-        cluster = stack.enter_context(ControlPlane(pod_startup_seconds=POD_START_UP_SECONDS))
+        cluster = stack.enter_context(
+            ControlPlane(pod_startup_seconds=POD_START_UP_SECONDS, etcd=tools.quickest("etcd"))
+        )
         cluster.install_crds()
         fleet = stack.enter_context(Fleet(cluster.kubeconfig, upstream.url))
         prometheus = stack.enter_context(
             Prometheus(
                 scrape_interval_seconds=SCRAPE_SECONDS,
                 http_sd_urls=[fleet.sd_url],
+                program=tools.quickest("prometheus"),
                 # A gate does not export its agent's memory, so it comes from the kubelet, as in a cluster.
                 static_targets=[(f"127.0.0.1:{fleet.port}", {"job": "cadvisor"})] if manifest.spec.gate else (),
             )

@@ -1,4 +1,4 @@
-"""``python -m e2e.harness tools`` builds the binaries, ``up`` runs a control plane and Prometheus until Ctrl-C."""
+"""``python -m e2e.harness tools`` installs the binaries, ``up`` runs a control plane and Prometheus until Ctrl-C."""
 
 from __future__ import annotations
 
@@ -19,17 +19,19 @@ app = typer.Typer(add_completion=False, help=__doc__, pretty_exceptions_enable=F
 
 
 @app.command("tools")
-def build(
+def install(
     names: Annotated[
-        list[str] | None, typer.Argument(help="Tools to build. Default: those that the tests without kind need.")
+        list[str] | None, typer.Argument(help="Tools to install. Default: those that the tests without kind need.")
     ] = None,
     every: Annotated[
-        bool, typer.Option("--all", help="Also build the tools for kind and for the example agents.")
+        bool, typer.Option("--all", help="Also install the tools for kind and for the example agents.")
     ] = False,
 ) -> None:
-    """Build missing tools and list them."""
+    """Download or compile missing tools, and list them."""
     try:
         binaries = tools.ensure(*(names or (tools.FAMILY_OF if every else ())))
+        if every:  # the kind node runs the newer versions that the Go modules pin
+            tools.ensure(*tools.CONTROL_PLANE, "kubectl", compiled=True)
     except RuntimeError as error:
         sys.exit(f"tools: {error}")
     table = Table("tool", "version", "MiB", Column("directory", overflow="fold"))

@@ -2,7 +2,7 @@
 
 ``KUBEBUILDER_ASSETS`` is a directory with kube-apiserver, etcd and kubectl, as printed by ``setup-envtest use -p
 path``. Variables such as ``TEST_ASSET_KUBE_APISERVER`` name one program and take precedence. Other programs are taken
-from the directory if it has them, and built otherwise.
+from the directory if it has them, and downloaded or compiled otherwise.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from e2e.harness.families import FAMILY_OF
 
 DIRECTORY = "KUBEBUILDER_ASSETS"
 NEEDED = ("kube-apiserver", "etcd", "kubectl")
-REMEDY = "Use the directory that `setup-envtest use -p path` prints, or unset the variable to build the programs."
+REMEDY = "Use the directory that `setup-envtest use -p path` prints, or unset the variable to use the pinned programs."
 
 
 def provided() -> dict[str, Path]:

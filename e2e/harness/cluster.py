@@ -1,8 +1,9 @@
-"""A Kubernetes control plane of plain processes on loopback, with nodes that kwok simulates."""
+"""A Kubernetes control plane of plain processes on loopback, with simulated nodes."""
 
 from __future__ import annotations
 
 import secrets
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,7 @@ from e2e.harness.part import Startable
 from e2e.harness.process import START_SECONDS, Process, free_port
 from e2e.harness.workspace import Workspace
 
-HARNESS = Path(__file__).parent
+ROOT = Path(__file__).parents[2]
 CONTROLLERS = (
     "clusterrole-aggregation",
     "deployment",
@@ -31,10 +32,14 @@ CONTROLLERS = (
 )
 """Only the controllers that the tests need. The other thirty use half of the controller manager's idle CPU time."""
 NODE = {"cpu": "32", "memory": "64Gi", "pods": "1000"}
+OLD_ETCD_FLAGS = ("--experimental-watch-progress-notify-interval=1s",)
+"""The API server cannot request progress notifications from etcd 3.4.16. Periodic ones keep its watch cache current."""
+OLD_ETCD_APISERVER_FLAGS = ("--feature-gates=WatchList=false",)
+"""Streaming lists fail on that etcd. Recent clients retry them forever, unless the API server rejects them up front."""
 
 
 class ControlPlane(Startable, Administrator):
-    """A context manager that runs etcd, kube-apiserver, kube-controller-manager, kube-scheduler and kwok.
+    """A context manager that runs etcd, kube-apiserver, kube-controller-manager, kube-scheduler and a fake kubelet.
 
     Each component is a ``Process``. ``kill()`` stops it, ``start()`` restarts it with the same port and data, and
     ``wait_ready()`` waits until the API responds again. Several control planes can run at the same time.
@@ -45,6 +50,7 @@ class ControlPlane(Startable, Administrator):
         pod_startup_seconds: Time from a pod's creation until it is Ready. The pod annotation
             ``agentscaler.dev/start-up-seconds`` overrides it.
         service_account_admission: Whether pods need a ServiceAccount and get its token mounted, as in a real cluster.
+        etcd: Name of the etcd binary, for `tools.ensure`.
     """
 
     def __init__(
@@ -53,9 +59,11 @@ class ControlPlane(Startable, Administrator):
         nodes: int = 1,
         pod_startup_seconds: float = 1.0,
         service_account_admission: bool = False,
+        etcd: str = "etcd",
     ) -> None:
-        self._binaries = tools.ensure(*tools.CONTROL_PLANE)
-        self._nodes = nodes
+        self._binaries = tools.ensure(*(etcd if name == "etcd" else name for name in tools.CONTROL_PLANE))
+        old_etcd = etcd == tools.OLDER["etcd"]
+        self._nodes = [f"node-{number}" for number in range(nodes)]
         self._resources: dict[tuple[str, str], tuple[str, bool]] = {}  # (version, kind) -> (plural, namespaced)
         self._workspace = Workspace(directory, "cluster")
         port = free_port()
@@ -63,11 +71,11 @@ class ControlPlane(Startable, Administrator):
         super().__init__(
             f"https://127.0.0.1:{port}", secrets.token_hex(16), pki / "apiserver.crt", self._workspace.path
         )
-        self._tokens = {name: secrets.token_hex(16) for name in ("controller-manager", "scheduler", "kwok")}
+        self._tokens = {name: secrets.token_hex(16) for name in ("controller-manager", "scheduler", "kubelet")}
 
         etcd_url, peer_url = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
         self.etcd = self._process(
-            "etcd",
+            etcd,
             f"--data-dir={self.directory / 'etcd'}",
             f"--listen-client-urls={etcd_url}",
             f"--advertise-client-urls={etcd_url}",
@@ -76,6 +84,7 @@ class ControlPlane(Startable, Administrator):
             f"--initial-cluster=default={peer_url}",
             "--unsafe-no-fsync",
             "--log-level=warn",
+            *(OLD_ETCD_FLAGS if old_etcd else ()),
         )
         # The key of the API server's own certificate also signs ServiceAccount tokens.
         key = pki / "apiserver.key"
@@ -94,6 +103,7 @@ class ControlPlane(Startable, Administrator):
             f"--token-auth-file={self.directory / 'tokens.csv'}",
             "--authorization-mode=Node,RBAC",
             "--anonymous-auth=false",
+            *(OLD_ETCD_APISERVER_FLAGS if old_etcd else ()),
             # As on OpenShift, setting an ownerReference requires the delete permission.
             "--enable-admission-plugins=OwnerReferencesPermissionEnforcement",
             *([] if service_account_admission else ["--disable-admission-plugins=ServiceAccount"]),
@@ -117,16 +127,14 @@ class ControlPlane(Startable, Administrator):
             "--kube-api-qps=300",
             "--kube-api-burst=600",
         )
-        self.kwok = self._process(
-            "kwok",
-            f"--kubeconfig={self._kubeconfig_of('kwok')}",
-            f"--config={self.directory / 'stages.yaml'}",
-            "--manage-all-nodes=true",
-            "--node-lease-duration-seconds=0",
-            "--cidr=10.64.0.0/14",
+        self.kubelet = Process(
+            [
+                *(sys.executable, "-m", "e2e.harness.kubelet", f"--kubeconfig={self._kubeconfig_of('kubelet')}"),
+                *(f"--startup-seconds={pod_startup_seconds}", *self._nodes),
+            ],
+            self.directory / "logs" / "kubelet.log",
+            cwd=ROOT,
         )
-        stages = (HARNESS / "kwok" / "stages.yaml").read_text()
-        (self.directory / "stages.yaml").write_text(stages.replace("@START_UP_SECONDS@", f"{pod_startup_seconds:g}"))
 
     def _process(self, name: str, *arguments: str) -> Process:
         return Process([self._binaries[name], *arguments], self.directory / "logs" / f"{name}.log")
@@ -134,7 +142,7 @@ class ControlPlane(Startable, Administrator):
     @property
     def processes(self) -> tuple[Process, ...]:
         """All components, in start order."""
-        return (self.etcd, self.apiserver, self.controller_manager, self.scheduler, self.kwok)
+        return (self.etcd, self.apiserver, self.controller_manager, self.scheduler, self.kubelet)
 
     def start(self) -> None:
         """Start all components, and wait until the API responds and all nodes are Ready."""
@@ -148,11 +156,11 @@ class ControlPlane(Startable, Administrator):
         self._write_kubeconfig(self.kubeconfig, "admin", self.token)
         for user, token in self._tokens.items():
             self._write_kubeconfig(self._kubeconfig_of(user), user, token)
-        for process in (self.controller_manager, self.scheduler, self.kwok):
+        for name in self._nodes:
+            self._add_node(name)
+        for process in (self.controller_manager, self.scheduler, self.kubelet):
             process.start()
-        for number in range(self._nodes):
-            self._add_node(f"node-{number}")
-        self.kwok.wait_for(self._nodes_ready, START_SECONDS, "Ready nodes")
+        self.kubelet.wait_for(self._nodes_ready, START_SECONDS, "Ready nodes")
 
     def stop(self) -> None:
         """Stop all components and remove a temporary directory."""

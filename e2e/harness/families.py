@@ -1,4 +1,4 @@
-"""The pinned programs of the harness and their cache locations."""
+"""The programs that the harness can compile, and their cache locations."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ FAMILIES = (
 )
 FAMILY_OF = {binary: family for family in FAMILIES for binary in family.packages}
 ALL = tuple(binary for binary, family in FAMILY_OF.items() if not family.for_kind)
-CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd", "kwok")
+CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd")
 """The programs that `ControlPlane` runs."""
 
 

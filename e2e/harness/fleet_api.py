@@ -1,4 +1,4 @@
-"""The fleet's API client. It watches pods, reads ConfigMaps and marks drained pods."""
+"""The API client of the fleet and the simulated kubelet."""
 
 import asyncio
 import base64
@@ -12,8 +12,10 @@ from typing import Any, NamedTuple, Self
 import aiohttp
 import yaml
 
-from e2e.harness.fleet_pod import DRAINED_ANNOTATION, PROCESS_LABEL
+from e2e.harness.fleet_pod import DRAINED_ANNOTATION
 
+CONNECTIONS = 16
+_STRATEGIC_MERGE = "application/strategic-merge-patch+json"
 _WATCH_SECONDS = 60
 _RETRY_SECONDS = 0.5
 _LONGEST_LINE_BYTES = 2**21
@@ -39,7 +41,7 @@ class KubeApi:
         self._url = cluster["server"].rstrip("/")
         self._pods_path = "/api/v1/pods" if namespace is None else f"/api/v1/namespaces/{namespace}/pods"
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(ssl=_tls(cluster, user, kubeconfig.parent), limit=16),
+            connector=aiohttp.TCPConnector(ssl=_tls(cluster, user, kubeconfig.parent), limit=CONNECTIONS),
             headers={"Authorization": f"Bearer {user['token']}"} if "token" in user else {},
             timeout=aiohttp.ClientTimeout(total=5),
             read_bufsize=_LONGEST_LINE_BYTES,
@@ -51,15 +53,15 @@ class KubeApi:
     async def __aexit__(self, *_exc: object) -> None:
         await self._session.close()
 
-    async def pods(self) -> AsyncIterator[Event]:
-        """Yield every change to the fleet's pods, and reconnect after an API server outage."""
+    async def pods(self, selector: Mapping[str, str]) -> AsyncIterator[Event]:
+        """Yield every change to the selected pods, and reconnect after an API server outage."""
         while True:
             try:
-                listed = await self._get(self._pods_path, {"labelSelector": f"{PROCESS_LABEL}=true"}) or {}
+                listed = await self._get(self._pods_path, selector) or {}
                 yield Event("LISTED", listed["items"])
                 version = listed["metadata"]["resourceVersion"]
                 while True:
-                    async for change in self._watch(version):
+                    async for change in self._watch(selector, version):
                         version = change["object"]["metadata"]["resourceVersion"]
                         if change["type"] != "BOOKMARK":
                             yield Event(change["type"], [change["object"]])
@@ -76,26 +78,37 @@ class KubeApi:
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def mark_drained(self, namespace: str, name: str, uid: str) -> None:
-        """Mark a pod as drained, so that kwok removes it. Wait while the API server is unavailable."""
+        """Mark a pod as drained, so that the kubelet removes it. Wait while the API server is unavailable."""
         # With the UID, the patch fails (409) on a later pod of the same name.
         patch = {"metadata": {"uid": uid, "annotations": {DRAINED_ANNOTATION: "true"}}}
-        await self._patch(f"/api/v1/namespaces/{namespace}/pods/{name}", patch, "application/merge-patch+json")
+        await self._send("PATCH", f"/api/v1/namespaces/{namespace}/pods/{name}", patch, "application/merge-patch+json")
 
     async def report(self, namespace: str, name: str, patch: Mapping[str, Any]) -> None:
         """Patch the pod's status (see fleet_status). Wait while the API server is unavailable."""
-        path = f"/api/v1/namespaces/{namespace}/pods/{name}/status"
-        await self._patch(path, patch, "application/strategic-merge-patch+json")
+        await self._send("PATCH", f"/api/v1/namespaces/{namespace}/pods/{name}/status", patch, _STRATEGIC_MERGE)
 
-    async def _patch(self, path: str, patch: Mapping[str, Any], content_type: str) -> None:
-        headers = {"Content-Type": content_type}
+    async def report_node(self, name: str, patch: Mapping[str, Any]) -> None:
+        """Patch the node's status. Wait while the API server is unavailable."""
+        await self._send("PATCH", f"/api/v1/nodes/{name}/status", patch, _STRATEGIC_MERGE)
+
+    async def remove(self, namespace: str, name: str, uid: str) -> None:
+        """Delete a pod without a grace period. Wait while the API server is unavailable."""
+        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}}
+        await self._send("DELETE", f"/api/v1/namespaces/{namespace}/pods/{name}", options, "application/json")
+
+    async def _send(self, method: str, path: str, body: Mapping[str, Any], content_type: str) -> None:
+        url, data, headers = self._url + path, json.dumps(body), {"Content-Type": content_type}
         while True:
             try:
-                async with self._session.patch(self._url + path, data=json.dumps(patch), headers=headers) as response:
+                async with self._session.request(method, url, data=data, headers=headers) as response:
+                    text = await response.text()  # an unread body would close the connection
                     if response.ok or response.status in {404, 409}:
                         return
-                    _log.warning("PATCH %s: %s", path, await response.text())
+                    _log.warning("%s %s: %s", method, path, text)
+                    if response.status == 422:  # an invalid request would fail on every retry too
+                        return
             except _UNREACHABLE as error:
-                _log.warning("PATCH %s: %s", path, error)
+                _log.warning("%s %s: %s", method, path, error)
             await asyncio.sleep(_RETRY_SECONDS)
 
     async def _get(self, path: str, params: Mapping[str, str]) -> dict[str, Any] | None:
@@ -106,9 +119,9 @@ class KubeApi:
             answer: dict[str, Any] = await response.json()
             return answer
 
-    async def _watch(self, version: str) -> AsyncIterator[dict[str, Any]]:
+    async def _watch(self, selector: Mapping[str, str], version: str) -> AsyncIterator[dict[str, Any]]:
         params = {
-            "labelSelector": f"{PROCESS_LABEL}=true",
+            **selector,
             "watch": "true",
             "allowWatchBookmarks": "true",
             "resourceVersion": version,

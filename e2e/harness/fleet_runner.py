@@ -98,7 +98,7 @@ class Runner:
             await self.host.api.mark_drained(self.pod.namespace, self.pod.name, self.pod.uid)
 
     async def _report_forever(self) -> None:
-        """Correct the status that kwok set if the process is not ready or was restarted."""
+        """Correct the status that the simulated kubelet set if the process is not ready or was restarted."""
         restarts_reported = 0
         while not self._deleted.is_set():
             now = Condition(

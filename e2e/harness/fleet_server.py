@@ -10,7 +10,7 @@ from aiohttp import web
 
 from e2e.harness.fleet_api import Event
 from e2e.harness.fleet_container import Host
-from e2e.harness.fleet_pod import UnsupportedPodError, parse_pod
+from e2e.harness.fleet_pod import PROCESS_LABEL, UnsupportedPodError, parse_pod
 from e2e.harness.fleet_runner import Runner
 
 MEMORY_SAMPLE_SECONDS = 0.25
@@ -53,7 +53,7 @@ class Supervisor:
 
     async def follow(self) -> None:
         """Watch the pods indefinitely."""
-        async for event in self.host.api.pods():
+        async for event in self.host.api.pods({"labelSelector": f"{PROCESS_LABEL}=true"}):
             if event.type == "LISTED":
                 present = {pod["metadata"]["uid"] for pod in event.pods}
                 for uid in self._runners.keys() - present:

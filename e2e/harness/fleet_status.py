@@ -1,4 +1,4 @@
-"""The pod status that the fleet reports when the process's state differs from what kwok assumes."""
+"""The pod status that the fleet reports when the process's state differs from the simulated kubelet's report."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -33,6 +33,7 @@ class Prometheus(Startable):
         native_histograms: Whether to store native histograms, and also convert classic ones to custom buckets.
         rules: Content of a rules file.
         extra_flags: Additional command-line flags.
+        program: Name of the binary, for `tools.ensure`.
 
     Attributes:
         url: URL of the server.
@@ -50,6 +51,7 @@ class Prometheus(Startable):
         native_histograms: bool = False,
         rules: str | None = None,
         extra_flags: Sequence[str] = (),
+        program: str = "prometheus",
     ) -> None:
         self._workspace = Workspace(directory, "prometheus")
         self.directory = self._workspace.path
@@ -61,13 +63,14 @@ class Prometheus(Startable):
         self._http.trust_env = False  # no proxy for 127.0.0.1
         self.process = Process(
             [
-                tools.ensure("prometheus")["prometheus"],
+                tools.ensure(program)[program],
                 f"--config.file={self.config}",
                 f"--storage.tsdb.path={self._data}",
                 f"--web.listen-address={address}",
                 "--web.enable-lifecycle",
                 "--query.timeout=10s",
-                "--scrape.discovery-reload-interval=1s",  # otherwise new targets are delayed by 5 s
+                # Without this flag, which the older version lacks, new targets are delayed by up to 5 s.
+                *([] if program == tools.OLDER["prometheus"] else ["--scrape.discovery-reload-interval=1s"]),
                 *extra_flags,
             ],
             self.directory / "logs" / "prometheus.log",

@@ -69,7 +69,7 @@ class KindCluster(Administrator):
     def _token(self) -> str:
         """Return a token of an administrator ServiceAccount. kind's own kubeconfig has only a certificate."""
         kubectl: list[str | Path] = [
-            tools.ensure("kubectl")["kubectl"],
+            kubectl_binary(),
             f"--kubeconfig={self._kind_kubeconfig}",
             "--namespace=kube-system",
         ]
@@ -254,7 +254,7 @@ class KindCluster(Administrator):
         local = free_port()
         process = Process(
             [
-                *(tools.ensure("kubectl")["kubectl"], f"--kubeconfig={self.kubeconfig}", f"--namespace={namespace}"),
+                *(kubectl_binary(), f"--kubeconfig={self.kubeconfig}", f"--namespace={namespace}"),
                 *("port-forward", target, f"{local}:{port}"),
             ],
             self.directory / "logs" / f"port-forward-{local}.log",
@@ -289,3 +289,8 @@ def kind(engine: Engine, *args: str) -> str:
     """Run kind on an engine and return its output."""
     environment = {**engine.environment, "KIND_EXPERIMENTAL_DOCKER_NETWORK": NETWORK}
     return run([tools.ensure("kind")["kind"], *args], environment).stdout
+
+
+def kubectl_binary() -> Path:
+    """Return the compiled kubectl. The prebuilt one is more than one minor version older than the node."""
+    return tools.ensure("kubectl", compiled=True)["kubectl"]

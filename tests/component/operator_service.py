@@ -95,7 +95,7 @@ class Watcher:
 def template(
     *, real: bool = True, memory: str | None = "1Gi", time_scale: float = TIME_SCALE, args: tuple[str, ...] = ()
 ) -> Json:
-    """A pod template; `real`: its pods run as processes, else kwok alone plays them."""
+    """A pod template; `real`: its pods run as processes, otherwise they are only simulated."""
     scales = ("--time-scale", str(time_scale), "--memory-scale", "0.002", "--drain-linger-seconds", "0.2")
     container: Json = {"name": "agent", "image": "agent:1", "args": [*scales, *args]}
     if memory is not None:

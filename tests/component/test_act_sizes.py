@@ -76,7 +76,7 @@ async def test_old_version_scales_out_during_a_failed_rollout(stage: Stage) -> N
     await stage.until_rolled_out("theirs")
     (old,) = stage.get(REPLICA_SETS.path(stage.namespace))["items"]
     path = REPLICA_SETS.path(stage.namespace, old["metadata"]["name"])
-    stage.cluster.kwok.kill()  # from now on no pod becomes ready
+    stage.cluster.kubelet.kill()  # from now on no pod becomes ready
     try:
         stage.cluster.kubectl("set", "image", "deployment/theirs", "agent=missing:1", "-n", stage.namespace)
         await stage.tick(60)  # longer than any pod is waited for
@@ -86,7 +86,7 @@ async def test_old_version_scales_out_during_a_failed_rollout(stage: Stage) -> N
         await stage.until(lambda: size(stage) >= 8, "more pods")
         await stage.until(lambda: stage.get(path)["spec"]["replicas"] > before, "more pods of the version that works")
     finally:
-        stage.cluster.kwok.start()
+        stage.cluster.kubelet.start()
 
 
 async def test_paused_deployment_is_reported_and_may_scale_in(stage: Stage) -> None:

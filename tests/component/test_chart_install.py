@@ -103,12 +103,12 @@ def test_helm_test_checks_readiness(helm4: Helm, bare: ControlPlane, space: Call
     path = PODS.path(namespace, f"{RELEASE}-test")
 
     def runs() -> bool:
-        """Whether the pod of the test runs: it is not that of the test before, and kwok writes its status no more."""
+        """Return whether the new test pod is Running. After that, the kubelet no longer writes its status."""
         answer = bare.request("GET", path)
         return answer.ok and answer.json()["status"]["phase"] == "Running"
 
     def end(phase: str) -> None:
-        """What a kubelet would do; kwok ends no pods but those of Jobs."""
+        """End the pod, which the simulated kubelet never does."""
         wait_until(runs, PATIENCE_SECONDS, "the pod of the test")
         body = {"status": {"phase": phase}}
         bare.request("PATCH", f"{path}/status", body, "application/merge-patch+json").raise_for_status()

@@ -16,9 +16,20 @@ from agentscaler.cli.cluster import Cluster
 from agentscaler.cli.operator_records import records
 from e2e.harness import tools
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, wait_until
+from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, serves, wait_until
 
 RECORD = {"decision": {"current": 1, "settings": 2}}
+UNUSED_STAGE = {
+    "apiVersion": "kwok.x-k8s.io/v1alpha1",
+    "kind": "Stage",
+    "metadata": {"name": "unused"},
+    "spec": {
+        "resourceRef": {"apiGroup": "v1", "kind": "Node"},
+        "selector": {"matchLabels": {"no": "node"}},
+        "next": {},
+    },
+}
+"""kwok does not start without a stage, but this test uses only its port forwarding."""
 
 
 class Operator(BaseHTTPRequestHandler):
@@ -40,9 +51,11 @@ def operator() -> Iterator[int]:
     with HTTPServer(("127.0.0.1", 0), Operator) as server:
         thread = Thread(target=server.serve_forever)
         thread.start()
-        yield server.server_port
-        server.shutdown()
-        thread.join()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+            thread.join()
 
 
 @contextmanager
@@ -59,7 +72,7 @@ def kubelet(cluster: ControlPlane, directory: Path, namespace: str, pod: str, ta
         "spec": {"forwards": [{"ports": [8080], "target": {"address": "127.0.0.1", "port": target}}]},
     }
     config = directory / "kwok.yaml"
-    config.write_text(f"{(cluster.directory / 'stages.yaml').read_text()}\n---\n{yaml.safe_dump(forward)}")
+    config.write_text(yaml.safe_dump_all([UNUSED_STAGE, forward]))
     process = Process(
         [
             tools.ensure("kwok")["kwok"],
@@ -80,16 +93,14 @@ def kubelet(cluster: ControlPlane, directory: Path, namespace: str, pod: str, ta
         "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
     }
-
-    def is_known() -> bool:
-        # The kwok of all nodes writes this status, too, and knows no address.
-        path = f"/api/v1/nodes/{name}"
-        cluster.request("PATCH", f"{path}/status", {"status": status}, "application/merge-patch+json")
-        return bool(cluster.get(path)["status"].get("conditions"))
-
     try:
-        wait_until(is_known, PATIENCE_SECONDS, "the node")
-        is_known()
+        running = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+        for path, new in ((f"nodes/{name}", status), (f"namespaces/{namespace}/pods/{pod}", running)):
+            patched = cluster.request(
+                "PATCH", f"/api/v1/{path}/status", {"status": new}, "application/merge-patch+json"
+            )
+            patched.raise_for_status()
+        process.wait_for(lambda: serves(f"http://127.0.0.1:{port}/healthz"), PATIENCE_SECONDS, "kwok")
         yield
     finally:
         process.kill()

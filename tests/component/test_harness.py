@@ -181,7 +181,7 @@ def test_the_parts_come_back_with_their_objects_after_being_killed(other: Contro
     other.apiserver.start()
     other.wait_ready()
     assert {pod["metadata"]["uid"] for pod in pods(other, "default")} == before
-    for process in (other.controller_manager, other.scheduler, other.kwok):
+    for process in (other.controller_manager, other.scheduler, other.kubelet):
         process.kill()
         process.start()
     scale(other, "default", "agent", 5)
@@ -201,7 +201,7 @@ def test_cached_tools_are_not_built_again(capfd: pytest.CaptureFixture[str]) -> 
 def test_of_two_that_need_a_tool_at_once_one_builds_and_the_other_waits(tmp_path: Path) -> None:
     compiler = Path(tools.go()).parent
     environment = {**os.environ, "AGENTSCALER_CACHE": str(tmp_path), "PATH": f"{compiler}:{os.environ['PATH']}"}
-    script = "from e2e.harness import tools; print(tools.ensure('etcd')['etcd'])"
+    script = "from e2e.harness import tools; print(tools.ensure('pause')['pause'])"
     both = [
         subprocess.Popen(
             [sys.executable, "-c", script],
@@ -216,11 +216,12 @@ def test_of_two_that_need_a_tool_at_once_one_builds_and_the_other_waits(tmp_path
     answers = [process.communicate(timeout=600) for process in both]
     assert [process.returncode for process in both] == [0, 0]
     assert len({path for path, _ in answers}) == 1
-    assert sum("etcd: done" in said for _, said in answers) == 1
-    assert sum("waiting for it" in said for _, said in answers) <= 1
+    assert sum("pause: done" in said for _, said in answers) == 1
+    assert sum("waiting for another process" in said for _, said in answers) <= 1
     binary = Path(answers[0][0].strip())
     assert tmp_path in binary.parents
-    assert "etcd Version" in subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout
+    built = subprocess.run([tools.go(), "version", "-m", binary], capture_output=True, text=True, check=True)
+    assert "agentscaler.dev/harness/tools/pause" in built.stdout
 
 
 def test_an_unknown_tool_is_refused() -> None:

@@ -35,7 +35,8 @@ def test_nothing_is_left_when_the_parent_ends(number: signal.Signals) -> None:
             directory = Path(parent.stdout.readline().partition("=")[2].strip()).parent
             children = family(parent.pid)
             names = {child.name() for child in children}
-            assert {"etcd", "kube-apiserver", "kube-scheduler", "kwok", "prometheus"} <= names
+            assert {"etcd", "kube-apiserver", "kube-scheduler", "prometheus"} <= names
+            assert any("e2e.harness.kubelet" in child.cmdline() for child in children)
             assert directory.exists()
             directories = guarded(children)
             assert directory in directories

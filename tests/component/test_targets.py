@@ -67,12 +67,12 @@ async def test_pods_are_listed_while_the_size_changes_and_when_asked_for(world: 
     assert [pod.ready for pod in asked.pods] == [True]
     assert asked.pods[0].ready_at is not None
     assert asked.pods[0].created_at <= asked.pods[0].ready_at <= time.time() + 1
-    world.cluster.kwok.kill()
+    world.cluster.kubelet.kill()
     try:
         await world.scale("one", 3, SCALE_MANAGER)
         lives = await eventually(world.live, lambda seen: len(seen["one"].pods) == 3, "three pods")
     finally:
-        world.cluster.kwok.start()
+        world.cluster.kubelet.start()
     assert sorted(pod.ready for pod in lives["one"].pods) == [False, False, True]
     assert len(lives["one"].target(restart_delivery=False).pods) == 3
     world.ready("one", 3)
@@ -82,7 +82,7 @@ async def test_pods_of_an_older_replica_set_do_not_count(world: World) -> None:
     world.agent("one")
     record = await world.make("one", replicas=2)
     world.ready("one", 2)
-    world.cluster.kwok.kill()
+    world.cluster.kubelet.kill()
     try:
         changed = {"spec": {"containers": [{**TEMPLATE["spec"]["containers"][0], "image": "agent:2"}]}}
         path = DEPLOYMENTS.path(world.namespace, "one")
@@ -91,7 +91,7 @@ async def test_pods_of_an_older_replica_set_do_not_count(world: World) -> None:
             world.live, lambda seen: any(pod.current for pod in seen["one"].pods), "a pod of the new ReplicaSet"
         )
     finally:
-        world.cluster.kwok.start()
+        world.cluster.kubelet.start()
     live = lives["one"]
     assert live.target(restart_delivery=False).rolling_out
     assert live.ready_replicas == 0

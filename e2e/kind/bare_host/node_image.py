@@ -34,7 +34,7 @@ kill $! && wait $! || true
 
 def make_node(engine: Engine) -> str:
     """Build the node image unless the engine has it, and return its name."""
-    binaries = tools.ensure(*BINARIES, pinned=True)
+    binaries = tools.ensure(*BINARIES, compiled=True)
     name = f"agentscaler.dev/kind-node:{tools.kubernetes_version()}-{_key(binaries)}"
     if engine.has_image(name):
         say(f"node image: {name}, cached")
