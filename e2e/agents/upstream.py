@@ -128,14 +128,14 @@ class Upstream:
         seconds = document.get("seconds") if isinstance(document, dict) else None
         if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 <= seconds <= HANG_SECONDS:
             raise web.HTTPBadRequest(text=f'expected {{"seconds": number}}, from 0 to {HANG_SECONDS:g}')
-        failure = await self._answer(seconds)
+        failure = await self._respond(seconds)
         return web.json_response({"text": "done", "seconds": seconds}) if failure is None else failure
 
     async def chat(self, request: web.Request) -> web.StreamResponse:
         document = await _document(request)
         if not isinstance(document, dict) or not document.get("messages"):
             raise web.HTTPBadRequest(text="expected an object with messages")
-        if (failure := await self._answer(self._answer_seconds)) is not None:
+        if (failure := await self._respond(self._answer_seconds)) is not None:
             return failure
         if not document.get("stream"):
             return web.json_response(chat.completion(document))
@@ -145,17 +145,17 @@ class Upstream:
             await answer.write(event.encode())
         return answer
 
-    async def _answer(self, seconds: float) -> web.Response | None:
+    async def _respond(self, seconds: float) -> web.Response | None:
         """Wait for the duration of a call and count it. Return an error response if the call fails."""
         mode = self._mode
         self._calls[mode.mode] += 1
         self._in_flight += 1
         try:
-            return await self._fate(mode, seconds)
+            return await self._simulate_call(mode, seconds)
         finally:
             self._in_flight -= 1
 
-    async def _fate(self, mode: Mode, seconds: float) -> web.Response | None:
+    async def _simulate_call(self, mode: Mode, seconds: float) -> web.Response | None:
         if mode.mode == "rate_limited" and not self._bucket.take():
             retry_after = str(max(1, round(1 / mode.requests_per_second)))
             return self._fail(mode, "429", 429, {"Retry-After": retry_after})

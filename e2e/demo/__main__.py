@@ -25,33 +25,33 @@ from rich.console import Console
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.simulation_extra import extra
 from e2e.demo.judge import Span
+from e2e.demo.observed import Observations
 from e2e.demo.options import options
-from e2e.demo.plan import QUIET_RATE, Act, Phase, manifest
+from e2e.demo.plan import QUIET_RATE, Event, Phase, manifest
 from e2e.demo.report import judged, keep, show
 from e2e.demo.stage import Stage, stage
 from e2e.demo.view import View
 from e2e.demo.watch import follow, follow_operator
-from e2e.demo.world import World
 from e2e.harness import tools
 
 STEP_SECONDS = 0.5
 LOAD_WINDOW_SECONDS = 15.0
-LAST_ANSWERS_SECONDS = 25.0
+LAST_RESPONSES_SECONDS = 25.0
 
 
 def main() -> int:
     """Run the demo and return the exit code."""
     console = Console(width=None if sys.stdout.isatty() else 200)
     try:
-        asked = options(os.environ)
+        config = options(os.environ)
     except CliError as error:
         console.print(str(error), markup=False, highlight=False, soft_wrap=True)
         return error.exit_code
-    phases, operator_on = asked.script.phases, asked.operator_on
+    phases, operator_on = config.script.phases, config.operator_on
     for number in (signal.SIGINT, signal.SIGTERM):  # a shell starts background jobs with SIGINT ignored
         signal.signal(number, _end)
     # Only a user who explores the cluster afterwards needs kubectl.
-    needed = (*tools.CONTROL_PLANE, "prometheus", *(["kubectl"] if asked.kept else []))
+    needed = (*tools.CONTROL_PLANE, "prometheus", *(["kubectl"] if config.keep_running else []))
     try:
         binaries = tools.ensure(*map(tools.quickest, needed))
         versions = ", ".join(
@@ -61,46 +61,48 @@ def main() -> int:
         console.print(f"The demo cannot start: {error}", markup=False, highlight=False, soft_wrap=True)
         return 2
     console.print(versions, markup=False, highlight=False, soft_wrap=True)
-    for note in asked.script.notes:
+    for note in config.script.notes:
         console.print(note, markup=False, highlight=False, soft_wrap=True)
     began = time.time()
-    wanted, world = manifest(gated=asked.gated), World()
-    view = View(world, console, operator_on=operator_on)
+    wanted, observed = manifest(gated=config.gated), Observations()
+    view = View(observed, console, operator_on=operator_on)
     view.say(
         "Starting the control plane, the provider, Prometheus, the agents" + (", the operator" if operator_on else "")
     )
     try:
         with stage(wanted, operator_on=operator_on) as parts:
-            follower = follow(world, parts.cluster, parts.fleet, parts.upstream.url, wanted.name)
+            follower = follow(observed, parts.cluster, parts.fleet, parts.upstream.url, wanted.name)
             try:
                 if operator_on:
-                    follow_operator(follower, world, parts.cluster, parts.operator_url, wanted.name)
-                promise = wanted.policy.objectives.queue_wait
-                late_seconds = promise.target_seconds if promise else 1.0
+                    follow_operator(follower, observed, parts.cluster, parts.operator_url, wanted.name)
+                objective = wanted.policy.objectives.queue_wait
+                late_seconds = objective.target_seconds if objective else 1.0
                 with view.live():
                     spans = [
-                        _play(number, phases, parts, world, view, late_seconds=late_seconds)
+                        _run_phase(number, phases, parts, observed, view, late_seconds=late_seconds)
                         for number in range(len(phases))
                     ]
-                    _last_answers(parts, view, spans[-1].ended)
+                    _await_last_responses(parts, view, spans[-1].ended)
                 records = parts.load.records(spans[0].began)
                 report = judged(
                     wanted.policy,
                     wanted.memory_limit_bytes,
-                    world,
+                    observed,
                     spans,
                     records,
                     operator_on=operator_on,
                     seconds=time.time() - began,
-                    script=asked.script,
+                    script=config.script,
                 )
                 show(report, console)
-                keep(report, asked.json)
-                if asked.report:
-                    asked.report.write_text(extra("e2e.demo.page").html(report, wanted, world, records), "utf-8")
-                    console.print(f"Wrote the report to {asked.report}.", markup=False, highlight=False, soft_wrap=True)
-                if asked.kept:
-                    _stay(parts, console)
+                keep(report, config.json)
+                if config.report:
+                    config.report.write_text(extra("e2e.demo.page").html(report, wanted, observed, records), "utf-8")
+                    console.print(
+                        f"Wrote the report to {config.report}.", markup=False, highlight=False, soft_wrap=True
+                    )
+                if config.keep_running:
+                    _keep_running(parts, console)
             finally:
                 follower.stop()
     except KeyboardInterrupt:
@@ -113,50 +115,50 @@ def main() -> int:
     return 0 if report.held else 1
 
 
-def _play(
-    number: int, phases: tuple[Phase, ...], parts: Stage, world: World, view: View, *, late_seconds: float
+def _run_phase(
+    number: int, phases: tuple[Phase, ...], parts: Stage, observed: Observations, view: View, *, late_seconds: float
 ) -> Span:
     """Run one phase and perform its acts on schedule. `late_seconds` is the queue-wait target."""
     phase, began = phases[number], time.time()
     parts.load.set_rate(rate := phase.runs_per_second(0.0))
     view.say(f"--- {phase.name}: {phase.load} for {phase.seconds:g} s")
-    acts = sorted(phase.acts)
-    whole, left = (sum(each.seconds for each in some) for some in (phases, phases[number:]))
-    while (elapsed := time.time() - began) < phase.seconds or acts:
+    events = sorted(phase.events)
+    total, left = (sum(each.seconds for each in some) for some in (phases, phases[number:]))
+    while (elapsed := time.time() - began) < phase.seconds or events:
         # Set it only on a change, because an act may have set another rate.
         if (wanted := phase.runs_per_second(elapsed)) != rate:
             parts.load.set_rate(rate := wanted)
-        while acts and acts[0][0] <= elapsed:
-            _, act = acts.pop(0)
-            view.say(f"+++ {act}")
-            parts.perform(act)
-            if act is Act.SERIES_VANISH:
-                world.blind_since = time.time()
+        while events and events[0][0] <= elapsed:
+            _, event = events.pop(0)
+            view.say(f"+++ {event}")
+            parts.perform(event)
+            if event is Event.METRICS_DISAPPEAR:
+                observed.metrics_missing_since = time.time()
         parts.check()
-        if pressed := parts.pressure.step(time.time(), world.pods):
-            view.say(f"+++ {pressed}")
+        if message := parts.pressure.step(time.time(), observed.pods):
+            view.say(f"+++ {message}")
         progress = view.progress
         progress.phase, progress.phase_left_seconds = phase.name, max(0.0, phase.seconds - elapsed)
         progress.left_seconds = left - min(elapsed, phase.seconds)
-        progress.done_share = 1 - progress.left_seconds / whole
+        progress.done_share = 1 - progress.left_seconds / total
         with suppress(requests.RequestException):
             progress.load = parts.load.stats(time.time() - LOAD_WINDOW_SECONDS, late_seconds=late_seconds)
         time.sleep(min(STEP_SECONDS, max(0.0, began + phase.seconds - time.time()) + 0.01))
-    if any(act is Act.PROMETHEUS_BACK for _, act in phase.acts):
+    if any(event is Event.PROMETHEUS_RESTARTS for _, event in phase.events):
         parts.prometheus.wait_ready()
     return Span(phase, began, time.time())
 
 
-def _last_answers(parts: Stage, view: View, ended: float) -> None:
+def _await_last_responses(parts: Stage, view: View, ended: float) -> None:
     """Wait for the runs of the last phase to finish, because they are judged too."""
     parts.load.set_rate(0)
-    deadline = ended + LAST_ANSWERS_SECONDS
+    deadline = ended + LAST_RESPONSES_SECONDS
     while parts.load.stats()["in_flight"] and time.time() < deadline:
         view.progress.phase, view.progress.phase_left_seconds = "waiting for the last responses", deadline - time.time()
         time.sleep(STEP_SECONDS)
 
 
-def _stay(parts: Stage, console: Console) -> None:
+def _keep_running(parts: Stage, console: Console) -> None:
     """Print how to reach the components, and wait for Ctrl-C."""
     parts.load.set_rate(QUIET_RATE)
     kubectl = tools.ensure("kubectl")["kubectl"]

@@ -11,19 +11,19 @@ from typing import Any
 from agentscaler.simulate import plot
 from agentscaler.simulate.plot import COLOURS, GREY_BAND, OUTAGE_BAND, Figure
 from e2e.demo import timelines
-from e2e.demo.judge import moved_knobs
+from e2e.demo.judge import changed_settings
+from e2e.demo.observed import AgentSample, Observations, SettingsWrite
 from e2e.demo.plan import Manifest
 from e2e.demo.report import Report
 from e2e.demo.timelines import Clock, Line
-from e2e.demo.world import AgentSample, Delivered, World
 from e2e.harness.load_generator import Record
 
 MI = 2**20
 PANEL_PIXELS = 210
 GAP = 0.06
-WORDS_WIDTH = 90
+HOVER_WIDTH = 90
 BLUE, RED, GREEN, PINK, YELLOW = COLOURS[:5]
-GREY = "#777777"
+GRAY = "#777777"
 PLAIN_BANDS = ("rgba(0,0,0,0)", "rgba(0,0,0,0.04)")
 
 
@@ -35,25 +35,25 @@ class Plot:
     figure: Figure
 
 
-def figures(report: Report, wanted: Manifest, world: World, records: Sequence[Record]) -> list[Plot]:
+def figures(report: Report, manifest: Manifest, observed: Observations, records: Sequence[Record]) -> list[Plot]:
     """Return all plots of a demo run."""
     clock = Clock(report.spans[0].began, report.spans[-1].ended)
     return [
-        _load(report, clock, world, records),
-        _knobs(report, clock, world),
-        _waits(report, clock, wanted, records),
+        _load(report, clock, observed, records),
+        _replicas_and_workers(report, clock, observed),
+        _waits(report, clock, manifest, records),
         _latency(report, clock, records),
-        _memory(report, clock, wanted, world),
-        _provider(report, clock, world),
-        _settings(report, clock, world),
+        _memory(report, clock, manifest, observed),
+        _provider(report, clock, observed),
+        _settings(report, clock, observed),
     ]
 
 
-def _load(report: Report, clock: Clock, world: World, records: Sequence[Record]) -> Plot:
+def _load(report: Report, clock: Clock, observed: Observations, records: Sequence[Record]) -> Plot:
     failed = [record.finished_at for record in records if record.status != "ok"]
-    workers = timelines.among_agents(clock, world.agents, _workers_in_force)
+    workers = timelines.among_agents(clock, observed.agents, _applied_workers)
     data = [
-        _line(timelines.per_second(clock, [r.sent_at for r in records]), "sent", GREY, 1),
+        _line(timelines.per_second(clock, [r.sent_at for r in records]), "sent", GRAY, 1),
         _line(timelines.per_second(clock, failed), "failed or rejected", RED, 1),
         _line(timelines.in_system(clock, records), "in flight or queued", BLUE, 2, fill=True),
         _line(workers, "total workers", GREEN, 2, steps=True),
@@ -61,77 +61,81 @@ def _load(report: Report, clock: Clock, world: World, records: Sequence[Record])
     return Plot("Load", _figure(report, clock, data, "runs/s", "runs"))
 
 
-def _workers_in_force(samples: Sequence[AgentSample]) -> float:
+def _applied_workers(samples: Sequence[AgentSample]) -> float:
     return float(sum({sample.pod: sample.workers for sample in samples}.values()))
 
 
-def _knobs(report: Report, clock: Clock, world: World) -> Plot:
-    said = sorted((at, each["decision"]) for at, each in world.records.items() if clock.began <= at < clock.ended)
-    hpa = Line(tuple(clock.since(at) for at, _ in said), tuple(each["hpa_replicas"] for _, each in said))
-    least, most = (timelines.among_agents(clock, world.agents, which) for which in (_least, _most))
+def _replicas_and_workers(report: Report, clock: Clock, observed: Observations) -> Plot:
+    decisions = sorted(
+        (at, each["decision"]) for at, each in observed.records.items() if clock.began <= at < clock.ended
+    )
+    hpa = Line(tuple(clock.since(at) for at, _ in decisions), tuple(each["hpa_replicas"] for _, each in decisions))
+    min_workers, max_workers = (
+        timelines.among_agents(clock, observed.agents, aggregate) for aggregate in (_min_workers, _max_workers)
+    )
     data = [
-        _line(timelines.held(clock, world.sizes, lambda size: size.replicas), "replicas", BLUE, 1, steps=True),
-        _line(timelines.held(clock, world.sizes, lambda size: size.ready), "ready", GREEN, 1, steps=True),
-        _line(timelines.held(clock, world.deliveries, _workers), "workers per pod", BLUE, 2, steps=True),
-        _line(least, "applied: min", GREEN, 2, steps=True, dash="dot"),
-        _line(most, "applied: max", YELLOW, 2, steps=True, dash="dot"),
+        _line(timelines.held(clock, observed.sizes, lambda size: size.replicas), "replicas", BLUE, 1, steps=True),
+        _line(timelines.held(clock, observed.sizes, lambda size: size.ready), "ready", GREEN, 1, steps=True),
+        _line(timelines.held(clock, observed.settings_writes, _workers), "workers per pod", BLUE, 2, steps=True),
+        _line(min_workers, "applied: min", GREEN, 2, steps=True, dash="dot"),
+        _line(max_workers, "applied: max", YELLOW, 2, steps=True, dash="dot"),
     ]
-    if world.ceilings:
-        ceiling = timelines.held(clock, world.ceilings, lambda each: each.runs)
+    if observed.ceilings:
+        ceiling = timelines.held(clock, observed.ceilings, lambda each: each.runs)
         data.append(_line(ceiling, "concurrency ceiling", RED, 2, steps=True, dash="dash"))
-    if said:
-        data.append(_line(hpa, "HPA formula", GREY, 1, steps=True, dash="dot"))
-        data += _decisions(clock, world, said)
+    if decisions:
+        data.append(_line(hpa, "HPA formula", GRAY, 1, steps=True, dash="dot"))
+        data += _decisions(clock, observed, decisions)
     return Plot("Replicas and workers", _figure(report, clock, data, "replicas", "workers"))
 
 
-def _least(samples: Sequence[AgentSample]) -> float:
+def _min_workers(samples: Sequence[AgentSample]) -> float:
     return float(min(sample.workers for sample in samples))
 
 
-def _most(samples: Sequence[AgentSample]) -> float:
+def _max_workers(samples: Sequence[AgentSample]) -> float:
     return float(max(sample.workers for sample in samples))
 
 
-def _decisions(clock: Clock, world: World, said: Sequence[tuple[float, Any]]) -> list[Figure]:
+def _decisions(clock: Clock, observed: Observations, decisions: Sequence[tuple[float, Any]]) -> list[Figure]:
     """Return a marker for each decision on the replica line. Decisions that changed a setting get a large one."""
-    made = []
-    for name, moving, marker in (
+    markers = []
+    for name, changing, marker in (
         ("decision: change", True, {"symbol": "diamond", "size": 10, "color": PINK}),
-        ("decision: no change", False, {"symbol": "circle", "size": 4, "color": GREY}),
+        ("decision: no change", False, {"symbol": "circle", "size": 4, "color": GRAY}),
     ):
-        own = [(at, decision) for at, decision in said if bool(moved_knobs(decision)) is moving]
-        sizes = [world.size_at(at) for at, _ in own]
-        made.append(
+        selected = [(at, decision) for at, decision in decisions if bool(changed_settings(decision)) is changing]
+        sizes = [observed.replicas_at(at) for at, _ in selected]
+        markers.append(
             {
                 "type": "scatter",
                 "mode": "markers",
                 "name": name,
-                "x": [clock.since(at) for at, _ in own],
+                "x": [clock.since(at) for at, _ in selected],
                 "y": [size.replicas if size else None for size in sizes],
-                "text": [_hover(decision) for _, decision in own],
+                "text": [_hover(decision) for _, decision in selected],
                 "hovertemplate": "%{x:.0f} s<br>%{text}<extra></extra>",
                 "marker": marker,
             }
         )
-    return made
+    return markers
 
 
 def _hover(decision: Any) -> str:
     """Return the hover text of a decision, escaped so that Plotly does not interpret tags."""
-    words = f"{decision['diagnosis']}, {decision['reason']}: {decision['summary']}"
-    return "<br>".join(escape(each, quote=False) for each in wrap(words, WORDS_WIDTH))
+    text = f"{decision['diagnosis']}, {decision['reason']}: {decision['summary']}"
+    return "<br>".join(escape(each, quote=False) for each in wrap(text, HOVER_WIDTH))
 
 
-def _waits(report: Report, clock: Clock, wanted: Manifest, records: Sequence[Record]) -> Plot:
-    promise = wanted.policy.objectives.queue_wait
-    assert promise is not None
-    high, late = timelines.waits(clock, records, promise.quantile, promise.target_seconds, report.ill)
+def _waits(report: Report, clock: Clock, manifest: Manifest, records: Sequence[Record]) -> Plot:
+    objective = manifest.policy.objectives.queue_wait
+    assert objective is not None
+    high, late = timelines.waits(clock, records, objective.quantile, objective.target_seconds, report.outages)
     data = [
-        _line(high, f"queue wait p{100 * promise.quantile:g}", BLUE, 1, steps=True),
-        _line(_level(clock, promise.target_seconds), "objective", RED, 1, dash="dash"),
+        _line(high, f"queue wait p{100 * objective.quantile:g}", BLUE, 1, steps=True),
+        _line(_level(clock, objective.target_seconds), "objective", RED, 1, dash="dash"),
         _line(late, "runs over the wait target", BLUE, 2, steps=True, fill=True),
-        _line(_level(clock, 100 * (1 - promise.quantile)), "allowed per phase", RED, 2, dash="dash"),
+        _line(_level(clock, 100 * (1 - objective.quantile)), "allowed per phase", RED, 2, dash="dash"),
     ]
     return Plot("Queue wait", _figure(report, clock, data, "seconds", "% of runs"))
 
@@ -142,20 +146,20 @@ def _latency(report: Report, clock: Clock, records: Sequence[Record]) -> Plot:
     return Plot("Latency", _figure(report, clock, data, "seconds"))
 
 
-def _memory(report: Report, clock: Clock, wanted: Manifest, world: World) -> Plot:
-    inside = [sample for sample in world.pods if clock.began <= sample.at < clock.ended]
+def _memory(report: Report, clock: Clock, manifest: Manifest, observed: Observations) -> Plot:
+    inside = [sample for sample in observed.pods if clock.began <= sample.at < clock.ended]
     worst = Line(tuple(clock.since(s.at) for s in inside), tuple(s.worst_rss_bytes / MI for s in inside))
     data = [
         _line(worst, "highest pod", BLUE, 1),
-        _line(_level(clock, wanted.memory_allowed_bytes / MI), "objective", YELLOW, 1, dash="dash"),
-        _line(_level(clock, wanted.memory_limit_bytes / MI), "limit", RED, 1, dash="dash"),
+        _line(_level(clock, manifest.memory_allowed_bytes / MI), "objective", YELLOW, 1, dash="dash"),
+        _line(_level(clock, manifest.memory_limit_bytes / MI), "limit", RED, 1, dash="dash"),
     ]
     return Plot("Memory", _figure(report, clock, data, "MiB"))
 
 
-def _provider(report: Report, clock: Clock, world: World) -> Plot:
-    sent, wasted = timelines.calls(clock, world.upstream)
-    breakers = timelines.among_agents(clock, world.agents, timelines.open_breakers)
+def _provider(report: Report, clock: Clock, observed: Observations) -> Plot:
+    sent, wasted = timelines.calls(clock, observed.upstream)
+    breakers = timelines.among_agents(clock, observed.agents, timelines.open_breakers)
     data = [
         _line(sent, "calls to the provider", BLUE, 1),
         _line(wasted, "failed calls", RED, 1, fill=True),
@@ -164,13 +168,13 @@ def _provider(report: Report, clock: Clock, world: World) -> Plot:
     return Plot("Provider", _figure(report, clock, data, "calls/s", "pods"))
 
 
-def _settings(report: Report, clock: Clock, world: World) -> Plot:
+def _settings(report: Report, clock: Clock, observed: Observations) -> Plot:
     def of(group: str, name: str, unit: float = 1.0) -> Line:
-        def value(written: Delivered) -> float | None:
+        def value(written: SettingsWrite) -> float | None:
             found = written.settings.get(group, {}).get(name)
             return None if found is None else found / unit
 
-        return timelines.held(clock, world.deliveries, value)
+        return timelines.held(clock, observed.settings_writes, value)
 
     breaker = "circuitBreaker"
     threshold = of(breaker, "failureRateThresholdPercent")
@@ -183,7 +187,7 @@ def _settings(report: Report, clock: Clock, world: World) -> Plot:
     return Plot("Cache and circuit breaker", _figure(report, clock, data, "MiB", "% and s"))
 
 
-def _workers(written: Delivered) -> float | None:
+def _workers(written: SettingsWrite) -> float | None:
     found: float | None = written.settings.get("workers", {}).get("maxConcurrent")
     return found
 
@@ -192,8 +196,8 @@ def _level(clock: Clock, value: float) -> Line:
     return Line((0.0, clock.since(clock.ended)), (value, value))
 
 
-def _line(line: Line, name: str, colour: str, panel: int, **style: Any) -> Figure:
-    return plot.line(line.x, line.y, name, colour, panel, **style)
+def _line(line: Line, name: str, color: str, panel: int, **style: Any) -> Figure:
+    return plot.line(line.x, line.y, name, color, panel, **style)
 
 
 def _figure(report: Report, clock: Clock, data: list[Figure], *titles: str) -> Figure:
@@ -214,9 +218,9 @@ def _figure(report: Report, clock: Clock, data: list[Figure], *titles: str) -> F
 def _phases(report: Report, clock: Clock) -> list[Figure]:
     bands = []
     for number, span in enumerate(report.spans):
-        colour = PLAIN_BANDS[number % 2]
-        if span.phase.provider_ill or span.phase.blind:
-            colour = OUTAGE_BAND if span.phase.provider_ill else GREY_BAND
+        color = PLAIN_BANDS[number % 2]
+        if span.phase.provider_outage or span.phase.without_metrics:
+            color = OUTAGE_BAND if span.phase.provider_outage else GREY_BAND
         name = escape(span.phase.name, quote=False)
-        bands.append(plot.band(clock.since(span.began), clock.since(span.ended), colour, name))
+        bands.append(plot.band(clock.since(span.began), clock.since(span.ended), color, name))
     return bands

@@ -13,15 +13,15 @@ from itertools import pairwise
 from typing import Any
 
 from agentscaler.core.policy import Policy
+from e2e.demo.observed import Json, Observations, describe_ceiling
 from e2e.demo.plan import POOL_SIZE, Phase
-from e2e.demo.world import Json, World, describe_ceiling
 from e2e.harness.load_generator import Record
 
 MEMORY_GRACE_SECONDS = 20.0
 """How long a phase may exceed the memory objective. The operator has to observe the excess before it can react."""
 CEILING_RANGE = range(POOL_SIZE, 2 * POOL_SIZE + 1)
 """A lower ceiling leaves connections idle. At twice the pool size, a run in a full pod takes twice as long."""
-KNOBS = ("replicas", "workers", "cache", "circuitBreaker", "ceiling")
+SETTINGS = ("replicas", "workers", "cache", "circuitBreaker", "ceiling")
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ class Verdict:
 
 
 @dataclass(frozen=True)
-class Story:
+class Changes:
     """The settings that changed in one phase, and why."""
 
     paths: dict[str, str]
@@ -67,41 +67,41 @@ def verdict(
     policy: Policy,
     span: Span,
     records: Iterable[Record],
-    world: World,
+    observed: Observations,
     limit_bytes: int,
     *,
-    ill: Sequence[tuple[float, float]] = (),
+    outages: Sequence[tuple[float, float]] = (),
 ) -> Verdict:
-    """Judge a phase by the runs that were sent during it. `ill` lists the start and end of each provider outage."""
-    own = [record for record in records if span.began <= record.sent_at < span.ended]
+    """Judge a phase by the runs that were sent during it. `outages` lists the start and end of each provider outage."""
+    runs = [record for record in records if span.began <= record.sent_at < span.ended]
     wait, errors, memory = policy.objectives.queue_wait, policy.objectives.error_ratio, policy.objectives.memory_ratio
     assert wait is not None
     assert errors is not None
     assert memory is not None
-    counts = Counter(record.status for record in own)
-    bad = sum(record.status != "ok" for record in own)
-    blamed = sum(_is_the_providers(record, ill) for record in own)
-    late = sum(is_late(record, wait.target_seconds, ill) for record in own)
-    late_share = late / len(own) if own else 0.0
-    pods = [sample for sample in world.pods if span.began <= sample.at < span.ended]
+    counts = Counter(record.status for record in runs)
+    failed = sum(record.status != "ok" for record in runs)
+    provider_errors = sum(_caused_by_provider(record, outages) for record in runs)
+    late = sum(is_late(record, wait.target_seconds, outages) for record in runs)
+    late_share = late / len(runs) if runs else 0.0
+    pods = [sample for sample in observed.pods if span.began <= sample.at < span.ended]
     worst = max((sample.worst_rss_bytes for sample in pods), default=0) / limit_bytes
     over = sum(b.at - a.at for a, b in pairwise(pods) if a.worst_rss_bytes > memory * limit_bytes)
     kills = pods[-1].oom_kills - pods[0].oom_kills if pods else 0
     broken = []
     if late_share > 1 - wait.quantile + 1e-9:
         broken.append(f"queueWait: {late_share:.1%} of runs waited longer than {wait.target_seconds:g} s")
-    if own and (bad - blamed) / len(own) > errors:
-        broken.append(f"errorRate: {(bad - blamed) / len(own):.1%} of runs failed")
+    if runs and (failed - provider_errors) / len(runs) > errors:
+        broken.append(f"errorRate: {(failed - provider_errors) / len(runs):.1%} of runs failed")
     if over > MEMORY_GRACE_SECONDS or kills:
         broken.append(f"memory: above {memory:.0%} for {over:.0f} s, {kills} OOMKilled")
     # There is no AgentDeployment without the operator.
-    if span.phase.saturates and world.objects and (ceiling := world.ceiling_at(span.ended)) not in CEILING_RANGE:
+    if span.phase.saturates and observed.objects and (ceiling := observed.ceiling_at(span.ended)) not in CEILING_RANGE:
         broken.append(f"ceiling: {describe_ceiling(ceiling)}, expected {CEILING_RANGE[0]} to {CEILING_RANGE[-1]}")
     return Verdict(
-        requests=len(own),
+        requests=len(runs),
         late_share=late_share,
-        own_errors=bad - blamed,
-        provider_errors=blamed,
+        own_errors=failed - provider_errors,
+        provider_errors=provider_errors,
         lost=counts["lost"],
         worst_memory_ratio=worst,
         memory_over_seconds=over,
@@ -110,55 +110,55 @@ def verdict(
     )
 
 
-def _is_the_providers(record: Record, ill: Sequence[tuple[float, float]]) -> bool:
+def _caused_by_provider(record: Record, outages: Sequence[tuple[float, float]]) -> bool:
     """Return whether a run failed during a provider outage. A lost run never counts, as a provider cannot lose it."""
-    overlaps = any(record.sent_at < until and record.finished_at >= since for since, until in ill)
+    overlaps = any(record.sent_at < until and record.finished_at >= since for since, until in outages)
     return overlaps and record.status in {"error", "rejected", "timeout"}
 
 
-def is_late(record: Record, target_seconds: float, ill: Sequence[tuple[float, float]]) -> bool:
+def is_late(record: Record, target_seconds: float, outages: Sequence[tuple[float, float]]) -> bool:
     """Return whether a run missed the queue-wait target. A timeout is a miss, and an immediate rejection is not."""
     if record.status == "timeout":
-        return not _is_the_providers(record, ill)
+        return not _caused_by_provider(record, outages)
     return record.queue_wait_seconds is not None and record.queue_wait_seconds > target_seconds
 
 
-def story(span: Span, world: World) -> Story:
+def changes_in(span: Span, observed: Observations) -> Changes:
     """Return what changed in a phase according to the API server, and why according to the operator's records."""
-    start = world.size_at(span.began)
+    start = observed.replicas_at(span.began)
     sizes = [start.replicas] if start else []
-    sizes += [size.replicas for size in world.sizes if span.began < size.at <= span.ended]
-    settings = [world.settings_at(span.began)]
-    settings += [each.settings for each in world.deliveries if span.began < each.at <= span.ended]
-    ceilings = [each.runs or "none" for each in world.ceilings if span.began < each.at <= span.ended]
+    sizes += [size.replicas for size in observed.sizes if span.began < size.at <= span.ended]
+    settings = [observed.settings_at(span.began)]
+    settings += [each.settings for each in observed.settings_writes if span.began < each.at <= span.ended]
+    ceilings = [each.runs or "none" for each in observed.ceilings if span.began < each.at <= span.ended]
     paths = {
         "replicas": _path(sizes),
         "workers": _path([_workers(each) for each in settings if each]),
         "cache": _path([_cache(each) for each in settings if each]),
         "circuitBreaker": _path([_breaker(each) for each in settings if each]),
-        "ceiling": _path([world.ceiling_at(span.began) or "none", *ceilings]),
+        "ceiling": _path([observed.ceiling_at(span.began) or "none", *ceilings]),
     }
-    within = [record for at, record in sorted(world.records.items()) if span.began <= at < span.ended]
-    asked = [record["decision"]["hpa_replicas"] for record in within]
-    known = [each for each in asked if each is not None]
+    within = [record for at, record in sorted(observed.records.items()) if span.began <= at < span.ended]
+    hpa_counts = [record["decision"]["hpa_replicas"] for record in within]
+    known = [each for each in hpa_counts if each is not None]
     whys = [
         f"{decision['diagnosis']}: {decision['reason']}"
         for record in within
-        if moved_knobs(decision := record["decision"])
+        if changed_settings(decision := record["decision"])
     ]
-    return Story(
-        paths={knob: path for knob, path in paths.items() if " -> " in path},
+    return Changes(
+        paths={setting: path for setting, path in paths.items() if " -> " in path},
         whys=tuple(dict.fromkeys(whys)),
         hpa=(min(known), max(known)) if known else None,
         replicas=(min(sizes, default=0), max(sizes, default=0)),
     )
 
 
-def moved_knobs(decision: Json) -> tuple[str, ...]:
+def changed_settings(decision: Json) -> tuple[str, ...]:
     """Return the settings that a decision changes."""
     before, after = decision["current"], decision["settings"]
     names = {"replicas": "replicas", "workers": "workers", "cache": "cache", "circuitBreaker": "breaker"}
-    return tuple(knob for knob, name in names.items() if before[name] != after[name])
+    return tuple(setting for setting, name in names.items() if before[name] != after[name])
 
 
 def _path(values: Sequence[Any]) -> str:

@@ -16,7 +16,7 @@ class Options:
     """How the demo runs and what it saves."""
 
     operator_on: bool
-    kept: bool
+    keep_running: bool
     """Whether everything keeps running after the last phase."""
     json: str | None
     report: Path | None
@@ -34,18 +34,18 @@ def options(environment: Mapping[str, str]) -> Options:
     """
     report = Path(environment["REPORT"]) if environment.get("REPORT") else None
     if report is not None:
-        _room_for(report)
+        _check_writable(report)
         extra("e2e.demo.page")
     trace, column = environment.get("TRACE"), environment.get("COLUMN")
     if column and not trace:
         raise CliError("COLUMN selects a column of a trace file. Set TRACE=file too.", exit_code=2)
     operator_on = environment.get("OPERATOR", "on") != "off"
-    kept, gated = (environment.get(name, "") not in {"", "0"} for name in ("KEEP", "GATE"))
+    keep_running, gated = (environment.get(name, "") not in {"", "0"} for name in ("KEEP", "GATE"))
     if gated and not operator_on:
         raise CliError("GATE=1 needs the operator, which adds the gate sidecars. Remove OPERATOR=off.", exit_code=2)
     return Options(
         operator_on=operator_on,
-        kept=kept,
+        keep_running=keep_running,
         gated=gated,
         json=environment.get("JSON") or None,
         report=report,
@@ -53,7 +53,7 @@ def options(environment: Mapping[str, str]) -> Options:
     )
 
 
-def _room_for(report: Path) -> None:
+def _check_writable(report: Path) -> None:
     """Check that the report can be written, before the demo spends minutes on producing it."""
     if report.is_dir():
         raise CliError(f"REPORT={report} is a directory. Set it to the path of a file.", exit_code=2)

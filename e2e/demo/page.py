@@ -7,9 +7,9 @@ from dataclasses import astuple
 
 from agentscaler.simulate.page import Cell, figure, heading, note, page, table
 from e2e.demo.figures import figures
+from e2e.demo.observed import Observations
 from e2e.demo.plan import Manifest
-from e2e.demo.report import MARKS, NUMBER_TITLES, PHASE_TITLES, Report, phase_rows
-from e2e.demo.world import World
+from e2e.demo.report import CHECK_TITLES, MARKS, PHASE_TITLES, Report, phase_rows
 from e2e.harness.load_generator import Record
 
 BANDS = (
@@ -20,21 +20,21 @@ BANDS = (
 )
 
 
-def html(report: Report, wanted: Manifest, world: World, records: Sequence[Record]) -> str:
+def html(report: Report, manifest: Manifest, observed: Observations, records: Sequence[Record]) -> str:
     """Return the HTML report.
 
     Args:
         report: The judged run.
-        wanted: The manifest whose objectives are plotted.
-        world: The observed timelines.
+        manifest: The manifest whose objectives are plotted.
+        observed: The observed timelines.
         records: The load generator's records.
     """
     title = "Agentscaler demo" + ("" if report.operator_on else ", without the operator")
     parts = [note(report.outcome), *(note(each) for each in report.notes), heading("Phases"), _phases(report)]
     if report.numbers:
-        parts += [heading("Checks"), _numbers(report)]
+        parts += [heading("Checks"), _checks(report)]
     parts += [heading("Timelines"), note(BANDS)]
-    for plot in figures(report, wanted, world, records):
+    for plot in figures(report, manifest, observed, records):
         parts += [heading(plot.title, 3), figure(plot.figure)]
     return page(title, parts)
 
@@ -42,11 +42,11 @@ def html(report: Report, wanted: Manifest, world: World, records: Sequence[Recor
 def _phases(report: Report) -> str:
     rows = []
     for row in phase_rows(report):
-        *before, objectives, pods, kept = astuple(row)
-        rows.append([*before, Cell(objectives, bad=not kept), pods])
+        *before, objectives, pods, met = astuple(row)
+        rows.append([*before, Cell(objectives, bad=not met), pods])
     return table(PHASE_TITLES, rows, text=(1, 2, 6))
 
 
-def _numbers(report: Report) -> str:
+def _checks(report: Report) -> str:
     rows = [(n.what, n.value, n.bar, Cell(MARKS[n.good], bad=n.good is False)) for n in report.numbers]
-    return table(NUMBER_TITLES, rows, text=(3,))
+    return table(CHECK_TITLES, rows, text=(3,))

@@ -20,26 +20,26 @@ TIME_SCALE = 0.1
 """The same as in the manifest. It also scales the provider's delays."""
 QUIET_RATE, RUN_SECONDS = 5.0, 0.9
 """Runs per second and mean run time, which give a concurrency of 4 to 5."""
-POD_START_UP_SECONDS = 8.0
+POD_STARTUP_SECONDS = 8.0
 SCRAPE_SECONDS = 5
-CLIENT_PATIENCE_SECONDS = 20.0
+CLIENT_TIMEOUT_SECONDS = 20.0
 SEED = 7
 POOL_SIZE = 3
 """Connections per pod in the saturation phase. Two pods then serve slightly less than the load of that phase."""
 
 
-class Act(StrEnum):
+class Event(StrEnum):
     """An event that the demo injects. Its value is the message that announces it."""
 
     PROVIDER_FAILS = "Every call to the provider now fails or hangs."
     PROVIDER_THROTTLES = "The provider now returns 429 above one call per second."
-    PROVIDER_WELL = "The provider has recovered."
+    PROVIDER_RECOVERS = "The provider has recovered."
     RUNS_GROW = "Memory per run now grows until a pod exceeds the memory objective."
     RUNS_SHRINK = "Memory per run is back to normal."
-    SERIES_VANISH = "The agents' metrics disappear from Prometheus."
+    METRICS_DISAPPEAR = "The agents' metrics disappear from Prometheus."
     LOAD_FALLS = "The load falls to the level of the quiet phase."
     PROMETHEUS_KILLED = "Prometheus is killed. It will find the agents again after a restart."
-    PROMETHEUS_BACK = "Prometheus is restarted."
+    PROMETHEUS_RESTARTS = "Prometheus is restarted."
     POOL_STARTS = f"Each run now needs a connection from a pool of {POOL_SIZE} per pod."
 
 
@@ -47,16 +47,16 @@ class Act(StrEnum):
 class Phase:
     """One phase of the demo.
 
-    `rate` is a multiple of the quiet rate. Each of the `acts` has an offset in seconds from the start of the phase.
+    `rate` is a multiple of the quiet rate. Each of the `events` has an offset in seconds from the start of the phase.
     """
 
     name: str
     seconds: float
     rate: float
-    acts: tuple[tuple[float, Act], ...] = ()
-    blind: bool = False
+    events: tuple[tuple[float, Event], ...] = ()
+    without_metrics: bool = False
     """Whether the operator has no metrics, so that it must not reduce anything."""
-    provider_ill: bool = False
+    provider_outage: bool = False
     """Whether the provider has an outage. Its errors are counted separately."""
     curve: tuple[float, ...] = ()
     """For a trace: the runs per second in equal steps of the phase. `rate` is then their mean."""
@@ -64,7 +64,7 @@ class Phase:
     @property
     def saturates(self) -> bool:
         """Whether a connection pool limits the pods, so that the operator has to find their concurrency ceiling."""
-        return any(act is Act.POOL_STARTS for _, act in self.acts)
+        return any(event is Event.POOL_STARTS for _, event in self.events)
 
     def runs_per_second(self, elapsed_seconds: float) -> float:
         """Return the load at this time after the start of the phase."""
@@ -89,16 +89,18 @@ PHASES = (
         "outage, then 429s",
         70,
         1,
-        ((0, Act.PROVIDER_FAILS), (25, Act.PROVIDER_THROTTLES), (50, Act.PROVIDER_WELL)),
-        provider_ill=True,
+        ((0, Event.PROVIDER_FAILS), (25, Event.PROVIDER_THROTTLES), (50, Event.PROVIDER_RECOVERS)),
+        provider_outage=True,
     ),
-    Phase("memory pressure", 55, 2, ((0, Act.RUNS_GROW), (55, Act.RUNS_SHRINK))),
+    Phase("memory pressure", 55, 2, ((0, Event.RUNS_GROW), (55, Event.RUNS_SHRINK))),
     Phase("second peak", 25, 3),
-    Phase("metrics missing", 60, 3, ((0, Act.SERIES_VANISH), (20, Act.LOAD_FALLS)), blind=True),
-    Phase("Prometheus down", 20, 1, ((0, Act.PROMETHEUS_KILLED), (20, Act.PROMETHEUS_BACK)), blind=True),
+    Phase("metrics missing", 60, 3, ((0, Event.METRICS_DISAPPEAR), (20, Event.LOAD_FALLS)), without_metrics=True),
+    Phase(
+        "Prometheus down", 20, 1, ((0, Event.PROMETHEUS_KILLED), (20, Event.PROMETHEUS_RESTARTS)), without_metrics=True
+    ),
     Phase("quiet again", 90, 1),
     # Last, because the ceiling would limit the workers in every later phase.
-    Phase("saturation", 220, 1.4, ((0, Act.POOL_STARTS),)),
+    Phase("saturation", 220, 1.4, ((0, Event.POOL_STARTS),)),
 )
 
 

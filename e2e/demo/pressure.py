@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2e.demo.world import PodsSample
+from e2e.demo.observed import PodsSample
 from e2e.harness.load import Load
 
 FIRST_FACTOR = 3.0

@@ -16,11 +16,11 @@ from agentscaler.simulate.tracefile import Floats, TraceError
 from e2e.demo.plan import PHASES, QUIET_RATE, SEED, TIME_SCALE, Phase, Script
 
 PARTS = 6
-LEAST_SECONDS, MOST_SECONDS = 120.0, 360.0
+MIN_SECONDS, MAX_SECONDS = 120.0, 360.0
 """Minimum and maximum duration of a replay. A part shorter than 20 s has too few runs for a quantile."""
 STEP_SECONDS = 5.0
 """Interval between load changes. It matches the decision interval, and is long enough to average out noise."""
-LEAST_VALUES = 36
+MIN_VALUES = 36
 """Minimum number of steps to replay. One hour of a coarse recording would be a flat line."""
 PEAK_RATE = 25.0
 """Runs per second, as in the built-in spike. Eight pods can serve this on two cores."""
@@ -75,8 +75,8 @@ def curve(recording: Recording, column: str | None = None) -> Curve:
 def script(found: Curve) -> Script:
     """Return the busiest part of a load as six equal phases, after a short quiet phase."""
     # Where possible, speed up the trace by the same factor as the agents, which is ten.
-    window = min(found.seconds, max(MOST_SECONDS / TIME_SCALE, LEAST_VALUES * found.step_seconds))
-    per_part = round(min(max(window * TIME_SCALE, LEAST_SECONDS), MOST_SECONDS) / PARTS / STEP_SECONDS)
+    window = min(found.seconds, max(MAX_SECONDS / TIME_SCALE, MIN_VALUES * found.step_seconds))
+    per_part = round(min(max(window * TIME_SCALE, MIN_SECONDS), MAX_SECONDS) / PARTS / STEP_SECONDS)
     seconds = per_part * PARTS * STEP_SECONDS
     start = _busiest(found, window)
     edges = start + np.linspace(0.0, window, per_part * PARTS + 1)

@@ -17,16 +17,16 @@ import yaml
 
 from agentscaler.core.settings import Settings
 from e2e.demo.plan import (
-    CLIENT_PATIENCE_SECONDS,
+    CLIENT_TIMEOUT_SECONDS,
     NAMESPACE,
-    POD_START_UP_SECONDS,
+    POD_STARTUP_SECONDS,
     POOL_SIZE,
     QUIET_RATE,
     SCRAPE_SECONDS,
     SEED,
     THROTTLED_RATE,
     TIME_SCALE,
-    Act,
+    Event,
     Manifest,
 )
 from e2e.demo.pressure import FACTORS, GATED_FACTORS, Pressure
@@ -40,9 +40,9 @@ from e2e.harness.upstream import Upstream
 from e2e.harness.workspace import Workspace
 
 ROOT = Path(__file__).parents[2]
-PATIENCE_SECONDS = 90.0
-GONE_SECONDS = 30.0
-LONGEST_SECONDS = 12 * 3600.0
+READY_TIMEOUT_SECONDS = 90.0
+STALE_TIMEOUT_SECONDS = 30.0
+MAX_DURATION_SECONDS = 12 * 3600.0
 """With KEEP=1, the load stops after this time."""
 
 
@@ -65,34 +65,34 @@ class Stage:
         for process in self.processes:
             process.check()
 
-    def perform(self, act: Act) -> None:  # noqa: C901 - one flat case for each act
+    def perform(self, event: Event) -> None:  # noqa: C901 - one flat case for each act
         """Inject an event."""
-        match act:
-            case Act.PROVIDER_FAILS:
+        match event:
+            case Event.PROVIDER_FAILS:
                 self.upstream.mode(mode="failing", error_share=1.0)
-            case Act.PROVIDER_THROTTLES:
+            case Event.PROVIDER_THROTTLES:
                 self.upstream.mode(mode="rate_limited", requests_per_second=THROTTLED_RATE)
-            case Act.PROVIDER_WELL:
+            case Event.PROVIDER_RECOVERS:
                 self.upstream.mode(mode="healthy")
-            case Act.RUNS_GROW:
+            case Event.RUNS_GROW:
                 self.pressure.begin(time.time())
-            case Act.RUNS_SHRINK:
+            case Event.RUNS_SHRINK:
                 self.pressure.end()
-            case Act.SERIES_VANISH:
+            case Event.METRICS_DISAPPEAR:
                 self.fleet.hide(NAMESPACE)
                 wait_until(
                     lambda: not self.prometheus.query("agent_inflight_requests"),
-                    GONE_SECONDS,
+                    STALE_TIMEOUT_SECONDS,
                     "the agents' metrics to disappear",
                 )
-            case Act.LOAD_FALLS:
+            case Event.LOAD_FALLS:
                 self.load.set_rate(QUIET_RATE)
-            case Act.PROMETHEUS_KILLED:
+            case Event.PROMETHEUS_KILLED:
                 self.prometheus.process.kill()
                 self.fleet.show()
-            case Act.PROMETHEUS_BACK:
+            case Event.PROMETHEUS_RESTARTS:
                 self.prometheus.process.start()
-            case Act.POOL_STARTS:
+            case Event.POOL_STARTS:
                 self.load.set_pool_size(POOL_SIZE)
 
 
@@ -108,7 +108,7 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
         directory = stack.enter_context(Workspace(None, "demo")).path
         upstream = stack.enter_context(Upstream(directory, time_scale=TIME_SCALE))
         cluster = stack.enter_context(
-            ControlPlane(pod_startup_seconds=POD_START_UP_SECONDS, etcd=tools.quickest("etcd"))
+            ControlPlane(pod_startup_seconds=POD_STARTUP_SECONDS, etcd=tools.quickest("etcd"))
         )
         cluster.install_crds()
         fleet = stack.enter_context(Fleet(cluster.kubeconfig, upstream.url))
@@ -132,16 +132,20 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
             cluster.apply({**body, "metadata": {**body["metadata"], "namespace": NAMESPACE}})
         else:
             cluster.apply(plain_objects(manifest))
-        least = manifest.policy.replicas.min
-        wait_until(lambda: len(fleet.endpoints(NAMESPACE, manifest.name)) >= least, PATIENCE_SECONDS, "ready agents")
+        min_replicas = manifest.policy.replicas.min
+        wait_until(
+            lambda: len(fleet.endpoints(NAMESPACE, manifest.name)) >= min_replicas,
+            READY_TIMEOUT_SECONDS,
+            "ready agents",
+        )
         load = stack.enter_context(
             Load(
                 fleet.url,
                 NAMESPACE,
                 manifest.name,
                 rate_per_second=QUIET_RATE,
-                max_duration_seconds=LONGEST_SECONDS,
-                timeout_seconds=CLIENT_PATIENCE_SECONDS,
+                max_duration_seconds=MAX_DURATION_SECONDS,
+                timeout_seconds=CLIENT_TIMEOUT_SECONDS,
                 seed=SEED,
             )
         )

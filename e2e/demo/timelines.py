@@ -10,14 +10,14 @@ from math import ceil
 from typing import TypeVar
 
 from e2e.demo.judge import is_late
-from e2e.demo.world import AgentSample, Ceiling, Delivered, Size, UpstreamSample
+from e2e.demo.observed import AgentSample, Ceiling, Replicas, SettingsWrite, UpstreamSample
 from e2e.harness.load_generator import Record, summarize
 
 STEP_SECONDS = 2.0
 WAIT_STEP_SECONDS = 5.0
 """Longer than `STEP_SECONDS`, because a quantile needs more runs than two seconds provide."""
 
-E = TypeVar("E", Size, Delivered, Ceiling)
+E = TypeVar("E", Replicas, SettingsWrite, Ceiling)
 
 
 @dataclass(frozen=True)
@@ -73,7 +73,7 @@ def waits(
     records: Iterable[Record],
     quantile: float,
     target_seconds: float,
-    ill: Sequence[tuple[float, float]],
+    outages: Sequence[tuple[float, float]],
 ) -> tuple[Line, Line]:
     """Return the queue-wait quantile in seconds and the percentage of runs over the target, by send time."""
     steps = clock.steps(WAIT_STEP_SECONDS)
@@ -81,9 +81,9 @@ def waits(
     for record in records:
         if clock.began <= record.sent_at < clock.ended:
             within[int((record.sent_at - clock.began) / WAIT_STEP_SECONDS)].append(record)
-    told = [sorted(r.queue_wait_seconds for r in group if r.queue_wait_seconds is not None) for group in within]
-    high = tuple(each[ceil(quantile * len(each)) - 1] if each else None for each in told)
-    late = [sum(is_late(record, target_seconds, ill) for record in group) for group in within]
+    changes = [sorted(r.queue_wait_seconds for r in group if r.queue_wait_seconds is not None) for group in within]
+    high = tuple(each[ceil(quantile * len(each)) - 1] if each else None for each in changes)
+    late = [sum(is_late(record, target_seconds, outages) for record in group) for group in within]
     shares = (100 * n / len(group) if group else None for n, group in zip(late, within, strict=True))
     return Line(steps, high), Line(steps, tuple(shares))
 

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from agentscaler.cli.formatting import age, coloured, quantity
 from agentscaler.cli.status import signal_table, table
-from e2e.demo.world import Json, World, describe_ceiling
+from e2e.demo.observed import Json, Observations, describe_ceiling
 
 SHOWN_EVENTS = 9
 SHOWN_SIGNALS = (
@@ -39,17 +39,17 @@ class Progress:
 
 
 class View:
-    """Displays a `World`."""
+    """Displays a `Observations`."""
 
-    def __init__(self, world: World, console: Console, *, operator_on: bool) -> None:
+    def __init__(self, observed: Observations, console: Console, *, operator_on: bool) -> None:
         self.progress = Progress()
-        self._world = world
+        self._world = observed
         self._console = console
         self._operator_on = operator_on
         self._events: deque[tuple[float, str]] = deque(maxlen=SHOWN_EVENTS)
         self._live: Live | None = None
         self._began = time.time()
-        world.listeners.append(self.say)
+        observed.listeners.append(self.say)
 
     def live(self) -> AbstractContextManager[Any]:
         """Return the live view on a terminal, and a no-op context otherwise."""

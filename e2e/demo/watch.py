@@ -13,18 +13,18 @@ from typing import Any
 
 import requests
 
-from e2e.demo.plan import NAMESPACE
-from e2e.demo.world import (
+from e2e.demo.observed import (
     AgentSample,
     Ceiling,
-    Delivered,
     Json,
+    Observations,
     PodsSample,
-    Size,
+    Replicas,
+    SettingsWrite,
     UpstreamSample,
-    World,
     describe_ceiling,
 )
+from e2e.demo.plan import NAMESPACE
 from e2e.harness.cluster import ControlPlane
 from e2e.harness.fleet import Fleet
 
@@ -99,73 +99,75 @@ def _changes(cluster: ControlPlane, path: str, name: str) -> Iterator[Json]:
                 yield change["object"]
 
 
-def follow(world: World, cluster: ControlPlane, fleet: Fleet, upstream_url: str, name: str) -> Follower:
+def follow(observed: Observations, cluster: ControlPlane, fleet: Fleet, upstream_url: str, name: str) -> Follower:
     """Start recording from the API server, the agents, the provider and the fleet."""
     follower = Follower()
-    follower.watch(cluster, f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments", name, _on_deployment(world))
+    follower.watch(cluster, f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments", name, _on_deployment(observed))
     settings = f"{name}-settings"
-    follower.watch(cluster, f"/api/v1/namespaces/{NAMESPACE}/configmaps", settings, _on_config_map(world))
-    follower.every(AGENT_POLL_SECONDS, _agents(world, fleet, name))
-    follower.every(POLL_SECONDS, _upstream(world, upstream_url))
-    follower.every(POLL_SECONDS, _pods(world, fleet))
+    follower.watch(cluster, f"/api/v1/namespaces/{NAMESPACE}/configmaps", settings, _on_config_map(observed))
+    follower.every(AGENT_POLL_SECONDS, _agents(observed, fleet, name))
+    follower.every(POLL_SECONDS, _upstream(observed, upstream_url))
+    follower.every(POLL_SECONDS, _pods(observed, fleet))
     return follower
 
 
-def follow_operator(follower: Follower, world: World, cluster: ControlPlane, operator_url: str, name: str) -> None:
+def follow_operator(
+    follower: Follower, observed: Observations, cluster: ControlPlane, operator_url: str, name: str
+) -> None:
     """Start recording the AgentDeployment and the operator's decision records."""
     path = f"/apis/agentscaler.dev/v1alpha1/namespaces/{NAMESPACE}/agentdeployments"
-    follower.watch(cluster, path, name, _on_object(world))
+    follower.watch(cluster, path, name, _on_object(observed))
     session = _session()
 
     def read() -> None:
-        answer = session.get(
+        response = session.get(
             f"{operator_url}/records", params={"namespace": NAMESPACE, "name": name}, timeout=TIMEOUT_SECONDS
         )
-        answer.raise_for_status()
-        for record in answer.json()["records"]:
-            world.records.setdefault(float(record["now"]), record)
+        response.raise_for_status()
+        for record in response.json()["records"]:
+            observed.records.setdefault(float(record["now"]), record)
 
     follower.every(RECORDS_POLL_SECONDS, read)
 
 
-def _on_deployment(world: World) -> Callable[[float, Json], None]:
+def _on_deployment(observed: Observations) -> Callable[[float, Json], None]:
     def changed(at: float, body: Json) -> None:
-        size = Size(at, body["spec"]["replicas"], body.get("status", {}).get("readyReplicas", 0))
-        last = world.sizes[-1] if world.sizes else None
+        size = Replicas(at, body["spec"]["replicas"], body.get("status", {}).get("readyReplicas", 0))
+        last = observed.sizes[-1] if observed.sizes else None
         if last is None or last[1:] != size[1:]:
-            world.sizes.append(size)
+            observed.sizes.append(size)
             if last is not None and last.replicas != size.replicas:
-                world.tell(f"replicas {last.replicas} -> {size.replicas}")
+                observed.emit(f"replicas {last.replicas} -> {size.replicas}")
 
     return changed
 
 
-def _on_config_map(world: World) -> Callable[[float, Json], None]:
+def _on_config_map(observed: Observations) -> Callable[[float, Json], None]:
     def changed(at: float, body: Json) -> None:
         settings = json.loads(body.get("data", {}).get("tuning.json", "{}"))
-        last = world.deliveries[-1] if world.deliveries else None
+        last = observed.settings_writes[-1] if observed.settings_writes else None
         if settings and (last is None or last.settings != settings):
-            world.deliveries.append(Delivered(at, settings["generation"], settings))
+            observed.settings_writes.append(SettingsWrite(at, settings["generation"], settings))
 
     return changed
 
 
-def _on_object(world: World) -> Callable[[float, Json], None]:
+def _on_object(observed: Observations) -> Callable[[float, Json], None]:
     def changed(at: float, body: Json) -> None:
-        before = (world.status.get("lastDecision") or {}).get("at")
-        world.objects.append((at, body))
+        before = (observed.status.get("lastDecision") or {}).get("at")
+        observed.objects.append((at, body))
         last = (body.get("status") or {}).get("lastDecision") or {}
         if last and last.get("at") != before:
-            world.tell(f"decision: {last['summary']}")
-        ceiling = (world.status.get("capacity") or {}).get("concurrencyCeiling")
-        if ceiling != world.ceiling_at(at):
-            world.ceilings.append(Ceiling(at, ceiling))
-            world.tell(f"concurrency ceiling: {describe_ceiling(ceiling)}")
+            observed.emit(f"decision: {last['summary']}")
+        ceiling = (observed.status.get("capacity") or {}).get("concurrencyCeiling")
+        if ceiling != observed.ceiling_at(at):
+            observed.ceilings.append(Ceiling(at, ceiling))
+            observed.emit(f"concurrency ceiling: {describe_ceiling(ceiling)}")
 
     return changed
 
 
-def _agents(world: World, fleet: Fleet, name: str) -> Callable[[], None]:
+def _agents(observed: Observations, fleet: Fleet, name: str) -> Callable[[], None]:
     session, pool = _session(), ThreadPoolExecutor(max_workers=4, thread_name_prefix="agents")
     fleet_session = _session()
 
@@ -175,7 +177,7 @@ def _agents(world: World, fleet: Fleet, name: str) -> Callable[[], None]:
         except requests.RequestException:
             return  # the pod is terminating
         found = {metric: int(float(value)) for metric, value in _METRIC.findall(text)}
-        world.agents.append(
+        observed.agents.append(
             AgentSample(
                 time.time(),
                 endpoint["pod"],
@@ -186,25 +188,25 @@ def _agents(world: World, fleet: Fleet, name: str) -> Callable[[], None]:
         )
 
     def poll() -> None:
-        answer = fleet_session.get(
+        response = fleet_session.get(
             f"{fleet.url}/endpoints", params={"namespace": NAMESPACE, "name": name}, timeout=TIMEOUT_SECONDS
         )
-        list(pool.map(scrape, answer.json()))
+        list(pool.map(scrape, response.json()))
 
     return poll
 
 
-def _upstream(world: World, url: str) -> Callable[[], None]:
+def _upstream(observed: Observations, url: str) -> Callable[[], None]:
     session = _session()
 
     def poll() -> None:
         stats = session.get(f"{url}/stats", timeout=TIMEOUT_SECONDS).json()
-        world.upstream.append(UpstreamSample(time.time(), stats["calls"], stats["failed"]))
+        observed.upstream.append(UpstreamSample(time.time(), stats["calls"], stats["failed"]))
 
     return poll
 
 
-def _pods(world: World, fleet: Fleet) -> Callable[[], None]:
+def _pods(observed: Observations, fleet: Fleet) -> Callable[[], None]:
     session = _session()
 
     def poll() -> None:
@@ -212,7 +214,7 @@ def _pods(world: World, fleet: Fleet) -> Callable[[], None]:
         running = [pod for pod in stats["pods"].values() if pod["pid"]]
         totals = stats["totals"]
         worst = max((pod["rss_bytes"] for pod in running), default=0)
-        world.pods.append(PodsSample(time.time(), len(running), worst, totals["oom_kills"], totals["lost_runs"]))
+        observed.pods.append(PodsSample(time.time(), len(running), worst, totals["oom_kills"], totals["lost_runs"]))
 
     return poll
 

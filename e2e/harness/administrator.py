@@ -119,13 +119,13 @@ class Administrator:
 
     def user_kubeconfig(self, namespace: str, service_account: str) -> Path:
         """Return a kubeconfig with a one-hour token of an existing ServiceAccount."""
-        answer = self.request(
+        response = self.request(
             "POST",
             f"/api/v1/namespaces/{namespace}/serviceaccounts/{service_account}/token",
             {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 3600}},
         )
         path = self._kubeconfig_of(f"{namespace}-{service_account}")
-        self._write_kubeconfig(path, service_account, checked(answer)["status"]["token"], namespace)
+        self._write_kubeconfig(path, service_account, checked(response)["status"]["token"], namespace)
         return path
 
     def _kubeconfig_of(self, user: str) -> Path:
@@ -152,11 +152,13 @@ class Administrator:
         return all(self.request("GET", path).ok for path in paths)
 
 
-def checked(answer: requests.Response) -> dict[str, Any]:
+def checked(response: requests.Response) -> dict[str, Any]:
     """Return the JSON of a response. Raise requests.HTTPError with the API's message on an error status."""
-    if not answer.ok:
-        raise requests.HTTPError(f"{answer.status_code} {answer.request.path_url}: {answer.text}", response=answer)
-    body: dict[str, Any] = answer.json()
+    if not response.ok:
+        raise requests.HTTPError(
+            f"{response.status_code} {response.request.path_url}: {response.text}", response=response
+        )
+    body: dict[str, Any] = response.json()
     return body
 
 

@@ -29,19 +29,19 @@ def provided() -> dict[str, Path]:
     found: dict[str, Path] = {}
     if directory := os.environ.get(DIRECTORY):
         here = {name: Path(directory).absolute() / name for name in FAMILY_OF}
-        found = {name: path for name, path in here.items() if _runs(path)}
-        if lacking := [name for name in NEEDED if name not in found]:
-            raise RuntimeError(f"{DIRECTORY}={directory} does not contain {', '.join(lacking)}. {REMEDY}")
+        found = {name: path for name, path in here.items() if _is_executable(path)}
+        if missing := [name for name in NEEDED if name not in found]:
+            raise RuntimeError(f"{DIRECTORY}={directory} does not contain {', '.join(missing)}. {REMEDY}")
     for name in FAMILY_OF:
         variable = f"TEST_ASSET_{re.sub('[^A-Z0-9]+', '_', name.upper())}"
         if value := os.environ.get(variable):
             found[name] = Path(value).absolute()
-            if not _runs(found[name]):
+            if not _is_executable(found[name]):
                 raise RuntimeError(f"{variable}={value} is not an executable file.")
     return found
 
 
-def _runs(path: Path) -> bool:
+def _is_executable(path: Path) -> bool:
     return path.is_file() and os.access(path, os.X_OK)
 
 

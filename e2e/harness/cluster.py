@@ -171,16 +171,16 @@ class ControlPlane(Startable, Administrator):
 
     def wait_ready(self, timeout_seconds: float = START_SECONDS) -> None:
         """Wait until the API server responds, for example after ``apiserver.start()``."""
-        self.apiserver.wait_for(self._answers, timeout_seconds, "the API server")
+        self.apiserver.wait_for(self._api_is_ready, timeout_seconds, "the API server")
 
     def apply(self, manifest: Manifest) -> None:
         """Apply manifests. Objects are sent directly, because kubectl uses fifty times the CPU time of a request."""
         if isinstance(manifest, str | Path):
             super().apply(manifest)
             return
-        how = {"fieldManager": "kubectl", "force": "true", "fieldValidation": "Strict"}
+        params = {"fieldManager": "kubectl", "force": "true", "fieldValidation": "Strict"}
         for each in manifest if isinstance(manifest, list) else [manifest]:
-            checked(self.request("PATCH", self._path_of(each), each, "application/apply-patch+yaml", how))
+            checked(self.request("PATCH", self._path_of(each), each, "application/apply-patch+yaml", params))
 
     def _path_of(self, manifest: dict[str, Any]) -> str:
         version, kind = manifest["apiVersion"], manifest["kind"]
@@ -193,7 +193,7 @@ class ControlPlane(Startable, Administrator):
         namespace = f"/namespaces/{metadata.get('namespace', 'default')}" if namespaced else ""
         return f"{root}{namespace}/{plural}/{metadata['name']}"
 
-    def _answers(self) -> bool:
+    def _api_is_ready(self) -> bool:
         self.etcd.check()
         if not self.ca.exists():
             return False
@@ -201,9 +201,9 @@ class ControlPlane(Startable, Administrator):
 
     def _add_node(self, name: str) -> None:
         node = {"metadata": {"name": name}, "status": {"allocatable": NODE, "capacity": NODE}}
-        answer = self.request("POST", "/api/v1/nodes", {"apiVersion": "v1", "kind": "Node", **node})
-        if answer.status_code != requests.codes.conflict:  # a reused directory already has its nodes
-            checked(answer)
+        response = self.request("POST", "/api/v1/nodes", {"apiVersion": "v1", "kind": "Node", **node})
+        if response.status_code != requests.codes.conflict:  # a reused directory already has its nodes
+            checked(response)
 
     def _nodes_ready(self) -> bool:
         nodes = self.get("/api/v1/nodes")["items"]

@@ -60,6 +60,6 @@ def ensure(name: str, *directories: Path) -> Path:
 
 
 def _compiler_version() -> str:
-    if lacks := lacking():
-        raise RuntimeError(lacks)
+    if problem := lacking():
+        raise RuntimeError(problem)
     return subprocess.run(["mcs", "--version"], capture_output=True, text=True, check=True).stdout.strip()

@@ -116,8 +116,8 @@ class KubeApi:
             if response.status == 404:
                 return None
             response.raise_for_status()
-            answer: dict[str, Any] = await response.json()
-            return answer
+            body: dict[str, Any] = await response.json()
+            return body
 
     async def _watch(self, selector: Mapping[str, str], version: str) -> AsyncIterator[dict[str, Any]]:
         params = {

@@ -113,12 +113,12 @@ class ContainerRunner:
         """Probe the process periodically. Use the startup probe until it has passed once."""
         failures = 0
         while True:
-            asked = self.container.readiness if self.started.is_set() else self.container.startup
-            status = await self._get_status(asked) if asked is not None and self.pid is not None else 0
+            probe = self.container.readiness if self.started.is_set() else self.container.startup
+            status = await self._get_status(probe) if probe is not None and self.pid is not None else 0
             failures = 0 if status == 200 else failures + 1
             if status == 200 and self.pid is not None:
                 self.started.set()
-                if asked == self.container.readiness:
+                if probe == self.container.readiness:
                     self._passes.set()
             elif status or failures >= _PROBE_FAILURES:
                 self._passes.clear()
@@ -136,10 +136,10 @@ class ContainerRunner:
     async def _run(self, hook: Hook) -> None:
         await asyncio.sleep(hook.sleep_seconds)
         if hook.get is not None:
-            url, patient = self.places.url(hook.get.port) + hook.get.path, aiohttp.ClientTimeout()
+            url, no_timeout = self.places.url(hook.get.port) + hook.get.path, aiohttp.ClientTimeout()
             try:
-                async with self._host.agents.get(url, timeout=patient) as answer:
-                    await answer.read()
+                async with self._host.agents.get(url, timeout=no_timeout) as response:
+                    await response.read()
             except UNREACHABLE as error:
                 _log.warning("Hook of %s: %s", self.process.log.stem, error)
         if hook.command:

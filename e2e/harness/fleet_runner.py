@@ -28,7 +28,7 @@ class Runner:
         self.pod = pod
         self.host = host
         self.waiting = ""
-        self._touched = asyncio.Event()
+        self._annotated = asyncio.Event()
         self._deleted = asyncio.Event()
         self._gone = asyncio.Event()
         self._directory = host.directory / pod.uid
@@ -67,7 +67,7 @@ class Runner:
     def update(self, pod: Pod) -> None:
         """Accept a newer version of the pod."""
         if pod.annotations != self.pod.annotations:
-            self._touched.set()
+            self._annotated.set()
         if pod.deleting:
             self._deleted.set()
         self.pod = pod
@@ -130,8 +130,8 @@ class Runner:
 
     async def _refresh_forever(self) -> None:
         while True:
-            await first(self.host.refresh_seconds, self._touched.wait())
-            self._touched.clear()
+            await first(self.host.refresh_seconds, self._annotated.wait())
+            self._annotated.clear()
             for mount, volume in self._volumes:
                 config_map = await self.host.api.config_map(self.pod.namespace, mount.config_map)
                 try:

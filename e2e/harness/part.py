@@ -84,9 +84,9 @@ class Part(Startable):
             requests.RequestException: There was no response, or an error status.
         """
         try:
-            answer = self._http.get(f"{self.url}/{path}", params=params, timeout=REQUEST_SECONDS)
+            response = self._http.get(f"{self.url}/{path}", params=params, timeout=REQUEST_SECONDS)
         except requests.ConnectionError:
             self.process.check()
             raise
-        answer.raise_for_status()
-        return answer.json()
+        response.raise_for_status()
+        return response.json()

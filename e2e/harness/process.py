@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 POLL_SECONDS = 0.05
-SLOWER, SLOWEST_POLL_SECONDS = 1.2, 0.25
+BACKOFF_FACTOR, MAX_POLL_SECONDS = 1.2, 0.25
 """The backoff factor between polls, and the maximum interval."""
 PATIENCE_SECONDS = 90.0
 """Timeout for things that take seconds on an idle machine. Only a failing test waits this long."""
@@ -29,7 +29,7 @@ START_SECONDS = 60.0
 """Timeout for a process to start serving on a busy machine."""
 REQUEST_SECONDS = 30.0
 """Timeout for one request to a harness component, which may be busy or swapped out."""
-_ASK_SECONDS = 5.0
+_PROBE_SECONDS = 5.0
 # Below the kernel's ephemeral range, so that no outgoing connection takes the port of a stopped server.
 PORTS = range(12_000, 32_000)
 
@@ -205,7 +205,7 @@ def serves(url: str) -> bool:
     """
     with requests.Session() as http:
         http.trust_env = False  # no proxy for 127.0.0.1
-        return http.get(url, timeout=_ASK_SECONDS).ok
+        return http.get(url, timeout=_PROBE_SECONDS).ok
 
 
 def wait_until(
@@ -234,4 +234,4 @@ def wait_until(
         if time.monotonic() >= deadline:
             raise TimeoutError(f"Timed out after {timeout_seconds:g} s waiting for {what}")
         time.sleep(pause)
-        pause = max(every_seconds, min(SLOWER * pause, SLOWEST_POLL_SECONDS))
+        pause = max(every_seconds, min(BACKOFF_FACTOR * pause, MAX_POLL_SECONDS))

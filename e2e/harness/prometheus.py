@@ -119,10 +119,10 @@ class Prometheus(Startable):
             requests.HTTPError: The server rejected the query. The message is the server's.
         """
         form = {"query": promql} if time is None else {"query": promql, "time": repr(time)}
-        answer = self._http.post(f"{self.url}/api/v1/query", data=form, timeout=REQUEST_SECONDS)
-        if not answer.ok:
-            raise requests.HTTPError(f"{answer.status_code}: {answer.text}", response=answer)
-        result: list[Any] = answer.json()["data"]["result"]
+        response = self._http.post(f"{self.url}/api/v1/query", data=form, timeout=REQUEST_SECONDS)
+        if not response.ok:
+            raise requests.HTTPError(f"{response.status_code}: {response.text}", response=response)
+        result: list[Any] = response.json()["data"]["result"]
         return result
 
     def backfill(self, openmetrics: str) -> None:

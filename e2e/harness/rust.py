@@ -51,8 +51,8 @@ def lacking() -> str:
 
 
 def _has_static_library() -> bool:
-    asked = subprocess.run(["cc", "-print-file-name=libc.a"], capture_output=True, text=True, check=True)
-    return Path(asked.stdout.strip()).is_absolute()  # cc prints only the name if it cannot find the file
+    result = subprocess.run(["cc", "-print-file-name=libc.a"], capture_output=True, text=True, check=True)
+    return Path(result.stdout.strip()).is_absolute()  # cc prints only the name if it cannot find the file
 
 
 def environment(cache: Path) -> dict[str, str]:

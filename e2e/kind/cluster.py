@@ -32,8 +32,8 @@ PROMETHEUS_URL = "http://prometheus.monitoring:9090"
 READY_SECONDS = 300.0
 NAME_LABEL = "agentscaler.dev/name"
 ATTEMPTS = 4
-AGAIN_SECONDS = 1.0
-_ON_THE_WAY = re.compile(
+RETRY_SECONDS = 1.0
+_TRANSIENT = re.compile(
     "connection re(fused|set)|was refused|TLS handshake timeout|i/o timeout|EOF|etcdserver|connection lost"
     "|unable to handle the request"
 )
@@ -92,14 +92,14 @@ class KindCluster(Administrator):
         """
         for _ in range(ATTEMPTS - 1):
             try:
-                answer = super().request(method, path, body, content_type, params)
+                response = super().request(method, path, body, content_type, params)
             except (requests.ConnectionError, requests.Timeout):
                 if method == "POST":
                     raise
             else:
-                if not _failed_on_the_way(answer, method):
-                    return answer
-            time.sleep(AGAIN_SECONDS)
+                if not _is_transient_response(response, method):
+                    return response
+            time.sleep(RETRY_SECONDS)
         return super().request(method, path, body, content_type, params)
 
     def kubectl(
@@ -111,9 +111,9 @@ class KindCluster(Administrator):
         """Run kubectl as the administrator, and retry if it did not reach the API server."""
         for _ in range(ATTEMPTS - 1):
             done = super().kubectl(*args, input=input, check=False)
-            if done.returncode == 0 or not failed_on_the_way(done.stderr):
+            if done.returncode == 0 or not is_transient_error(done.stderr):
                 break
-            time.sleep(AGAIN_SECONDS)
+            time.sleep(RETRY_SECONDS)
         else:
             return super().kubectl(*args, input=input, check=check)
         if check and done.returncode != 0:
@@ -147,12 +147,12 @@ class KindCluster(Administrator):
     @contextmanager
     def scrape_interval(self, seconds: int) -> Iterator[None]:
         """Restart Prometheus with another scrape interval, and again with the usual one on exit. Its data is lost."""
-        usual = PROMETHEUS.read_text().replace("@IMAGE@", self.images.prometheus)
+        default = PROMETHEUS.read_text().replace("@IMAGE@", self.images.prometheus)
         try:
-            self._restart_prometheus(re.sub(r"scrape_interval: \d+s", f"scrape_interval: {seconds}s", usual))
+            self._restart_prometheus(re.sub(r"scrape_interval: \d+s", f"scrape_interval: {seconds}s", default))
             yield
         finally:
-            self._restart_prometheus(usual)
+            self._restart_prometheus(default)
 
     def _restart_prometheus(self, manifest: str) -> None:
         self.apply(manifest)
@@ -169,11 +169,11 @@ class KindCluster(Administrator):
 
     def pods(self, namespace: str, selector: str) -> list[dict[str, Any]]:
         """Return the pods that match a label selector and are not terminating, sorted by name."""
-        answer = checked(
+        response = checked(
             self.request("GET", f"/api/v1/namespaces/{namespace}/pods", params={"labelSelector": selector})
         )
-        living = [pod for pod in answer["items"] if "deletionTimestamp" not in pod["metadata"]]
-        return sorted(living, key=lambda pod: str(pod["metadata"]["name"]))
+        active = [pod for pod in response["items"] if "deletionTimestamp" not in pod["metadata"]]
+        return sorted(active, key=lambda pod: str(pod["metadata"]["name"]))
 
     def pods_of(self, namespace: str, name: str) -> list[dict[str, Any]]:
         """Return the pods of an AgentDeployment that has a template."""
@@ -223,9 +223,9 @@ class KindCluster(Administrator):
             name: The series as exposed, including labels.
             port: The metrics port.
         """
-        answer = self.http(namespace, f"pods/{pod}:{port}", "metrics")
-        answer.raise_for_status()
-        for line in answer.text.splitlines():
+        response = self.http(namespace, f"pods/{pod}:{port}", "metrics")
+        response.raise_for_status()
+        for line in response.text.splitlines():
             series, _, value = line.rpartition(" ")
             if series == name:
                 return float(value)
@@ -238,8 +238,8 @@ class KindCluster(Administrator):
             requests.HTTPError: Prometheus is unavailable or rejected the query.
         """
         params = {"query": promql} if at is None else {"query": promql, "time": repr(at)}
-        answer = checked(self.http("monitoring", "services/prometheus:http", "api/v1/query", params=params))
-        result: list[Any] = answer["data"]["result"]
+        response = checked(self.http("monitoring", "services/prometheus:http", "api/v1/query", params=params))
+        result: list[Any] = response["data"]["result"]
         return result
 
     def value(self, promql: str) -> float | None:
@@ -267,17 +267,17 @@ class KindCluster(Administrator):
             process.stop()
 
 
-def failed_on_the_way(said: str) -> bool:
+def is_transient_error(output: str) -> bool:
     """Return whether kubectl's output shows a transient connection failure to the API server or to etcd."""
-    return _ON_THE_WAY.search(said) is not None
+    return _TRANSIENT.search(output) is not None
 
 
-def _failed_on_the_way(answer: requests.Response, method: str) -> bool:
+def _is_transient_response(response: requests.Response, method: str) -> bool:
     """Return whether a response is a retryable error of the API server itself, including its pod proxy."""
-    if answer.status_code == requests.codes.too_many_requests:
+    if response.status_code == requests.codes.too_many_requests:
         return True
-    own = answer.status_code >= requests.codes.server_error and '"kind":"Status"' in answer.text
-    return own and method != "POST"
+    from_api_server = response.status_code >= requests.codes.server_error and '"kind":"Status"' in response.text
+    return from_api_server and method != "POST"
 
 
 def _forwards(process: Process) -> bool:

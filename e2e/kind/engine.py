@@ -29,7 +29,7 @@ class Engine:
     def __init__(self, environment: Mapping[str, str] | None = None) -> None:
         self.environment = dict(environment or {})
 
-    def answers(self) -> bool:
+    def is_reachable(self) -> bool:
         """Return whether the engine is reachable."""
         if shutil.which("docker") is None:
             return False
@@ -50,8 +50,8 @@ class Engine:
 
     def image_id(self, name: str) -> str | None:
         """Return the ID of an image, or None if the engine does not have it."""
-        answer = self.docker("image", "inspect", "--format", "{{.Id}}", name, check=False)
-        return answer.stdout.strip() if answer.returncode == 0 else None
+        result = self.docker("image", "inspect", "--format", "{{.Id}}", name, check=False)
+        return result.stdout.strip() if result.returncode == 0 else None
 
     def has_image(self, name: str) -> bool:
         """Return whether the engine has this image."""
@@ -85,10 +85,10 @@ def run(
     """Run a program with additional variables. Raise RuntimeError with its output if it fails."""
     given = input.encode() if isinstance(input, str) else input
     done = subprocess.run(argv, input=given, capture_output=True, check=False, env={**os.environ, **environment})
-    answer = subprocess.CompletedProcess(
+    result = subprocess.CompletedProcess(
         done.args, done.returncode, done.stdout.decode(errors="replace"), done.stderr.decode(errors="replace")
     )
-    if check and answer.returncode != 0:
-        said = "\n".join((answer.stdout + answer.stderr).splitlines()[-40:])
-        raise RuntimeError(f"{' '.join(map(str, argv))} failed with code {answer.returncode}:\n{said}")
-    return answer
+    if check and result.returncode != 0:
+        output = "\n".join((result.stdout + result.stderr).splitlines()[-40:])
+        raise RuntimeError(f"{' '.join(map(str, argv))} failed with code {result.returncode}:\n{output}")
+    return result

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import requests
 
-from e2e.kind.bare_host.made_images import MadeImages
+from e2e.kind.bare_host.local_images import LocalImages
 from e2e.kind.bare_host.own_engine import OwnEngine
 from e2e.kind.engine import Engine, Registry
 from e2e.kind.stages import say
@@ -36,7 +36,7 @@ def docker_engine() -> Iterator[Engine]:
     if choice not in ("auto", "host", "own"):
         raise RuntimeError(f"AGENTSCALER_ENGINE must be auto, host or own, not {choice!r}")
     engine = Engine()
-    if choice != "own" and engine.answers():
+    if choice != "own" and engine.is_reachable():
         say(f"engine: using the host's Docker engine ({os.environ.get('DOCKER_HOST') or 'default socket'})")
         yield engine
         return
@@ -52,12 +52,12 @@ def registry(engine: Engine) -> Registry:
     Set ``AGENTSCALER_REGISTRY`` to ``yes`` or ``no`` to override the choice.
     """
     choice = os.environ.get("AGENTSCALER_REGISTRY", "auto")
-    answers = choice == "yes" if choice in ("yes", "no") else _hub_answers()
-    say("images: pulling from the registry" if answers else "images: building locally, without a registry")
-    return Registry() if answers else MadeImages(engine)
+    is_reachable = choice == "yes" if choice in ("yes", "no") else _registry_is_reachable()
+    say("images: pulling from the registry" if is_reachable else "images: building locally, without a registry")
+    return Registry() if is_reachable else LocalImages(engine)
 
 
-def _hub_answers() -> bool:
+def _registry_is_reachable() -> bool:
     try:
         answer = requests.get(REGISTRY, timeout=REGISTRY_SECONDS)
     except requests.RequestException:

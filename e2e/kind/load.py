@@ -94,8 +94,8 @@ class PodLoad(LoadHandle):
         return f"/api/v1/namespaces/{self._namespace}/pods/{self._name}"
 
     def _has_provider(self) -> bool:
-        answer = self._cluster.request("GET", f"/apis/apps/v1/namespaces/{self._namespace}/deployments/{UPSTREAM}")
-        return answer.status_code == 404 or bool(checked(answer)["status"].get("readyReplicas"))
+        response = self._cluster.request("GET", f"/apis/apps/v1/namespaces/{self._namespace}/deployments/{UPSTREAM}")
+        return response.status_code == 404 or bool(checked(response)["status"].get("readyReplicas"))
 
     def _ready(self) -> bool:
         pod = self._cluster.get(self._path)
@@ -108,10 +108,10 @@ class PodLoad(LoadHandle):
         return self._cluster.request("GET", self._path).status_code == 404
 
     def _put(self, change: dict[str, Any]) -> None:
-        answer = self._cluster.http(self._namespace, self._target, "load", method="PUT", body=change)
-        if answer.status_code == 400:
-            raise ValueError(answer.text)
-        answer.raise_for_status()
+        response = self._cluster.http(self._namespace, self._target, "load", method="PUT", body=change)
+        if response.status_code == 400:
+            raise ValueError(response.text)
+        response.raise_for_status()
 
     def _get(self, path: str, **params: float) -> Any:
         query = {name: str(value) for name, value in params.items()}

@@ -93,8 +93,8 @@ class Timeline:
         self._stop = threading.Event()
         apps, core = f"/apis/apps/v1/namespaces/{namespace}", f"/api/v1/namespaces/{namespace}"
         targets: list[Callable[[], None]] = [
-            lambda: self._follow(f"{apps}/deployments", name, self._saw_deployment),
-            lambda: self._follow(f"{core}/configmaps", f"{name}-settings", self._saw_settings),
+            lambda: self._follow(f"{apps}/deployments", name, self._on_deployment),
+            lambda: self._follow(f"{core}/configmaps", f"{name}-settings", self._on_settings),
             *([self._follow_agents] if agents else []),
         ]
         self._threads = [threading.Thread(target=target, daemon=True) for target in targets]
@@ -116,15 +116,15 @@ class Timeline:
         """Return the successive values of spec.replicas in [since, until), starting with the initial one."""
         before = [size.replicas for size in self.sizes if size.at < since][-1:]
         steps = before + [size.replicas for size in self.sizes if since <= size.at < until]
-        return steps[:1] + [after for before_it, after in pairwise(steps) if after != before_it]
+        return steps[:1] + [after for previous, after in pairwise(steps) if after != previous]
 
     def workers_between(self, since: float, until: float) -> list[int]:
         """Return the successive worker limits in [since, until), starting with the initial one."""
         before = [each.workers for each in self.written if each.at < since][-1:]
         steps = before + [each.workers for each in self.written if since <= each.at < until]
-        return steps[:1] + [after for before_it, after in pairwise(steps) if after != before_it]
+        return steps[:1] + [after for previous, after in pairwise(steps) if after != previous]
 
-    def in_force_after(self, write: Written) -> dict[str, float]:
+    def seconds_until_applied(self, write: Written) -> dict[str, float]:
         """Return the seconds until each serving agent reported a write's generation, or inf if it never did."""
         serving = {seen.pod for seen in self.agents if write.at - AGENT_AGE_SECONDS <= seen.at <= write.at}
         return {
@@ -139,24 +139,24 @@ class Timeline:
             for pod in serving
         }
 
-    def _saw_deployment(self, body: dict[str, Any]) -> None:
+    def _on_deployment(self, body: dict[str, Any]) -> None:
         status, spec = body.get("status") or {}, body["spec"]
         generation = int(body["metadata"]["generation"])
         self.sizes.append(Size(time.time(), spec["replicas"], status.get("availableReplicas") or 0, generation))
 
-    def _saw_settings(self, body: dict[str, Any]) -> None:
+    def _on_settings(self, body: dict[str, Any]) -> None:
         files = body.get("data") or {}
         settings = json.loads(files.get("tuning.json", "null"))
         if settings and (not self.written or self.written[-1].settings != settings):
             self.written.append(Written(time.time(), settings, files))
 
-    def _follow(self, path: str, name: str, saw: Callable[[dict[str, Any]], None]) -> None:
+    def _follow(self, path: str, name: str, on_change: Callable[[dict[str, Any]], None]) -> None:
         while not self._stop.is_set():
             with suppress(requests.RequestException, ValueError):
                 for body in self._changes(path, name):
                     if self._stop.is_set():
                         return
-                    saw(body)
+                    on_change(body)
             self._stop.wait(0.5)
 
     def _changes(self, path: str, name: str) -> Iterator[dict[str, Any]]:
@@ -186,10 +186,10 @@ class Timeline:
                     self._read_agent(pod["metadata"]["name"])
 
     def _read_agent(self, pod: str) -> None:
-        answer = self._cluster.http(self._namespace, f"pods/{pod}:{self._port}", "metrics")
-        if not answer.ok:
+        response = self._cluster.http(self._namespace, f"pods/{pod}:{self._port}", "metrics")
+        if not response.ok:
             return  # the pod is terminating
-        found = {metric: int(float(value)) for metric, value in _METRIC.findall(answer.text)}
+        found = {metric: int(float(value)) for metric, value in _METRIC.findall(response.text)}
         seen = Agent(
             time.time(),
             pod,

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 PORT = 8080
 UPSTREAM = "model-provider"
-LEAVE_SECONDS = 8
+PRE_STOP_SECONDS = 8
 """Time for kube-proxy to learn that a pod is terminating, even on a busy node."""
 HARDENED = {
     "allowPrivilegeEscalation": False,
@@ -47,7 +47,7 @@ def agent_pod(
         "ports": [{"name": "http", "containerPort": PORT}],
         "readinessProbe": {"httpGet": {"path": "/readyz", "port": "http"}, "periodSeconds": 1, "timeoutSeconds": 5},
         # A terminating pod receives requests until every kube-proxy has been updated.
-        "lifecycle": {"preStop": {"sleep": {"seconds": LEAVE_SECONDS}}},
+        "lifecycle": {"preStop": {"sleep": {"seconds": PRE_STOP_SECONDS}}},
         "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": memory_limit}},
         "securityContext": HARDENED,
     }
@@ -57,12 +57,12 @@ def agent_pod(
 def agent_deployment(name: str, template: dict[str, Any], **spec: Any) -> dict[str, Any]:
     """Return an AgentDeployment with a 5 s interval and a 60 s signal window, unless ``spec`` overrides them."""
     tuning = {"intervalSeconds": 5, **spec.pop("tuning", {})}
-    whole = {"template": template, "signals": {"windowSeconds": 60}, "tuning": tuning, **spec}
+    full_spec = {"template": template, "signals": {"windowSeconds": 60}, "tuning": tuning, **spec}
     return {
         "apiVersion": "agentscaler.dev/v1alpha1",
         "kind": "AgentDeployment",
         "metadata": {"name": name},
-        "spec": whole,
+        "spec": full_spec,
     }
 
 

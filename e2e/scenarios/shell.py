@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from e2e.harness import tools
-from e2e.kind.cluster import AGAIN_SECONDS, ATTEMPTS, failed_on_the_way
+from e2e.kind.cluster import ATTEMPTS, RETRY_SECONDS, is_transient_error
 from e2e.kind.images import ROOT
 
 if TYPE_CHECKING:
@@ -39,9 +39,9 @@ def type_in(cluster: KindCluster, line: str) -> str:
         )
         if done.returncode == 0:
             return done.stdout
-        if not failed_on_the_way(done.stderr):
+        if not is_transient_error(done.stderr):
             break
-        time.sleep(AGAIN_SECONDS)
+        time.sleep(RETRY_SECONDS)
     raise AssertionError(f"{line}\n{done.stdout}{done.stderr}")
 
 

@@ -42,7 +42,7 @@ def delivered(cluster: KindCluster, namespace: str, name: str, seen: Timeline, m
     )
 
     def in_both() -> dict[str, float]:
-        took = seen.in_force_after(written)
+        took = seen.seconds_until_applied(written)
         return took if len(took) == 2 and max(took.values()) < float("inf") else {}
 
     return wait_until(in_both, READY_SECONDS, "the new limit in each pod")

@@ -14,17 +14,26 @@ from rich.console import Console
 
 from e2e.demo import timelines
 from e2e.demo.judge import Span
+from e2e.demo.observed import (
+    AgentSample,
+    Ceiling,
+    Json,
+    Observations,
+    PodsSample,
+    Replicas,
+    SettingsWrite,
+    UpstreamSample,
+)
 from e2e.demo.page import html
 from e2e.demo.plan import PHASES, Script, manifest
 from e2e.demo.report import Report, judged, show
 from e2e.demo.timelines import Clock
-from e2e.demo.world import AgentSample, Ceiling, Delivered, Json, PodsSample, Size, UpstreamSample, World
 from e2e.harness.load_generator import Record
 
 BEGAN = 1_000.0
 WANTED = manifest()
 END = sum(phase.seconds for phase in PHASES)
-WORDS = "replicas 2 -> 6: <b>all</b> workers are busy </script> & queueing"
+SHORT_NAMES = "replicas 2 -> 6: <b>all</b> workers are busy </script> & queueing"
 
 
 def spans() -> list[Span]:
@@ -50,44 +59,52 @@ def decision(diagnosis: str, replicas: int, summary: str) -> Json:
     return {"decision": {"current": before, "settings": after, **words}}
 
 
-def a_world() -> World:
+def a_world() -> Observations:
     """Return two pods that become six in the spike, with a provider outage and one pod under memory pressure."""
-    world = World(blind_since=BEGAN + 290)
-    world.sizes += [Size(BEGAN - 5, 2, 2), Size(BEGAN + 25, 6, 2), Size(BEGAN + 34, 6, 6), Size(BEGAN + 400, 3, 3)]
-    world.deliveries += [Delivered(BEGAN - 5, 1, settings(6, 32, 50)), Delivered(BEGAN + 25, 2, settings(15, 20, 50))]
-    world.deliveries += [Delivered(BEGAN + 160, 3, settings(15, 20, 30))]
-    world.ceilings += [Ceiling(BEGAN + 420, 4)]
+    observed = Observations(metrics_missing_since=BEGAN + 290)
+    observed.sizes += [
+        Replicas(BEGAN - 5, 2, 2),
+        Replicas(BEGAN + 25, 6, 2),
+        Replicas(BEGAN + 34, 6, 6),
+        Replicas(BEGAN + 400, 3, 3),
+    ]
+    observed.settings_writes += [
+        SettingsWrite(BEGAN - 5, 1, settings(6, 32, 50)),
+        SettingsWrite(BEGAN + 25, 2, settings(15, 20, 50)),
+    ]
+    observed.settings_writes += [SettingsWrite(BEGAN + 160, 3, settings(15, 20, 30))]
+    observed.ceilings += [Ceiling(BEGAN + 420, 4)]
     for second in range(int(END)):
         at = BEGAN + second
-        ill = 130 <= second < 180
+        outages = 130 <= second < 180
         pods = 6 if 34 <= second < 400 else 2
         workers, generation = (15, 2) if second >= 26 else (6, 1)
-        world.agents += [AgentSample(at, f"pod-{n}", workers, generation, 2 * ill) for n in range(pods)]
-        world.upstream.append(UpstreamSample(at, 5 * second, 3 * max(0, min(second, 180) - 130)))
+        observed.agents += [AgentSample(at, f"pod-{n}", workers, generation, 2 * outages) for n in range(pods)]
+        observed.upstream.append(UpstreamSample(at, 5 * second, 3 * max(0, min(second, 180) - 130)))
         worst = 280 if 230 <= second < 240 else 90
-        world.pods.append(PodsSample(at, pods, worst * 2**20, 0, 0))
+        observed.pods.append(PodsSample(at, pods, worst * 2**20, 0, 0))
         if second % 5 == 0:
             moved = second == 25
-            words = WORDS if moved else "no change: all is well"
-            world.records[at] = decision("WorkerBound" if moved else "Healthy", 6 if moved else 2, words)
-    return world
+            words = SHORT_NAMES if moved else "no change: all is well"
+            observed.records[at] = decision("WorkerBound" if moved else "Healthy", 6 if moved else 2, words)
+    return observed
 
 
 def some_records() -> list[Record]:
     """Return 5 runs/s of 0.9 s, and 25 in the spike, whose first runs are late. Runs in the outage fail."""
     made = []
     for second in range(int(END)):
-        spike, ill = 20 <= second < 65, 130 <= second < 180
+        spike, outages = 20 <= second < 65, 130 <= second < 180
         for n in range(25 if spike else 5):
             at = BEGAN + second + n / 25
             wait = 4.0 if 20 <= second < 22 else 0.05
-            made.append(Record(at, at + 0.9 + wait, "error" if ill else "ok", 0.9 + wait, "pod-0", wait))
+            made.append(Record(at, at + 0.9 + wait, "error" if outages else "ok", 0.9 + wait, "pod-0", wait))
     return made
 
 
-def a_report(world: World, records: list[Record], **values: Any) -> Report:
+def a_report(observed: Observations, records: list[Record], **values: Any) -> Report:
     given: dict[str, Any] = {"operator_on": True, "seconds": 470.0, "script": Script()} | values
-    return judged(WANTED.policy, WANTED.memory_limit_bytes, world, spans(), records, **given)
+    return judged(WANTED.policy, WANTED.memory_limit_bytes, observed, spans(), records, **given)
 
 
 def figures_of(text: str) -> list[dict[str, Any]]:
@@ -100,8 +117,8 @@ def lines_of(text: str) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def text() -> str:
-    world, records = a_world(), some_records()
-    return html(a_report(world, records), WANTED, world, records)
+    observed, records = a_world(), some_records()
+    return html(a_report(observed, records), WANTED, observed, records)
 
 
 def test_report_is_self_contained_and_its_figures_are_valid(text: str) -> None:
@@ -147,7 +164,7 @@ def test_decision_text_is_escaped(text: str) -> None:
     moved, held = (lines_of(text)[f"decision: {what}"] for what in ("change", "no change"))
     (words,) = moved["text"]
     # Plotly interprets HTML tags, but only the line breaks are intended.
-    assert unescape(words.replace("<br>", " ")) == f"WorkerBound, DemandRising: {WORDS}"
+    assert unescape(words.replace("<br>", " ")) == f"WorkerBound, DemandRising: {SHORT_NAMES}"
     assert "<b>" not in words
     assert (moved["x"], moved["y"]) == ([25], [6])
     assert len(held["x"]) == END / 5 - 1
@@ -174,9 +191,9 @@ def test_lines_show_what_was_measured(text: str) -> None:
 
 
 def test_a_run_without_the_operator_has_no_decisions_and_no_numbers() -> None:
-    world, records = a_world(), some_records()
-    world.records.clear()
-    made = html(a_report(world, records, operator_on=False), WANTED, world, records)
+    observed, records = a_world(), some_records()
+    observed.records.clear()
+    made = html(a_report(observed, records, operator_on=False), WANTED, observed, records)
     assert "without the operator" in made
     assert "HPA formula" not in lines_of(made)
     assert not any(name.startswith("decision") for name in lines_of(made))
@@ -184,14 +201,14 @@ def test_a_run_without_the_operator_has_no_decisions_and_no_numbers() -> None:
 
 
 def test_trace_description_is_shown_and_escaped() -> None:
-    world, records = a_world(), some_records()
-    report = a_report(world, records, script=Script(trace="<i>", notes=("trace <i>: played",)))
-    assert "<p class=note>trace &lt;i&gt;: played</p>" in html(report, WANTED, world, records)
+    observed, records = a_world(), some_records()
+    report = a_report(observed, records, script=Script(trace="<i>", notes=("trace <i>: played",)))
+    assert "<p class=note>trace &lt;i&gt;: played</p>" in html(report, WANTED, observed, records)
 
 
 def test_empty_timeline_is_drawn_without_data() -> None:
-    world = World()
-    made = html(a_report(world, [], operator_on=False), WANTED, world, [])
+    observed = Observations()
+    made = html(a_report(observed, [], operator_on=False), WANTED, observed, [])
     assert len(figures_of(made)) == 7
     assert set(lines_of(made)["sent"]["y"]) == {0}
 

@@ -10,10 +10,10 @@ import pytest
 from rich.console import Console
 
 from e2e.demo import __main__ as demo
-from e2e.demo.plan import Act, Phase
+from e2e.demo.observed import Observations
+from e2e.demo.plan import Event, Phase
 from e2e.demo.stage import Stage
 from e2e.demo.view import View
-from e2e.demo.world import World
 
 
 class Recorded:
@@ -26,8 +26,8 @@ class Recorded:
     def set_rate(self, rate: float) -> None:
         self.rates.append(rate)
 
-    def perform(self, act: Act) -> None:
-        assert act is Act.LOAD_FALLS
+    def perform(self, event: Event) -> None:
+        assert event is Event.LOAD_FALLS
         self.rates.append(5.0)
 
     def check(self) -> None:
@@ -41,11 +41,11 @@ class Recorded:
 
 
 def rates_of(*phases: Phase) -> Sequence[float]:
-    stage, world = Recorded(), World()
+    stage, observed = Recorded(), Observations()
     with Path("/dev/null").open("w") as nowhere:
-        view = View(world, Console(file=nowhere), operator_on=True)
+        view = View(observed, Console(file=nowhere), operator_on=True)
         for number in range(len(phases)):
-            span = demo._play(number, phases, cast("Stage", stage), world, view, late_seconds=3.0)
+            span = demo._run_phase(number, phases, cast("Stage", stage), observed, view, late_seconds=3.0)
             assert span.phase is phases[number]
             assert span.ended - span.began >= phases[number].seconds
     return stage.rates
@@ -56,7 +56,7 @@ def test_the_load_changes_when_the_curve_does() -> None:
 
 
 def test_load_changed_by_an_action_is_not_overridden() -> None:
-    assert rates_of(Phase("gone", 0.7, 3, ((0.0, Act.LOAD_FALLS),)), Phase("next", 0.1, 1)) == [15.0, 5.0, 5.0]
+    assert rates_of(Phase("gone", 0.7, 3, ((0.0, Event.LOAD_FALLS),)), Phase("next", 0.1, 1)) == [15.0, 5.0, 5.0]
 
 
 def test_invalid_trace_exits_before_anything_starts(

@@ -10,10 +10,10 @@ import pytest
 from agentscaler.cli.cluster import CliError
 from e2e.demo.judge import Span
 from e2e.demo.numbers import numbers
+from e2e.demo.observed import Observations
 from e2e.demo.options import options
 from e2e.demo.plan import PHASES, QUIET_RATE, Phase, Script
 from e2e.demo.replay import LEAD_IN, PEAK_RATE, Curve, load, script
-from e2e.demo.world import World
 
 HOUR = 3600
 
@@ -141,6 +141,6 @@ def test_gate_without_the_operator_is_rejected() -> None:
 
 def test_figures_of_scripted_phases_are_omitted_for_a_trace() -> None:
     spans = [Span(Phase("part 1", 60, 5, curve=(25.0,)), 100, 160)]
-    found = numbers(World(), spans, (), None)
+    found = numbers(Observations(), spans, (), None)
     assert [number.what.split()[0] for number in found] == ["time", "requests", "pods"]
     assert [number.good for number in found] == [None, True, True]

@@ -78,7 +78,7 @@ def test_base_images_are_built_without_a_registry(
 def test_a_host_with_docker_and_a_registry_uses_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("AGENTSCALER_ENGINE", raising=False)
     monkeypatch.setenv("AGENTSCALER_REGISTRY", "yes")
-    monkeypatch.setattr(Engine, "answers", lambda _: True)
+    monkeypatch.setattr(Engine, "is_reachable", lambda _: True)
     with host.docker_engine() as engine:
         assert engine.environment == {}
         assert type(host.registry(engine)) is Registry
@@ -86,7 +86,7 @@ def test_a_host_with_docker_and_a_registry_uses_its_own(monkeypatch: pytest.Monk
 
 def test_required_host_engine_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AGENTSCALER_ENGINE", "host")
-    monkeypatch.setattr(Engine, "answers", lambda _: False)
+    monkeypatch.setattr(Engine, "is_reachable", lambda _: False)
     with pytest.raises(RuntimeError, match="no Docker engine is reachable"), host.docker_engine():
         pass
 

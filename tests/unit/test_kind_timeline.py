@@ -43,4 +43,4 @@ def test_delivery_counts_pods_that_never_report_and_ignores_later_pods() -> None
         Agent(11.0, "deaf", 4, 1, 0, 0),
         Agent(11.5, "late", 8, 2, 0, 0),
     ]
-    assert seen.in_force_after(write) == {"quick": 0.5, "deaf": float("inf")}
+    assert seen.seconds_until_applied(write) == {"quick": 0.5, "deaf": float("inf")}

@@ -43,27 +43,27 @@ class Agent:
             TimeoutError: The upstream did not respond in time.
         """
         async with self._connection(job.pool_size):
-            return await self._answer(job)
+            return await self._respond(job)
 
     def _connection(self, pool_size: int) -> AbstractAsyncContextManager[None]:
         """Hold a pooled connection. Runs that wait for one count as in flight, so no queue metric shows them."""
         return self._pools.setdefault(pool_size, asyncio.Semaphore(pool_size)) if pool_size else nullcontext()
 
-    async def _answer(self, job: Job) -> int:
-        with _held(job.held_bytes):
+    async def _respond(self, job: Job) -> int:
+        with _allocated(job.held_bytes):
             context = await self._context(job)
-            with _held(job.excursion_bytes) as excursion:
+            with _allocated(job.excursion_bytes) as excursion:
                 early = EXCURSION_SHARE * sum(job.answer_seconds)
                 asyncio.get_running_loop().call_later(early, excursion.free)
                 for seconds in job.answer_seconds:
-                    await self._ask(seconds)
+                    await self._call_provider(seconds)
             return context.size_bytes
 
     async def _context(self, job: Job) -> Block:
-        await self._ask(job.context_seconds)
+        await self._call_provider(job.context_seconds)
         return Block(job.result_bytes)
 
-    async def _ask(self, seconds: float) -> None:
+    async def _call_provider(self, seconds: float) -> None:
         async with self._session.post("complete", json={"seconds": seconds}, raise_for_status=True) as response:
             await response.read()
 
@@ -81,13 +81,13 @@ class TunedAgent(Agent):
             job.key, lambda: load(job), size_bytes=lambda block: block.size_bytes
         )
 
-    async def _ask(self, seconds: float) -> None:
-        ask = super()._ask
-        await self._runtime.breaker.call(lambda: ask(seconds))
+    async def _call_provider(self, seconds: float) -> None:
+        call_provider = super()._call_provider
+        await self._runtime.breaker.call(lambda: call_provider(seconds))
 
 
 @contextmanager
-def _held(size_bytes: int) -> Iterator[Block]:
+def _allocated(size_bytes: int) -> Iterator[Block]:
     block = Block(size_bytes)
     try:
         yield block

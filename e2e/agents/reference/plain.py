@@ -37,10 +37,10 @@ async def application(upstream: str, shape: Shape, call_timeout_seconds: float) 
     async def readyz(_: web.Request) -> web.Response:
         return web.Response(text="ready")
 
-    made = web.Application()
-    made.add_routes([web.post("/run", run), web.get("/readyz", readyz)])
-    made.on_cleanup.append(lambda _: session.close())
-    return made
+    app = web.Application()
+    app.add_routes([web.post("/run", run), web.get("/readyz", readyz)])
+    app.on_cleanup.append(lambda _: session.close())
+    return app
 
 
 def main() -> None:

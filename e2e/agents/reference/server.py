@@ -69,7 +69,7 @@ class Server:
 
     def _job(self, body: bytes) -> Job:
         try:
-            asked = parse_request(body)
+            run = parse_request(body)
         except ValueError as error:
             raise web.HTTPBadRequest(text=str(error)) from error
-        return self._shape.draw(**asked._asdict())
+        return self._shape.draw(**run._asdict())

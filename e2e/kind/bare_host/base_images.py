@@ -25,7 +25,7 @@ DEBIAN = "debian:bookworm-slim"
 NODEJS = "node:24-bookworm-slim"
 SUITE = "bookworm"
 INCLUDE = "ca-certificates"
-CLUTTER = ("var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale")
+REMOVED_PATHS = ("var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale")
 MIRROR = "http://deb.debian.org/debian"
 RECIPE = "dev.agentscaler.recipe"
 """Label of a locally built image, with a digest of its inputs. Images from a registry do not have it."""
@@ -58,7 +58,7 @@ COPY host/ /
 
 def make_debian(engine: Engine) -> None:
     """Build ``debian:bookworm-slim`` with debootstrap, unless the engine has it."""
-    recipe = _digest(SUITE, INCLUDE, *CLUTTER)
+    recipe = _digest(SUITE, INCLUDE, *REMOVED_PATHS)
     if _is_current(engine, DEBIAN, recipe):
         return
     if shutil.which("debootstrap") is None:
@@ -70,9 +70,9 @@ def make_debian(engine: Engine) -> None:
         done = subprocess.run(["unshare", "--mount", *bootstrap], capture_output=True, text=True, check=False)
         if done.returncode != 0:
             raise RuntimeError(f"debootstrap failed:\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
-        for clutter in CLUTTER:
-            shutil.rmtree(root / clutter, ignore_errors=True)
-            (root / clutter).mkdir(parents=True)
+        for removed in REMOVED_PATHS:
+            shutil.rmtree(root / removed, ignore_errors=True)
+            (root / removed).mkdir(parents=True)
         (root / "var/lib/apt/lists/partial").mkdir()
         tar = Path(scratch) / "debian.tar"
         subprocess.run(["tar", "-C", root, "--exclude=./dev/*", "--exclude=./proc/*", "-cf", tar, "."], check=True)
@@ -136,8 +136,8 @@ def _digest(*parts: str | bytes) -> str:
 def _is_current(engine: Engine, name: str, recipe: str) -> bool:
     """Return whether the engine has this image, either from elsewhere or built from the same inputs."""
     label = f'{{{{index .Config.Labels "{RECIPE}"}}}}'
-    answer = engine.docker("image", "inspect", "--format", label, name, check=False)
-    return answer.returncode == 0 and answer.stdout.strip() in ("", recipe)
+    result = engine.docker("image", "inspect", "--format", label, name, check=False)
+    return result.returncode == 0 and result.stdout.strip() in ("", recipe)
 
 
 def _mirror() -> str:
@@ -158,8 +158,8 @@ def pip_configuration() -> str:
 def npm_configuration() -> str:
     """Return an npmrc with this host's registry and the image's certificates."""
     npm = shutil.which("npm")
-    asked = npm and subprocess.run([npm, "config", "get", "registry"], capture_output=True, text=True, check=False)
-    registry = f"registry={asked.stdout.strip()}\n" if asked and asked.returncode == 0 else ""
+    done = npm and subprocess.run([npm, "config", "get", "registry"], capture_output=True, text=True, check=False)
+    registry = f"registry={done.stdout.strip()}\n" if done and done.returncode == 0 else ""
     certificates = f"cafile={BUNDLE}\n" if BUNDLE.exists() else ""
     return f"{registry}{certificates}update-notifier=false\n"
 

@@ -64,7 +64,7 @@ class OwnEngine(Engine, Startable):
         Raises:
             RuntimeError: It cannot be started. The message says what is missing.
         """
-        if self.answers():
+        if self.is_reachable():
             say(f"engine: using the private dockerd of another process ({SOCKET})")
             return
         missing = [tool for tool in ("docker", "dockerd", "runc", "unshare", "ip") if shutil.which(tool) is None]
@@ -80,8 +80,8 @@ class OwnEngine(Engine, Startable):
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             say("engine: waiting for another process to start or release it")
-            wait_until(self._free_or_answering, START_SECONDS, "the engine of another process")
-            if self.answers():
+            wait_until(self._free_or_reachable, START_SECONDS, "the engine of another process")
+            if self.is_reachable():
                 return
         RUN.mkdir(parents=True, exist_ok=True)
         log = RUN / "dockerd.log"
@@ -128,10 +128,10 @@ class OwnEngine(Engine, Startable):
     def _started(self) -> bool:
         if self._daemon is not None:
             self._daemon.check()
-        return self.answers()
+        return self.is_reachable()
 
-    def _free_or_answering(self) -> bool:
-        if self.answers():
+    def _free_or_reachable(self) -> bool:
+        if self.is_reachable():
             return True
         try:
             fcntl.flock(self._lock or 0, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-class MadeImages(Registry):
+class LocalImages(Registry):
     """A substitute for a registry."""
 
     kind_options = ("--config", str(node_image.FILES / "cluster.yaml"))

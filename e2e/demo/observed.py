@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 Json = dict[str, Any]
 
 
-class Size(NamedTuple):
+class Replicas(NamedTuple):
     """The replica counts of the Deployment at one time."""
 
     at: float
@@ -17,7 +17,7 @@ class Size(NamedTuple):
     ready: int
 
 
-class Delivered(NamedTuple):
+class SettingsWrite(NamedTuple):
     """A write of tuning.json."""
 
     at: float
@@ -60,15 +60,15 @@ class Ceiling(NamedTuple):
     runs: int | None
 
 
-E = TypeVar("E", Size, Delivered, Ceiling)
+E = TypeVar("E", Replicas, SettingsWrite, Ceiling)
 
 
 @dataclass
-class World:
+class Observations:
     """The timelines of one run of the demo."""
 
-    sizes: list[Size] = field(default_factory=list)
-    deliveries: list[Delivered] = field(default_factory=list)
+    sizes: list[Replicas] = field(default_factory=list)
+    settings_writes: list[SettingsWrite] = field(default_factory=list)
     ceilings: list[Ceiling] = field(default_factory=list)
     agents: list[AgentSample] = field(default_factory=list)
     upstream: list[UpstreamSample] = field(default_factory=list)
@@ -77,7 +77,7 @@ class World:
     """The AgentDeployment after each change."""
     records: dict[float, Json] = field(default_factory=dict)
     """Full records of decisions by their time."""
-    blind_since: float = 0.0
+    metrics_missing_since: float = 0.0
     """When the last of the agents' series disappeared from Prometheus."""
     listeners: list[Callable[[str], None]] = field(default_factory=list)
     """Callbacks that receive a message for each change."""
@@ -93,12 +93,12 @@ class World:
         found: Json = self.body.get("status") or {}
         return found
 
-    def tell(self, words: str) -> None:
+    def emit(self, message: str) -> None:
         """Send a message to all listeners."""
         for listener in self.listeners:
-            listener(words)
+            listener(message)
 
-    def size_at(self, moment: float) -> Size | None:
+    def replicas_at(self, moment: float) -> Replicas | None:
         """Return the replica counts at that time."""
         return _last(self.sizes, moment)
 
@@ -109,7 +109,7 @@ class World:
 
     def settings_at(self, moment: float) -> Json:
         """Return the settings in the ConfigMap at that time."""
-        found = _last(self.deliveries, moment)
+        found = _last(self.settings_writes, moment)
         return found.settings if found else {}
 
 
