@@ -1,5 +1,5 @@
-# Prometheus of the e2e cluster: every pod that an AgentDeployment made or that asks for it by annotation, the operator,
-# and the kubelet's cAdvisor. Every 5 s, so that scenarios are short.
+# The Prometheus of the e2e cluster. It scrapes the pods of AgentDeployments, annotated pods, the operator and the
+# kubelet's cAdvisor. The interval is 5 s, so that scenarios are short.
 apiVersion: v1
 kind: Namespace
 metadata: {name: monitoring}
@@ -42,7 +42,7 @@ data:
       - job_name: cadvisor
         scheme: https
         metrics_path: /metrics/cadvisor
-        # The kubelet measures every 10 s or so and says when: taken as now, as kube-prometheus does.
+        # The kubelet measures about every 10 s. Ignore its timestamps and use the scrape time, as kube-prometheus does.
         honor_timestamps: false
         authorization: {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
         tls_config: {insecure_skip_verify: true}

@@ -1,4 +1,4 @@
-// An agent in C#: it asks a model and hands on what the model says.
+// An agent in C#: it calls a model and returns the model's response.
 using System;
 using System.Net;
 using System.Text;

@@ -1,4 +1,4 @@
-# Debian's Mono and one program, which `mcs -r:Mono.Posix Agent.cs` made in the directory that is the context.
+# Debian's Mono and the agent. The build context is the output directory of `mcs -r:Mono.Posix Agent.cs`.
 FROM debian:bookworm-slim
 RUN apt-get update -qq && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \

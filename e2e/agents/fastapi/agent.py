@@ -1,4 +1,4 @@
-"""A FastAPI service as anybody writes it: it knows nothing of Agentscaler, and its gate does what is needed."""
+"""A FastAPI service with no Agentscaler code. The gate sidecar limits and measures its requests."""
 
 import asyncio
 import os
@@ -12,7 +12,7 @@ app = FastAPI()
 
 @app.post("/run")
 async def run(question: dict[str, object]) -> dict[str, object]:
-    await asyncio.sleep(RUN_SECONDS)  # stands for the calls to a model
+    await asyncio.sleep(RUN_SECONDS)  # simulates the calls to a model
     return {"question": question}
 
 

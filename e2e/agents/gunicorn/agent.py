@@ -11,7 +11,7 @@ GAMMA_SHAPE = 4.0  # run times have a standard deviation of half their mean
 
 
 def app(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
-    """Respond to a POST after a delay that stands for the calls to a model, and to other requests at once."""
+    """Respond to a POST after a delay that simulates the calls to a model, and to other requests at once."""
     if environ["REQUEST_METHOD"] == "POST":
         environ["wsgi.input"].read()
         time.sleep(random.gammavariate(GAMMA_SHAPE, MEAN_RUN_SECONDS / GAMMA_SHAPE))

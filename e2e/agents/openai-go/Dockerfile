@@ -1,4 +1,4 @@
-# One static binary: `CGO_ENABLED=0 go build .` made it, in the directory that is the context.
+# One static binary. The build context is the output directory of `CGO_ENABLED=0 go build .`.
 FROM scratch
 COPY openai-go-agent /
 USER 65532:65532

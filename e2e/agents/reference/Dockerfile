@@ -1,5 +1,5 @@
-# The reference agent, the model provider it calls, and the load generator: what the scenarios on kind run in pods.
-# From the root of the work tree: `docker build -t agentscaler.dev/reference-agent:0.2.0 -f e2e/agents/reference/Dockerfile .`
+# The programs that the kind scenarios run in pods: the reference agent, its model provider and the load generator.
+# From the repository root: `docker build -t agentscaler.dev/reference-agent:0.2.0 -f e2e/agents/reference/Dockerfile .`
 ARG BASE=python:3.11-slim-bookworm
 
 FROM ${BASE} AS build
@@ -17,7 +17,7 @@ COPY e2e /opt/agent/lib/e2e
 RUN /opt/agent/bin/python -m compileall -q -j 2 --invalidation-mode unchecked-hash /opt/agent/lib
 
 FROM ${BASE}
-# The base's own pip goes as well, wherever Debian and the published images have it: nothing is installed here any more.
+# Nothing more is installed, so remove the base image's pip. The paths cover Debian and the official Python images.
 RUN python3 -m venv --without-pip /opt/agent && \
     rm -rf /usr/bin/pip* /usr/lib/python3/dist-packages/* /usr/lib/python3*/ensurepip /usr/share/python-wheels \
       /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip
@@ -32,5 +32,5 @@ LABEL org.opencontainers.image.title="agentscaler reference agent" \
       org.opencontainers.image.revision="${REVISION}"
 USER 65532:65532
 EXPOSE 8080
-# Arguments of a pod come after these and win.
+# A pod's arguments are appended to these, and take precedence.
 ENTRYPOINT ["python", "-m", "e2e.agents.reference", "--host=0.0.0.0", "--port=8080", "--upstream=http://model-provider"]

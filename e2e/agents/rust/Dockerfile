@@ -1,4 +1,4 @@
-# One static binary: `cargo build --release` made it, in the directory that is the context.
+# One static binary. The build context is the output directory of `cargo build --release`.
 FROM scratch
 COPY rust-agent /
 USER 65532:65532
