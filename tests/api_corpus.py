@@ -232,7 +232,15 @@ CASES: tuple[Case, ...] = (
     Case("a shared queue", owned(gate={"shareQueue": True, "sessionHeaders": ["X-Session-Id", "Tenant"]})),
     *(
         Case(f"session header {name}", owned(gate={"sessionHeaders": [name]}), "spec.gate.sessionHeaders")
-        for name in ("HOST", "Content-Type", "X Session", "$(HOME)")
+        for name in ("X Session", "$(HOME)")
+    ),
+    *(
+        Case(
+            f"session header {name}",
+            owned(gate={"sessionHeaders": [name]}),
+            "spec.gate.sessionHeaders: a header of the connection or the body cannot identify a session",
+        )
+        for name in ("HOST", "Content-Type")
     ),
     Case("a gate at no port", owned(gate={"port": 0}), "spec.gate.port"),
     Case("state in memory", owned(statefulness="inMemory", delivery={"mode": "Hot"})),
