@@ -103,6 +103,16 @@ def test_a_baseline_from_the_onset_of_an_overload_is_tested_again(seed: int) -> 
     assert service.memory.capacity.baseline_seconds < 4
 
 
+def test_a_small_ceiling_is_retested_early() -> None:
+    """The surge adds so many pods that most are never slow, and their throughput suggests a ceiling of 3."""
+    agent = Agent(pool=4, seconds=3, sigma=0.47, timeout=30, grace=30, cancels=False)
+    service = NewService(agent, rate=lambda at: 0 if at < 28 else 3.5, pods=1, seed=23)
+    service.start_up = 14
+    assert service.run(400).memory.capacity.ceiling == 3
+    assert service.run(1100).last.settings.replicas <= 6
+    assert service.figures(400).failed_percent == 0
+
+
 def test_clients_that_wait_for_their_response_get_pods_without_a_latency_objective() -> None:
     service = Service(Agent(pool=4), spec(), clients=40, pods=1).run(1500)
     assert service.figures(900).p50 < 6

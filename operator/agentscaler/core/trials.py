@@ -47,6 +47,8 @@ DRAINING = 0.4
 MAX_HIDDEN_CAPACITY = 1.5
 """A pod is assumed to deliver at most this multiple of what it has been seen to deliver. A ceiling that is too high is
 corrected by the next consolidation, but one that is too low costs pods until the next retest."""
+SMALL_CEILING = 3
+"""A ceiling up to this value is retested early, because an error of one can double the pods behind a plain Service."""
 MIN_SHARE = 0.25
 """Pods with less than this part of the runs that their share of the load would cause are taken to get no traffic."""
 FAILING_SHARE = 0.05
@@ -164,7 +166,6 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
     if after.growth * after.seconds < -DRAINING * after.running:
         return capacity  # the backlog inside the old pods is still draining, so the measurement starts again
     after = after.without_busiest() if _has_straggler(after, capacity) else after
-    trial = replace(trial, best_goodput=max(trial.best_goodput, _hidden_goodput(capacity, trial.before, after)))
     before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(ctx, capacity, after)
     speedup = before.run_seconds / after.run_seconds if after.run_seconds else 1.0
     if speedup < SLOW and _is_lopsided(after) and _is_slow(after, capacity):
@@ -172,10 +173,11 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
     # Missing a ceiling overloads the service, so it takes more evidence to deny a speedup than to accept one.
     if SLOW / noise < speedup < SLOW * sqrt(noise) and not (is_overdue(after, capacity) or backlog):
         return None
-    capacity = replace(capacity, trial=None)
+    known_baseline, capacity = _exceeds_baseline(before, capacity), replace(capacity, trial=None)
+    trial = replace(trial, best_goodput=max(trial.best_goodput, _hidden_goodput(capacity, before, after)))
     if speedup >= max(SLOW, noise):
         # Pods that deliver as much as before, or are still slow, may be saturated and have a lower ceiling still.
-        delivered = max(before.pod_throughput, trial.best_goodput)
+        delivered = max(before.pod_throughput, trial.best_goodput if known_baseline else 0.0)
         again = after.pod_throughput * MIN_TRIAL > delivered or _is_slow(after, capacity)
         capacity = replace(capacity, proven_concurrency=min(capacity.proven_concurrency, after.concurrency))
         # A provider that recovers looks the same. If the pods were the cause, consolidation provokes it again.
@@ -186,7 +188,7 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
         capacity, again = replace(capacity, bottleneck=None), True
     elif backlog:
         return _with_bottleneck(ctx, capacity)
-    elif _is_onset(before) and not _exceeds_baseline(before, capacity):
+    elif _is_onset(before) and not known_baseline:
         # The baseline is from the first moments of an overload, so it cannot show that these pods have room.
         capacity, again = replace(capacity, baseline_seconds=after.run_seconds), True
     else:
@@ -236,13 +238,14 @@ def _with_ceiling(ctx: DecisionContext, capacity: Capacity, trial: Trial, after:
     baseline = min(capacity.baseline_seconds, after.run_seconds * sqrt(after.noise(capacity.dispersion)))
     uncontended = after.run_seconds if _is_slow(after, capacity) else baseline
     ceiling = ceiling_of(trial.before, uncontended, max(trial.best_goodput, after.pod_goodput))
+    retest_at = ctx.now + (PAUSE_SECONDS if ceiling <= SMALL_CEILING else FIRST_RETEST_SECONDS)
     return replace(
         capacity,
         baseline_seconds=baseline,
         ceiling=ceiling,
         retesting=False,
         bottleneck=None,
-        retest_at=min(capacity.retest_at if capacity.ceiling else inf, ctx.now + FIRST_RETEST_SECONDS),
+        retest_at=min(capacity.retest_at if capacity.ceiling else inf, retest_at),
         retest_interval=0.0,
         trial_at=ctx.now + PAUSE_SECONDS,
     )
@@ -254,10 +257,11 @@ def _hidden_goodput(capacity: Capacity, before: Measurement, after: Measurement)
     That measurement only shows it if all pods were full all the time, and no runs timed out. Once the added pods keep
     up, a pod delivers at least their share of the load, and less than the share that overloaded the earlier pods.
     """
-    partial = _has_straggler(before, capacity)
+    partial = _exceeds_baseline(before, capacity) and _has_straggler(before, capacity)
     hidden = partial or _is_onset(before) or before.error_ratio >= FAILING_SHARE
-    keeps_up = _exceeds_baseline(before, capacity) and after.run_seconds < LARGE_TRIAL * capacity.baseline_seconds
-    if not hidden or not keeps_up:
+    # A baseline that may include waiting cannot show that the pods keep up. Only faster runs can.
+    limit = LARGE_TRIAL if _exceeds_baseline(before, capacity) else 1.0 / SLOW
+    if not hidden or after.run_seconds >= limit * capacity.baseline_seconds:
         return 0.0
     low = max(before.pod_goodput, after.pod_throughput)
     high = after.throughput / (1.0 if partial else max(before.pods, 1.0))
