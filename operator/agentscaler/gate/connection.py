@@ -32,6 +32,8 @@ _LINGER_SECONDS: Final = 2.0
 """How long input is discarded after an error response. Closing at once would reset the connection and could lose it."""
 _BULK_BYTES: Final = 262_144
 """After this much input, the kernel's receive buffer is fixed. Linux would otherwise grow it to several MiB."""
+_SMALL_REQUEST_BYTES: Final = 4_096
+_FEW_HEADERS: Final = 24
 
 # Estimates, measured with CPython 3.11. Those for blocked directions include the kernel's buffers.
 _CONNECTION_BYTES: Final = 10_240
@@ -197,7 +199,7 @@ class Connection(web.RequestHandler):
         if self._wire is None:  # evicted while parsing
             return
         if self._request_count != parsed:
-            self._parsed()
+            self._parsed(self._head_size + len(data))
         elif self._body.total_bytes != body_bytes or self._body.is_eof() != between_requests:
             self._head_size = 0
         elif self._head_size or data.strip(b"\r\n"):  # some clients send an empty line after a body
@@ -241,11 +243,14 @@ class Connection(web.RequestHandler):
             return False
         return request.content._waiter is not None  # noqa: SLF001 (nothing else shows that a reader is waiting)
 
-    def _parsed(self) -> None:
+    def _parsed(self, input_bytes: int) -> None:
         message, self._body = self._messages[-1]
         self._head_size = 0
         if isinstance(message, RawRequestMessage):
             self._half_closable = message.method in ("GET", "HEAD") and not message.upgrade
+            small = input_bytes < _SMALL_REQUEST_BYTES and len(message.raw_headers) < _FEW_HEADERS
+            if small and len(self._messages) == 1 and not self.busy:
+                return  # `begin` follows at once
         elif isinstance(message.exc, LineTooLong) or message.message.startswith("Too many headers"):
             self._reject(Limit.HEADER_SIZE)  # aiohttp would respond with 400
         self._charge()
