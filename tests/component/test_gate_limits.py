@@ -21,7 +21,7 @@ from e2e.harness.process import PATIENCE_SECONDS, free_port
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import Gate, Server, caller, gate, metric, metrics, raw, server, until  # noqa: F401
 
-TIMEOUT_SECONDS = 1.0
+TIMEOUT_SECONDS = 2.0
 
 
 def limited(name: str) -> str:
@@ -136,7 +136,7 @@ async def test_no_timeout_applies_to_a_healthy_client(impatient: Gate, server: S
         runs.append(asyncio.create_task(session.post(f"{url}/upload", data=bytes(1_000_000))))
         runs.append(asyncio.create_task(session.post(f"{url}/plain", data=b"x", expect100=True)))
         await metric(session, impatient, "agent_queue_depth", 2)
-        await asyncio.sleep(3 * TIMEOUT_SECONDS)
+        await asyncio.sleep(2 * TIMEOUT_SECONDS)
         server.go_on.set()
         assert [await (await each).text() for each in runs] == ["done", "1000000", "POST x"]
         await stream.content.readuntil(b"data: 1\n\n")
@@ -203,6 +203,14 @@ async def test_only_a_post_that_no_browser_or_proxy_sent_starts_a_drain(gate: Ga
         assert response.status == 200
     released_hook = b"POST /drain HTTP/1.1\r\nHost: gate\r\nConnection: close\r\n\r\n"
     assert (await raw(gate.admin, released_hook)).endswith(b"draining\n")
+
+
+@pytest.mark.usefixtures("caller")
+async def test_a_header_that_http_allows_only_once_is_named_in_the_400(gate: Gate) -> None:
+    for name in (b"Content-Type", b"User-Agent"):
+        response = await raw(gate.door, b"GET / HTTP/1.1\r\nHost: x\r\n" + (name + b": a\r\n") * 2 + b"\r\n")
+        assert response.split()[1] == b"400"
+        assert name in response.partition(b"\r\n\r\n")[2]
 
 
 async def test_repeated_headers_and_interim_responses_pass(gate: Gate) -> None:

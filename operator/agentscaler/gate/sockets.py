@@ -50,6 +50,14 @@ def fix_receive_buffer(transport: asyncio.BaseTransport) -> None:
         transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BULK_RECEIVE_BYTES)
 
 
+def cap_receive_buffer(transport: asyncio.BaseTransport) -> None:
+    """Fix the receive buffer if the kernel has grown it beyond the size for bulk transfers."""
+    with suppress(OSError):
+        size = transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
+        if size > 2 * _BULK_RECEIVE_BYTES:
+            fix_receive_buffer(transport)
+
+
 def unread_bytes(transport: asyncio.BaseTransport) -> int:
     """Return the number of bytes that the kernel has received and the gate has not read."""
     try:

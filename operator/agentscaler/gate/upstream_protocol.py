@@ -14,6 +14,8 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection
 from aiohttp.http import RawResponseMessage
 
+from agentscaler.gate.sockets import cap_receive_buffer
+
 _SALVAGED_BYTES: Final = 65_536
 
 on_interim: Final[ContextVar[Callable[[RawResponseMessage], None] | None]] = ContextVar("on_interim", default=None)
@@ -42,6 +44,12 @@ class UpstreamProtocol(ResponseHandler):
         if isinstance(exc, OSError):
             self._salvage()
         super().set_exception(exc, *cause, **named)
+
+    def pause_reading(self) -> None:
+        """Keep the kernel from buffering MiB of a provider's or peer's response for a client that does not read."""
+        super().pause_reading()
+        if self.transport is not None:
+            cap_receive_buffer(self.transport)
 
     def feed_data(self, data: tuple[RawResponseMessage, StreamReader], size: int = 0) -> None:
         """Deliver a parsed response."""
