@@ -41,6 +41,7 @@ nav:
       - concepts/gate.md
       - concepts/shared-queue.md
       - concepts/egress-proxy.md
+      - concepts/response-cache.md
       - concepts/failure-behavior.md
   - How-to guides:
       - how-to/adopt-a-deployment.md
@@ -53,6 +54,7 @@ nav:
       - how-to/custom-metrics.md
       - how-to/limit-provider-calls.md
       - how-to/meshes-and-load-balancers.md
+      - how-to/cache-responses.md
       - how-to/simulate.md
       - Frameworks:
           - how-to/frameworks/index.md

@@ -12,7 +12,8 @@ spec:
     sessionHeaders: [X-Session-Id]                           # in addition to Mcp-Session-Id; default: none
     providers: [openai]     # the gate proxies calls to OpenAI and holds them during an outage; default: none
     maxConcurrentCalls: 40  # across all pods: this service's share of the account's limit; default: no limit
-    resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 128Mi}}
+    cache: {calls: Deterministic}                            # cache embeddings and temperature 0; default: no cache
+    resources: {requests: {cpu: 50m, memory: 160Mi}, limits: {memory: 256Mi}}
     image: agentscaler.dev/operator:0.2.0                    # default: the operator's image
     imagePullSecrets: [{name: registry}]                     # if that image is private; default: none
     drainSeconds: 10        # how long a terminating pod still accepts requests; default: 3

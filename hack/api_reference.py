@@ -35,7 +35,7 @@ In a field path, `[]` stands for an item of a list and `*` for a key that you ch
 `min` and `max`, the default of the other is adjusted so that the range stays valid.
 
 **Modes.** A section of `spec.tuning` that you omit is in mode `Auto`. A setting takes effect only if something in the
-pod applies it: the gate (the sidecar proxy) applies workers, but has no cache. See
+pod applies it: the gate (the sidecar proxy) applies workers, and has a cache only with `spec.gate.cache`. See
 [what each integration tunes](../how-to/frameworks/index.md#choose-an-integration).
 
 **Scaling behavior.** Without `spec.tuning.replicas.behavior`, the operator chooses the pace of scaling. If you set it,

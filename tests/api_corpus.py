@@ -198,6 +198,7 @@ CASES: tuple[Case, ...] = (
                 "resources": {"requests": {"cpu": "1"}},
                 "providers": ["openai", "AZURE_OPENAI_ENDPOINT"],
                 "maxConcurrentCalls": 40,
+                "cache": {"calls": "All"},
                 "image": "gate:1",
                 "imagePullSecrets": [{"name": "registry"}],
                 "drainSeconds": 40,
@@ -213,6 +214,8 @@ CASES: tuple[Case, ...] = (
         owned(gate={"providers": ["openai"], "line": ["openai"]}),
         "spec.gate.line: providers and line are two names for the same field: keep providers and remove line",
     ),
+    Case("cache without providers", owned(gate={"cache": {}}), "spec.gate.cache: cache requires providers"),
+    Case("unknown cached calls", owned(gate={"line": ["openai"], "cache": {"calls": "Some"}}), "spec.gate.cache.calls"),
     Case(
         "call limit without providers",
         owned(gate={"maxConcurrentCalls": 40}),

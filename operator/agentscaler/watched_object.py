@@ -174,7 +174,7 @@ def inputs(
         observation = gate_conditions.named(observation, watched.record, live)
         if watched.fresh:
             watched.gates.record(watched.record.spec.gate, observation)
-        live = watched.gates.with_conditions(live)
+        live = gate_conditions.with_egress_conditions(watched.gates.with_conditions(live), watched.record)
     made = Inputs(
         record=watched.record,
         live=live,

@@ -178,6 +178,9 @@ LEAVES |= {
     "spec.gate.providers[]": Builds("openai", "google", owned(gate={"port": 8000, "providers": ["anthropic"]})),
     "spec.gate.line[]": Builds("openai", "google", owned(gate={"port": 8000, "line": ["anthropic"]})),
     "spec.gate.maxConcurrentCalls": Divides(40, 80, owned(gate={"port": 8000, "line": ["openai"]})),
+    "spec.gate.cache.calls": Builds(
+        "Deterministic", "All", owned(gate={"port": 8000, "providers": ["openai"], "cache": {}})
+    ),
     "spec.gate.image": Builds("one", "two", GATED),
     "spec.gate.imagePullSecrets[].name": Builds(
         "one", "two", owned(gate={"port": 8000, "imagePullSecrets": [{"name": "three"}]})

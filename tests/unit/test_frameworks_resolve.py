@@ -44,6 +44,7 @@ def test_framework_supplies_its_defaults() -> None:
         ({"gate": {}}, set()),
         ({"gate": {"line": ["openai"]}}, {"circuitBreaker"}),
         ({"gate": {}, "framework": "aiecs"}, {"cache", "circuitBreaker"}),  # written to the framework's file
+        ({"gate": {"providers": ["openai"], "cache": {}}}, {"cache", "circuitBreaker"}),
     ],
 )
 def test_gated_object_omits_settings_without_effect(spec: dict[str, Any], tuned: set[str]) -> None:
@@ -54,7 +55,7 @@ def test_gated_object_omits_settings_without_effect(spec: dict[str, Any], tuned:
 
 def test_tuning_a_setting_that_the_gate_lacks_is_reported() -> None:
     told = resolved(gate={}, tuning={"cache": {"max": "1Gi"}, "workers": {"max": 5}})
-    assert told.effective["delivery"]["limits"] == ["tuning.cache has no effect, because the gate has no cache."]
+    assert told.effective["delivery"]["limits"] == ["tuning.cache has no effect, because gate.cache is not set."]
     shown = Console(width=200)
     body = {"metadata": {"namespace": "a", "name": "b"}, "status": {"effective": told.effective}}
     with shown.capture() as capture:

@@ -135,7 +135,15 @@ def test_healthy_service_is_ready() -> None:
     assert built["effective"]["tuning"]["workers"]["max"] == 64
 
 
-OF_GATES = {"Bypassed", "DrainAtRisk", "LineUnused", "RunsInBackground", "QueueShared", "SessionsAtRisk"}
+OF_GATES = {
+    "Bypassed",
+    "DrainAtRisk",
+    "LineUnused",
+    "ProviderURLAssumed",
+    "RunsInBackground",
+    "QueueShared",
+    "SessionsAtRisk",
+}
 
 
 def test_every_condition_is_there_from_the_first_write() -> None:

@@ -237,6 +237,10 @@ spec:
                   message: 'maxConcurrentCalls requires providers, because the gate can only limit calls that it proxies:
                     list the model providers in gate.providers'
                   rule: '!has(self.maxConcurrentCalls) || has(self.providers) || has(self.line)'
+                - fieldPath: .cache
+                  message: 'cache requires providers, because the gate can only cache calls that it proxies: list the model
+                    providers in gate.providers'
+                  rule: '!has(self.cache) || has(self.providers) || has(self.line)'
                 properties:
                   port:
                     maximum: 65535
@@ -306,9 +310,12 @@ spec:
                       calls during a provider outage, and counts calls and tokens. Each entry is openai, anthropic, google,
                       or the name of an environment variable of the agent container that holds another provider''s base URL,
                       for example AZURE_OPENAI_ENDPOINT. If the container sets its own base URL, the proxy forwards to that
-                      URL. Some frameworks behave differently when the base URL is not the provider''s own. LangChain stops
-                      requesting token counts for streams. LangChain and OpenAI Agents omit the prompt cache key, which can
-                      raise costs. Effective default: none.'
+                      URL. The operator sees only the container''s env. If the URL is not set there, the proxy sends prompts
+                      and the API key to the provider''s public API, even if the image or a .env file names another URL. The
+                      condition ProviderURLAssumed reports this. To clear it, set the URL in env, for example OPENAI_BASE_URL.
+                      Some frameworks behave differently when the base URL is not the provider''s own. LangChain stops requesting
+                      token counts for streams. LangChain and OpenAI Agents omit the prompt cache key, which can raise costs.
+                      Effective default: none.'
                     items:
                       pattern: ^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$
                       type: string
@@ -328,6 +335,22 @@ spec:
                     description: 'Maximum concurrent calls to the model providers, across all pods. Set it to this service''s
                       share of the account''s limit. Further calls wait. Requires providers and delivery mode Hot. Effective
                       default: no limit.'
+                  cache:
+                    description: 'Caches the responses of the model providers in each gate, separately for each credential.
+                      Identical calls that are in flight share one request. Requires providers. `tuning.cache` sets the size
+                      and TTL. The cache can use three quarters of the gate''s memory limit above 128Mi. With a cache, the
+                      gate''s default memory request is 160Mi and its default limit is 256Mi, which allows 96Mi. Effective
+                      default: no cache.'
+                    type: object
+                    properties:
+                      calls:
+                        enum:
+                        - Deterministic
+                        - All
+                        type: string
+                        description: 'The calls that are cached. Deterministic: embeddings, and generation with temperature
+                          0 and no tools. All: embeddings and all generation, so identical prompts get the same response even
+                          at a higher temperature. Effective default: Deterministic.'
                   drainSeconds:
                     maximum: 3600
                     minimum: 0
@@ -928,7 +951,7 @@ spec:
                         - message: the size must be a quantity up to 1Ti, such as 256Mi or 1G
                           rule: string(self).matches('^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$') && quantity(string(self)).compareTo(quantity('1Ti'))
                             <= 0
-                        description: 'Minimum cache size, as a quantity. Effective default: 64Mi.'
+                        description: 'Minimum cache size, as a quantity. Effective default: 64Mi, or 8Mi with `gate.cache`.'
                       max:
                         maxLength: 24
                         x-kubernetes-int-or-string: true
@@ -936,7 +959,8 @@ spec:
                         - message: the size must be a quantity up to 1Ti, such as 256Mi or 1G
                           rule: string(self).matches('^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$') && quantity(string(self)).compareTo(quantity('1Ti'))
                             <= 0
-                        description: 'Maximum cache size, as a quantity. Effective default: 1Gi.'
+                        description: 'Maximum cache size, as a quantity. With `gate.cache`, the gate''s memory limit also
+                          caps it. Effective default: 1Gi.'
                       initial:
                         maxLength: 24
                         x-kubernetes-int-or-string: true

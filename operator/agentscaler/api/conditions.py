@@ -64,6 +64,10 @@ class ConditionType(StrEnum):
     LINE_UNUSED = "LineUnused"
     """True when runs complete but no call to a model provider passes through the gate's egress proxy. Present only when
     `spec.gate.providers` is set."""
+    PROVIDER_URL_ASSUMED = "ProviderURLAssumed"
+    """True when the egress proxy calls a provider's public API because the agent container's `env` names no other URL.
+    The operator emits a Warning event when it becomes True and a Normal event when it clears. Present only when the
+    gate has an egress proxy."""
     RUNS_IN_BACKGROUND = "RunsInBackground"
     """True when the agent responds at once and does its work in the background, where the gate cannot limit or measure
     it. Present only when `spec.gate` is set."""
@@ -265,6 +269,13 @@ class Reason(StrEnum):
     """On `LineUnused` (True). Runs complete, but the egress proxy sees no calls. The agent's model client probably does
     not read its base URL from the environment. Pass the variable to the client in code, or remove
     `spec.gate.providers`."""
+    URL_NOT_IN_ENV = "URLNotInEnv"
+    """On `ProviderURLAssumed` (True). The agent container's `env` lacks a provider's base URL, so prompts and the API
+    key go to the provider's public API, even if the image or a `.env` file names another URL. Set the variable that the
+    message names in `env`, even if the public URL is correct."""
+    URL_IN_ENV = "URLInEnv"
+    """On `ProviderURLAssumed` (False). The egress proxy uses the URLs in the agent container's `env`. No action is
+    needed."""
     CALLS_OUTSIDE_RUNS = "CallsOutsideRuns"
     """On `RunsInBackground` (True). Most calls to model providers start while no request is in flight, so the worker
     limit does not apply to that work. Make the agent respond when the work is done, or scale on its queue with
@@ -471,7 +482,8 @@ class Reason(StrEnum):
     rejects it. Fix the cause in the message. The operator retries by itself."""
     GATE_NOT_PATCHED = "GateNotPatched"
     """On `QueueShared` (False). An adopted Deployment has no gate with the current `spec.gate.shareQueue` and
-    `spec.gate.sessionHeaders`. Run the `agentscaler gate --patch` command in the message."""
+    `spec.gate.sessionHeaders`. On `Delivered` (False), its gate was added without `spec.gate.cache`. Run the
+    `agentscaler gate --patch` command in the message."""
     SESSIONS_NOT_ROUTED = "SessionsNotRouted"
     """On `SessionsAtRisk` (True). A request can reach a pod that does not hold its session. Set `spec.gate.shareQueue`
     to true, or allow only one replica. No action is needed if the pods share their session state or a load balancer

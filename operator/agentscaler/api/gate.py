@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
@@ -78,6 +78,15 @@ class PullSecret(Model):
     """Name of a Secret in the namespace of the AgentDeployment."""
 
 
+class GateCache(Model):
+    """A cache for the responses of model providers, in the gate's memory. `cache: {}` enables it with the defaults."""
+
+    calls: Literal["Deterministic", "All"] | None = None
+    """The calls that are cached. Deterministic: embeddings, and generation with temperature 0 and no tools. All:
+    embeddings and all generation, so identical prompts get the same response even at a higher temperature.
+    Effective default: Deterministic."""
+
+
 def _call_limit_has_providers(gate: Gate) -> bool:
     return gate.max_concurrent_calls is None or gate.providers is not None
 
@@ -98,6 +107,13 @@ class Gate(Model):
             "model providers in gate.providers",
             _call_limit_has_providers,
             ".maxConcurrentCalls",
+        ),
+        Rule(
+            "!has(self.cache) || has(self.providers) || has(self.line)",
+            "cache requires providers, because the gate can only cache calls that it proxies: list the model "
+            "providers in gate.providers",
+            lambda gate: gate.cache is None or gate.providers is not None,
+            ".cache",
         ),
     )
 
@@ -124,6 +140,10 @@ class Gate(Model):
     variable of the agent container that holds another provider's base URL, for example AZURE_OPENAI_ENDPOINT. If the
     container sets its own base URL, the proxy forwards to that URL.
 
+    The operator sees only the container's env. If the URL is not set there, the proxy sends prompts and the API key to
+    the provider's public API, even if the image or a .env file names another URL. The condition ProviderURLAssumed
+    reports this. To clear it, set the URL in env, for example OPENAI_BASE_URL.
+
     Some frameworks behave differently when the base URL is not the provider's own. LangChain stops requesting token
     counts for streams. LangChain and OpenAI Agents omit the prompt cache key, which can raise costs.
     Effective default: none.
@@ -134,6 +154,11 @@ class Gate(Model):
     max_concurrent_calls: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Maximum concurrent calls to the model providers, across all pods. Set it to this service's share of the account's
     limit. Further calls wait. Requires providers and delivery mode Hot. Effective default: no limit."""
+    cache: GateCache | None = None
+    """Caches the responses of the model providers in each gate, separately for each credential. Identical calls that
+    are in flight share one request. Requires providers. `tuning.cache` sets the size and TTL. The cache can use three
+    quarters of the gate's memory limit above 128Mi. With a cache, the gate's default memory request is 160Mi and its
+    default limit is 256Mi, which allows 96Mi. Effective default: no cache."""
     drain_seconds: Annotated[int, Field(ge=0, le=3600)] | None = None
     """Minimum time for which a terminating pod still accepts new requests. Raise it if a cloud load balancer sends
     traffic directly to pods. It must be less than the pod's terminationGracePeriodSeconds, which defaults to this value

@@ -146,9 +146,10 @@ class Cache(Model):
     """Auto tunes the value, Recommend only reports one, and Off disables tuning. Outside Auto, `initial` applies if
     set; otherwise the current value is kept. Effective default: Auto."""
     min: Size | None = None
-    """Minimum cache size, as a quantity. Effective default: 64Mi."""
+    """Minimum cache size, as a quantity. Effective default: 64Mi, or 8Mi with `gate.cache`."""
     max: Size | None = None
-    """Maximum cache size, as a quantity. Effective default: 1Gi."""
+    """Maximum cache size, as a quantity. With `gate.cache`, the gate's memory limit also caps it.
+    Effective default: 1Gi."""
     initial: Size | None = None
     """Initial cache size, as a quantity. Effective default: in mode Auto, the geometric mean of min and max."""
     ttl_seconds: TtlRange | None = None

@@ -28,6 +28,7 @@ _NORMAL_IS_FALSE = {
     "Reconciling",
     "ScalingLimited",
     "Conflict",
+    "ProviderURLAssumed",
     "ObjectiveUnreachable",
     "UnevenLoad",
     "Bypassed",

@@ -12,6 +12,8 @@ from agentscaler.cli.cluster import CliError, Cluster
 from agentscaler.cli.common_options import fail
 from agentscaler.kube.client.errors import KubeError
 from agentscaler.kube.client.paths import DEPLOYMENTS
+from agentscaler.kube.manifests.gate_egress import assumed_url_warning, assumed_variables
+from agentscaler.kube.manifests.gate_peers import sidecar_of
 from agentscaler.kube.manifests.gate_sidecar import GateError, check_version
 from agentscaler.kube.watch.store import project
 from agentscaler.kube.write.gate_patch import gate_patch
@@ -57,6 +59,8 @@ def _patch(target: str, namespace: str | None) -> str:
             raise CliError(str(error)) from error
     for warning in patch_warnings(deployment):
         print(f"Warning: {warning}", file=sys.stderr)
+    if variables := assumed_variables(sidecar_of(patch["spec"]["template"]["spec"]).get("args") or ()):
+        print(f"Warning: {assumed_url_warning(variables)}", file=sys.stderr)
     return yaml.safe_dump(patch, sort_keys=False)
 
 

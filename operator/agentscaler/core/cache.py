@@ -24,6 +24,9 @@ delivering to the pods. Half of that change is enough to shrink the cache."""
 EVICTING_SHARE, EXPIRING_SHARE = 0.1, 0.5
 """Evictions per miss at which the cache grows, and expired entries per miss at which the TTL grows. An occasional
 eviction or expiry changes nothing."""
+FULL_SHARE = 0.85
+"""Share of its size at which a gate's cache counts as full. A full cache has used up its last growth step and competes
+with no worker for memory, so it grows without waiting for `SETTLED_SECONDS`."""
 
 
 def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -49,14 +52,16 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
             Reason.MEMORY_LIMITED,
             "the cache shrinks to free memory for workers",
         )
-    if not misses or not ctx.value(SignalName.CACHE_HIT_RATIO) or ctx.now - ctx.memory.tuned_at < SETTLED_SECONDS:
+    if not misses or not ctx.value(SignalName.CACHE_HIT_RATIO):
         return proposal  # without repeated keys, neither a larger size nor a longer TTL helps
+    settled = ctx.now - ctx.memory.tuned_at >= SETTLED_SECONDS
+    full = policy.in_sidecar and ctx.amount(SignalName.CACHE_BYTES) >= FULL_SHARE * (size or 0)
     evicts = ctx.amount(SignalName.CACHE_EVICTION_RATE) >= EVICTING_SHARE * misses
-    if size and evicts and safe > (1.0 + MIN_CHANGE) * size:
+    if size and evicts and (settled or full) and safe > (1.0 + MIN_CHANGE) * size:
         larger = replace(current, max_bytes=min(safe, int(GROWTH * size)))
         return _propose(proposal, larger, Reason.CACHE_EVICTING, "the cache grows because it is evicting entries")
     expires = ctx.amount(SignalName.CACHE_EXPIRED_RATE) >= EXPIRING_SHARE * misses
-    if ttl is None or policy.ttl_seconds is None or not expires or ctx.policy.paused_scale_out:
+    if ttl is None or policy.ttl_seconds is None or not (expires and settled) or ctx.policy.paused_scale_out:
         return proposal
     longer = replace(current, ttl_seconds=min(max(int(GROWTH * ttl), ttl + 1), policy.ttl_seconds.max))
     return _propose(
@@ -72,10 +77,10 @@ def _start(bounds: Range, value: int | None) -> int:
 def _available_bytes(ctx: DecisionContext, proposal: Proposal, *, conservative: bool) -> int | None:
     """Return the memory that workers leave for the cache, within the user's bounds, or None if it is unknown.
 
-    Without a memory limit, only the bounds apply.
+    Without a memory limit, only the bounds apply. The bounds of a gate's cache already fit into the gate's memory.
     """
     bounds, workers = ctx.policy.cache.max_bytes, proposal.settings.workers
-    if bounds is None or ctx.memory_budget_bytes is None:
+    if bounds is None or ctx.memory_budget_bytes is None or ctx.policy.cache.in_sidecar:
         return bounds.max if bounds else None
     left = None if workers is None else free_bytes(ctx, workers, conservative=conservative)
     return None if left is None else bounds.clamped(left)

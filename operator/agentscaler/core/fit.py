@@ -168,6 +168,8 @@ def _current_line(ctx: DecisionContext) -> Line | None:
 
 def _min_cache_bytes(ctx: DecisionContext) -> float:
     """Return the cache memory that cannot be freed for workers."""
+    if ctx.policy.cache.in_sidecar:
+        return 0.0
     policy, exists = ctx.policy.cache, SignalName.CACHE_BYTES in ctx.observation.signals
     return (
         policy.max_bytes.min

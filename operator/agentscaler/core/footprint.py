@@ -157,6 +157,8 @@ def _rotate_line(learned: Learned, runs: float, held: float) -> Learned:
 
 def _cache_bytes(ctx: DecisionContext) -> float | None:
     """Return the cache size, 0 without a cache, or None if it is not reported and would be charged to the runs."""
+    if ctx.policy.cache.in_sidecar:
+        return 0.0
     return ctx.value(SignalName.CACHE_BYTES) if SignalName.CACHE_BYTES in ctx.observation.signals else 0.0
 
 

@@ -338,7 +338,7 @@ def memory(ctx: DecisionContext) -> Iterator[Limit]:
     if excess := ctx.bytes_above_objective:
         if not is_memory_fixed(ctx):
             yield Limit(Cause.MEMORY_PRESSURE, max=ctx.current.workers, knob=SettingName.WORKERS)
-        if (held := ctx.value(SignalName.CACHE_BYTES)) is not None:
+        if not ctx.policy.cache.in_sidecar and (held := ctx.value(SignalName.CACHE_BYTES)) is not None:
             yield Limit(Cause.MEMORY_PRESSURE, max=max(int(held - excess), 0), knob=SettingName.CACHE)
 
 

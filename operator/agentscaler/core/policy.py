@@ -160,6 +160,8 @@ class CachePolicy:
     mode: Mode = Mode.AUTO
     max_bytes: Range | None = None
     ttl_seconds: Range | None = None
+    in_sidecar: bool = False
+    """The cache is in the gate's container, so it neither uses nor frees the memory of the agent's."""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from typing import Any, Final
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range
 from agentscaler.core.settings import SettingName
-from agentscaler.frameworks import choices, units
+from agentscaler.frameworks import choices, gate_cache, units
 from agentscaler.frameworks.adapter import Adapter, Feed
 from agentscaler.frameworks.effective import describe, effective
 from agentscaler.frameworks.preset import Preset
@@ -38,10 +38,17 @@ def resolve(spec: AgentDeploymentSpec) -> Resolved:
         KeyError: The framework has no preset, which happens if an older operator reads a newer resource.
     """
     preset = PRESETS[choices.framework(spec)]
-    policy = effective(spec, preset.defaults)
+    caching_gate = spec.gate if spec.gate is not None and spec.gate.cache is not None else None
+    defaults = preset.defaults
+    if caching_gate is not None:
+        defaults = replace(defaults, cache=gate_cache.default_policy(caching_gate))
+    policy = effective(spec, defaults)
     narrowed: tuple[str, ...] = ()
     if preset.adapter is not None:
         policy, narrowed = within_limits(policy, preset.adapter, restart=choices.delivery(spec).restart)
+    if caching_gate is not None:
+        cache, notes = gate_cache.within_memory(policy.cache, caching_gate)
+        policy, narrowed = replace(policy, cache=cache), (*narrowed, *notes)
     absent = _absent(spec, preset.adapter)
     if SettingName.CACHE in absent:
         policy = replace(policy, cache=CachePolicy(Mode.OFF))
@@ -55,7 +62,7 @@ def resolve(spec: AgentDeploymentSpec) -> Resolved:
 
 
 _NO_EFFECT: Final = {
-    SettingName.CACHE: "tuning.cache has no effect, because the gate has no cache.",
+    SettingName.CACHE: "tuning.cache has no effect, because gate.cache is not set.",
     SettingName.CIRCUIT_BREAKER: "tuning.circuitBreaker has no effect, because gate.providers is not set.",
 }
 
@@ -65,12 +72,9 @@ def _absent(spec: AgentDeploymentSpec, adapter: Adapter | None) -> frozenset[Set
     if spec.gate is None:
         return frozenset()
     fed = [str(each.feed) for each in adapter.settings if each.written] if adapter is not None else []
-    has_breaker = spec.gate.providers is not None
+    fields = {SettingName.CACHE: spec.gate.cache, SettingName.CIRCUIT_BREAKER: spec.gate.providers}
     return frozenset(
-        setting
-        for setting in (SettingName.CACHE, SettingName.CIRCUIT_BREAKER)
-        if not (has_breaker and setting is SettingName.CIRCUIT_BREAKER)
-        and not any(feed.startswith(setting) for feed in fed)
+        name for name, field in fields.items() if field is None and not any(feed.startswith(name) for feed in fed)
     )
 
 

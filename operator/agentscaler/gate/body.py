@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Final
+from typing import Final, Self
 
 from aiohttp import web
 
@@ -29,7 +29,7 @@ class BufferPool:
 
 
 class Body:
-    """A request body. Its owner must call `release`.
+    """A request body. It uses the pool until its context ends, or until `release`.
 
     A body that does not fit into the pool stays with its sender, and can be forwarded once.
 
@@ -46,6 +46,14 @@ class Body:
         self._consumed = False
         self.content = bytearray()
         self.whole = False
+        self._detached = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if not self._detached:
+            self.release()
 
     @property
     def lacks_space(self) -> bool:
@@ -79,6 +87,10 @@ class Body:
             self._consumed = True
             async for piece in self._unread:
                 yield piece
+
+    def detach(self) -> None:
+        """Keep the buffer beyond the context, for a call that outlives its client. The caller must call `release`."""
+        self._detached = True
 
     def release(self) -> None:
         """Free the buffer, because the call will not be sent again. Calling this twice is harmless."""

@@ -59,8 +59,11 @@ def gate(words: Sequence[str]) -> None:
     runs = Runs(tuple(each.upper() for each in given.run_method or ["POST"]), tuple(given.run_path or ["/*"]))
     options = Options(url, door, admin, given.settings_dir, given.workers, given.queue_size, given.drain_seconds, runs)
     options = _with_peers(options, given)
+    if given.memory_limit is not None:
+        options = replace(options, memory_limit_bytes=given.memory_limit * 2**20)
     if given.egress_listen is not None or given.provider:
         options = _with_line(options, given.egress_listen, given.provider)
+    options = _with_cache(options, given)
     try:
         asyncio.run(serve(options))
     except OSError as error:
@@ -95,6 +98,13 @@ def build_parser() -> ArgumentParser:
         type=int,
     )
     option(
+        "--memory-limit",
+        "MIB",
+        "Memory in MiB that the gate may use. Default: the memory limit of its container, or if there is none, 128 "
+        "without --cache and 256 with it.",
+        type=int,
+    )
+    option(
         "--run-method",
         "METHOD",
         "HTTP method of the requests that count as runs. Can be repeated. Default: POST.",
@@ -117,6 +127,19 @@ def build_parser() -> ArgumentParser:
         "NAME=URL",
         "Model provider that the egress proxy serves. Can be repeated. Default: openai, anthropic and google.",
         action="append",
+    )
+    parser.add_argument(
+        "--cache",
+        action="store_true",
+        help="Cache the responses of model providers in memory. Requires --egress-listen. tuning.json sets the size "
+        "and the TTL, which default to 64 MiB and 15 minutes.",
+    )
+    option(
+        "--cache-calls",
+        "CALLS",
+        "The calls that --cache applies to: 'deterministic' for embeddings and for generation with temperature 0 and "
+        "no tools, or 'all' for embeddings and all generation. Default: deterministic.",
+        choices=("deterministic", "all"),
     )
     option(
         "--drain-seconds",
@@ -172,24 +195,45 @@ def _read(words: Sequence[str]) -> Namespace:
     given = parser.parse_args(words)
     if given.workers < 1:
         parser.error("--workers must be at least 1.")
+    if given.memory_limit is not None and given.memory_limit < 64:
+        parser.error("--memory-limit must be at least 64.")
     if given.queue_size < 0:
         parser.error("--queue-size must be at least 0.")
     for name in ("drain_seconds", "session_idle_seconds", "session_drain_seconds"):
         if not getattr(given, name) >= 0:  # also rejects NaN
             parser.error(f"--{name.replace('_', '-')} must be at least 0.")
+    if given.cache_calls is not None and not given.cache:
+        parser.error("--cache-calls requires --cache.")
     return given
 
 
 def _with_line(options: Options, line: str | None, provider: list[str] | None) -> Options:
     from agentscaler.gate.line import parse_providers  # noqa: PLC0415 (see the module)
+    from agentscaler.gate.upstream import forward_proxy  # noqa: PLC0415
 
     if line is None:
         _fail("--provider requires the egress proxy. Enable it, for example with --egress-listen=127.0.0.1:15081.")
     options = replace(options, line=_address("--egress-listen", line))
     try:
-        return replace(options, providers=parse_providers(provider)) if provider else options
+        options = replace(options, providers=parse_providers(provider)) if provider else options
     except ValueError as error:
         _fail(f"--provider: {error}")
+    try:
+        for name, url in options.providers.items():
+            forward_proxy(name, url)
+    except ValueError as error:
+        _fail(str(error))
+    return options
+
+
+def _with_cache(options: Options, given: Namespace) -> Options:
+    from agentscaler.gate.cache.request import Scope  # noqa: PLC0415 (see the module)
+
+    if not given.cache:
+        return options
+    if options.line is None:
+        _fail("--cache requires the egress proxy. Enable it, for example with --egress-listen=127.0.0.1:15081.")
+    return replace(options, cache=Scope(given.cache_calls or Scope.DETERMINISTIC))
 
 
 def _with_peers(options: Options, given: Namespace) -> Options:

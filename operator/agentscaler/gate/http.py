@@ -164,7 +164,7 @@ class Written(web.StreamResponse):
         """Do nothing, because the body has ended."""
 
 
-def _closed(theirs: ClientResponse) -> asyncio.Future[None] | None:
+def delimiting_close(theirs: ClientResponse) -> asyncio.Future[None] | None:
     """Return the connection's close future if only the close delimits the body. Only then is a reset an error."""
     told = "Content-Length" in theirs.headers or "Transfer-Encoding" in theirs.headers
     if told or theirs.connection is None or theirs.connection.protocol is None:
@@ -180,7 +180,7 @@ async def pass_on(
     Raises:
         aiohttp.ClientError: The server closed the connection before the end of the response.
     """
-    closed = _closed(theirs)
+    closed = delimiting_close(theirs)
     await answer.prepare(request)
     writer = request.writer
     while chunk := await theirs.content.readany():

@@ -11,11 +11,14 @@ from aiohttp import web
 from yarl import URL
 
 from agentscaler.gate.body import ALL_BODIES_BYTES, Body, BufferPool
+from agentscaler.gate.cache.request import Scope, cache_key
+from agentscaler.gate.cache.response_cache import ResponseCache
 from agentscaler.gate.call_timeout import CallTimeout
 from agentscaler.gate.follow_up import FollowUps
 from agentscaler.gate.http import refusal, session
 from agentscaler.gate.line_metrics import LineMetrics
-from agentscaler.gate.provider_call import Destination, ProviderCall, Recipient
+from agentscaler.gate.provider_call import Destination, ProviderCall
+from agentscaler.gate.recipient import Client, Recipient
 from agentscaler.gate.upstream import Upstream, forward_proxy, trusted_certificates
 from agentscaler_runtime import Provider, Runtime
 from agentscaler_runtime.target import Target
@@ -65,12 +68,13 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
 class Line:
     """Handles the agent's provider calls. Use it as an async context manager."""
 
-    def __init__(self, runtime: Runtime, providers: Mapping[str, URL]) -> None:
+    def __init__(self, runtime: Runtime, providers: Mapping[str, URL], cache: Scope | None = None) -> None:
         """Set up the routes without connecting.
 
         Args:
             runtime: Holds the providers' circuit breakers and the number of runs in flight.
             providers: URLs by provider name. Each provider is served under `/NAME`.
+            cache: The calls whose responses are cached, or None for no cache.
         """
         self._runtime = runtime
         tls = trusted_certificates()
@@ -78,6 +82,12 @@ class Line:
         self._metrics = LineMetrics(runtime.metrics.registry, [runtime.provider(name) for name in providers])
         self._pool = BufferPool(ALL_BODIES_BYTES)
         self._follow_ups = FollowUps()
+        self._cache = None if cache is None else ResponseCache(runtime, providers, cache)
+
+    @property
+    def buffered_bytes(self) -> int:
+        """The size of the buffered request bodies and of the cacheable responses in transit."""
+        return self._pool.used_bytes + (0 if self._cache is None else self._cache.in_transit_bytes)
 
     async def __aenter__(self) -> Self:
         self._session = session(kept_seconds=_KEPT_SECONDS, connect_seconds=_CONNECT_SECONDS)
@@ -90,24 +100,28 @@ class Line:
         """Forward a call to its provider, or reject it after the hold time."""
         found = self._destination(request.raw_path)
         if found is None:
-            return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._upstreams)}.", 1)
+            return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._upstreams)}.", None)
         try:
             timeout = CallTimeout(request.headers)
         except ValueError as error:
-            return refusal(400, str(error), 1)
+            return refusal(400, str(error), None)
         upstream, url = found
-        provider, body = self._runtime.provider(upstream.name), Body(request, self._pool)
-        destination = Destination(self._session, upstream, url, self._follow_ups)
-        if self._runtime.running == 0:
-            self._metrics.outside_runs.inc()
-        try:
+        provider = self._runtime.provider(upstream.name)
+        with Body(request, self._pool) as body:
             await self._wait_for_space(body, provider, timeout)
             await body.buffer()
             target = Target.of(request.method, url.raw_path_qs, request.headers, body.content if body.whole else b"")
-            call = ProviderCall(request, body, provider, target, timeout=timeout, metrics=self._metrics)
-            return await call.answer(destination, Recipient(request))
-        finally:
-            body.release()
+
+            async def send(recipient: Recipient) -> web.StreamResponse:
+                if self._runtime.running == 0:
+                    self._metrics.outside_runs.inc()
+                call = ProviderCall(request, body, provider, target, timeout=timeout, metrics=self._metrics)
+                return await call.answer(Destination(self._session, upstream, url, self._follow_ups), recipient)
+
+            if self._cache is None or not self._cache.accepts(request, target.operation, body):
+                return await send(Client(request))
+            key = cache_key(upstream.name, str(url), request.headers, body.content)
+            return await self._cache.respond(request, upstream.name, key, body, send)
 
     def _destination(self, path_and_query: str) -> tuple[Upstream, URL] | None:
         name, _, path = path_and_query.removeprefix("/").partition("/")

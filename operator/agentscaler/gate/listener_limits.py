@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import resource
 from asyncio import selector_events, sslproto
 from collections.abc import AsyncIterator
@@ -12,8 +13,10 @@ from typing import Final
 from prometheus_client import CollectorRegistry
 
 from agentscaler.gate.budget import MIB, Budget, Violations
+from agentscaler.gate.cache import size as cache_size
 from agentscaler.gate.connection import Limits
 from agentscaler.gate.http import PIECE_BYTES
+from agentscaler_runtime.cache import Cache
 from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
 
 INBOUND: Final = Limits()
@@ -33,6 +36,8 @@ _ALL_READS_BYTES: Final = 8 * MIB
 """The event loop reads from every ready socket before it forwards anything, so reads shrink as connections grow."""
 _TRIM_ABOVE_SHARE: Final = 0.7
 _TRIM_STEP_BYTES: Final = 4 * MIB
+
+log = logging.getLogger(__name__)
 
 
 class _Trimmer:
@@ -55,22 +60,34 @@ class _Trimmer:
 
 @asynccontextmanager
 async def enforced_budgets(
-    registry: CollectorRegistry, limit_bytes: int | None = None, reserved_bytes: int = 0
+    registry: CollectorRegistry, limit_bytes: int | None = None, cache: Cache | None = None
 ) -> AsyncIterator[tuple[Budget, Budget]]:
     """Yield the budget of both proxies and that of the admin port, and enforce them during the context.
 
     Args:
         registry: The registry of the gate's metrics.
         limit_bytes: The memory that the gate may use, or None for the limit of its container.
-        reserved_bytes: The part of that memory that connections must not use.
+        cache: The response cache, if any. It is capped to fit, and connections get what its size limit leaves.
     """
     if limit_bytes is None:
         container = cgroup_budget()
-        limit_bytes = DEFAULT_LIMIT_BYTES + reserved_bytes if container is None else container.limit_bytes
+        default_bytes = DEFAULT_LIMIT_BYTES if cache is None else cache_size.DEFAULT_LIMIT_BYTES
+        limit_bytes = default_bytes if container is None else container.limit_bytes
+    if cache is not None:
+        cache.set_ceiling(cache_size.max_cache_bytes(limit_bytes))
+        if limit_bytes < cache_size.MIN_LIMIT_BYTES:
+            log.warning(
+                "The memory limit leaves little or no room for the cache. Raise it to at least %s MiB.",
+                cache_size.MIN_LIMIT_BYTES // MIB,
+            )
+
+    def capacity_bytes() -> int:
+        reserved_bytes = 0 if cache is None else cache_size.reserved_bytes(cache.limit_bytes)
+        return max(_MIN_BYTES, limit_bytes - reserved_bytes - _AT_REST_BYTES - _ADMIN_BYTES)
+
     violations = Violations(registry)
-    capacity_bytes = max(_MIN_BYTES, limit_bytes - reserved_bytes - _AT_REST_BYTES - _ADMIN_BYTES)
     trimmer = _Trimmer(limit_bytes)
-    proxies = Budget(capacity_bytes, violations, trimmer.trim_if_high)
+    proxies = Budget(capacity_bytes(), violations, trimmer.trim_if_high)
     admin = Budget(_ADMIN_BYTES, violations)
     proxies.export(registry)
     _raise_open_file_limit()
@@ -84,6 +101,7 @@ async def enforced_budgets(
         timer = loop.call_later(_CHECK_SECONDS, check)
         read_bytes = min(max(_ALL_READS_BYTES // (proxies.connections + 1), _MIN_READ_BYTES), PIECE_BYTES)
         selector_events._SelectorTransport.max_size = read_bytes  # type: ignore[attr-defined]  # noqa: SLF001 (no public option)
+        proxies.capacity_bytes = capacity_bytes()  # the operator resizes the cache
         proxies.check()
         admin.check()
         trimmer.trim_if_high(proxies.used_bytes)

@@ -24,9 +24,10 @@ from yarl import URL
 from agentscaler.gate.body import Body
 from agentscaler.gate.call_timeout import MAX_HOLD_HEADER, CallTimeout
 from agentscaler.gate.follow_up import FollowUps
-from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.http import Answer, Written, end_to_end, reason, refusal
 from agentscaler.gate.line_metrics import LineMetrics
 from agentscaler.gate.provider_error import ResponseStart
+from agentscaler.gate.recipient import Recipient
 from agentscaler.gate.token_usage import TokenUsage
 from agentscaler.gate.tunnel import tunnel
 from agentscaler.gate.upstream import Upstream
@@ -61,27 +62,6 @@ class Destination:
     upstream: Upstream
     url: URL
     follow_ups: FollowUps
-
-
-class Recipient:
-    """Receives the provider's response. This class streams it to the client that sent the call."""
-
-    def __init__(self, request: web.BaseRequest) -> None:
-        self._request = request
-
-    @property
-    def gone(self) -> bool:
-        """Whether no client waits for the response any longer."""
-        return self._request.transport is None or self._request.transport.is_closing()
-
-    def new_answer(self) -> Answer:
-        """Return the object to which an attempt writes the response."""
-        return Answer()
-
-    def abort(self) -> None:
-        """Break off a response that has begun. Otherwise the agent would take it for complete."""
-        if self._request.transport is not None:
-            self._request.transport.abort()
 
 
 class ProviderCall:
@@ -136,13 +116,12 @@ class ProviderCall:
             The response for the agent, or the delay in seconds before the next attempt.
         """
         call: Call | None = None
-        answer = recipient.new_answer()
         try:
             async with self._provider.call(
                 hold_seconds=self._caller_timeout.left_seconds, target=self._target, history=self._history
             ) as call:
                 try:
-                    return await self._send(call, destination, answer)
+                    return await self._send(call, destination, recipient)
                 except (asyncio.CancelledError, ConnectionError) as error:
                     if not recipient.gone:
                         raise
@@ -160,13 +139,13 @@ class ProviderCall:
                 _NOT_AGAIN,
             )
         except ClientError as error:
-            return self._cut_off(error, recipient) if answer.prepared else self._unanswered(error)
+            return self._cut_off(error, recipient) if recipient.begun else self._unanswered(error)
         finally:
             # An exhausted quota has no outcome for the breaker, but users should see it here.
             if call is not None and (outcome := call.outcome or ("429" if call.status == 429 else None)):
                 self._metrics.calls.labels(self._provider.name, outcome).inc()
 
-    async def _send(self, call: Call, destination: Destination, answer: Answer) -> web.StreamResponse | float:
+    async def _send(self, call: Call, destination: Destination, recipient: Recipient) -> web.StreamResponse | float:
         request, upstream, url = self._request, destination.upstream, destination.url
         headers = end_to_end(request.headers)
         for name in ("Host", "Expect", MAX_HOLD_HEADER):
@@ -195,12 +174,13 @@ class ProviderCall:
             if pause_seconds is not None:
                 return pause_seconds
             self._body.release()  # a stream can last minutes, and other calls need the space
+            answer = Answer()
             answer.set_status(theirs.status, theirs.reason)
             answer.headers.extend(end_to_end(theirs.headers))
             destination.follow_ups.rewrite(answer.headers, upstream, url, request.host)
             if self._held_in_full and "Retry-After" not in theirs.headers:
                 answer.headers.update(_NOT_AGAIN)
-            await self._forward(call, theirs, start, answer)
+            await self._forward(call, theirs, start, answer, recipient)
             return answer
 
     async def _read_start(self, theirs: ClientResponse, start: ResponseStart) -> None:
@@ -209,7 +189,9 @@ class ProviderCall:
                 while not start.complete:
                     start.read(await theirs.content.readany())
 
-    async def _forward(self, call: Call, theirs: ClientResponse, start: ResponseStart, answer: Answer) -> None:
+    async def _forward(
+        self, call: Call, theirs: ClientResponse, start: ResponseStart, answer: Answer, recipient: Recipient
+    ) -> None:
         tokens = TokenUsage()
 
         def read(piece: bytes) -> None:
@@ -223,9 +205,7 @@ class ProviderCall:
             if start.data:
                 self._caller_timeout.restart()
                 tokens.read(start.data)
-                await answer.prepare(self._request)
-                await answer.write(start.data)
-            await pass_on(self._request, theirs, answer, read)
+            await recipient.deliver(answer, start.data, theirs, read)
         finally:
             self._metrics.count_tokens(self._provider.name, self._request.method, self._request.path, tokens)
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 _MAX_BYTES: Final = 32_768
-_EVENT_END: Final = re.compile(rb"\r?\n\r?\n")
+EVENT_END: Final = re.compile(rb"\r?\n\r?\n")
 _STATUS_OF_ERROR: Final = (
     (re.compile(r"overloaded"), 529),
     (re.compile(r"unavailable"), 503),
@@ -44,15 +44,15 @@ class ResponseStart:
             if self.status == 503 and b"overloaded" in self.data.lower():
                 self.status = 529
             return
-        events = _EVENT_END.split(self.data)
+        events = EVENT_END.split(self.data)
         for event in events[self._scanned : -1 if piece else None]:
             self._scanned += 1
-            if (status := _status_of_event(event)) is not None:
+            if (status := status_of_event(event)) is not None:
                 self.status, self.complete = status, True
                 return
 
 
-def _status_of_event(event: bytes) -> int | None:
+def status_of_event(event: bytes) -> int | None:
     """Return the status that a server-sent event amounts to, or None for a comment or a ping."""
     fields = [line.partition(b":") for line in event.splitlines()]
     name = next((value.strip() for key, _, value in fields if key == b"event"), b"")

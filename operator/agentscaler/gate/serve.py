@@ -18,6 +18,7 @@ from agentscaler.gate import bypass
 from agentscaler.gate.address import Address
 from agentscaler.gate.admin import Admin
 from agentscaler.gate.agent import Agent
+from agentscaler.gate.cache.request import Scope
 from agentscaler.gate.door import Door
 from agentscaler.gate.http import head
 from agentscaler.gate.line import PROVIDERS, Line
@@ -57,6 +58,8 @@ class Options:
     """Session headers in addition to `Mcp-Session-Id`."""
     session_idle_seconds: float = IDLE_SECONDS
     session_drain_seconds: float = SESSION_DRAIN_SECONDS
+    cache: Scope | None = None
+    """The calls whose responses the egress proxy caches, or None for no cache."""
 
 
 async def serve(options: Options) -> None:
@@ -86,7 +89,9 @@ async def serve(options: Options) -> None:
         await stack.enter_async_context(runtime)
         await stack.enter_async_context(bypass.watched(options.agent, runtime.metrics.registry))
         budget, admin_budget = await stack.enter_async_context(
-            enforced_budgets(runtime.metrics.registry, options.memory_limit_bytes)
+            enforced_budgets(
+                runtime.metrics.registry, options.memory_limit_bytes, runtime.cache if options.cache else None
+            )
         )
         sessions = Sessions(runtime.metrics.registry, options.session_headers, options.session_idle_seconds)
         group = None
@@ -108,7 +113,8 @@ async def serve(options: Options) -> None:
         admin = Admin(runtime, agent, door, work, lambda: group is None or group.discovery.introduced)
         await stack.enter_async_context(Port(admin.handle, options.admin, admin_budget, ADMIN))
         if options.line is not None:
-            line = await stack.enter_async_context(Line(runtime, options.providers))
+            line = await stack.enter_async_context(Line(runtime, options.providers, options.cache))
+            budget.include(lambda: line.buffered_bytes)
             await stack.enter_async_context(Port(work.counting_calls(line.handle), options.line, budget, EGRESS))
             log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.line)
         log.info("Listening on %s and forwarding to %s.", options.door, options.agent)

@@ -52,6 +52,7 @@ class Cache:
         self, settings: CacheSettings, metrics: Metrics, *, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._settings = settings
+        self._ceiling_bytes = sys.maxsize
         self._metrics = metrics
         self._clock = clock
         # cachetools cannot change its maxsize, so it only tracks order and size, and this class enforces the limit.
@@ -59,7 +60,7 @@ class Cache:
         self._stored_at: dict[Hashable, float] = {}  # oldest first
         self._loads: dict[Hashable, _Load[Any]] = {}
         metrics.follow(metrics.cache_bytes, lambda: self.size_bytes)
-        metrics.follow(metrics.cache_limit_bytes, lambda: self._settings.max_bytes)
+        metrics.follow(metrics.cache_limit_bytes, lambda: self.limit_bytes)
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -68,6 +69,26 @@ class Cache:
     def size_bytes(self) -> int:
         """Current size in bytes, including keys and the overhead of each entry."""
         return int(self._entries.currsize)
+
+    @property
+    def limit_bytes(self) -> int:
+        """The applied size limit in bytes."""
+        return min(self._settings.max_bytes, self._ceiling_bytes)
+
+    def get(self, key: Hashable) -> Any:
+        """Return the stored value of a key, or None. Unlike `get_or_load`, this counts neither a hit nor a miss."""
+        self._drop_if_expired(key, self._clock())
+        return self._entries[key].value if key in self._entries else None
+
+    def put(self, key: Hashable, value: object, size_bytes: int) -> None:
+        """Store a value of the given size, and evict other entries if necessary."""
+        self._remove(key)
+        size_bytes += _key_bytes(key) + ENTRY_OVERHEAD_BYTES
+        if size_bytes > self.limit_bytes:
+            return  # it would evict everything else and still not fit
+        self.shrink(self.limit_bytes - size_bytes)
+        self._entries[key] = _Entry(value, size_bytes)
+        self._stored_at[key] = self._clock()
 
     async def get_or_load(
         self,
@@ -103,7 +124,12 @@ class Cache:
         """Apply new limits, including to existing entries."""
         self._settings = settings
         self.sweep()
-        self.shrink(settings.max_bytes)
+        self.shrink(self.limit_bytes)
+
+    def set_ceiling(self, max_bytes: int) -> None:
+        """Keep the size limit at or below `max_bytes`, whatever the settings say."""
+        self._ceiling_bytes = max_bytes
+        self.shrink(self.limit_bytes)
 
     def sweep(self) -> None:
         """Remove expired entries."""
@@ -132,7 +158,7 @@ class Cache:
     async def _load_and_store(self, key: Hashable, load: Callable[[], Awaitable[V]], measure: Callable[[V], int]) -> V:
         try:
             value = await load()
-            self._store(key, value, measure(value) + _key_bytes(key) + ENTRY_OVERHEAD_BYTES)
+            self.put(key, value, measure(value))
             return value
         finally:
             self._forget(key, asyncio.current_task())
@@ -141,14 +167,6 @@ class Cache:
         running = self._loads.get(key)
         if running is not None and running.task is task:
             del self._loads[key]
-
-    def _store(self, key: Hashable, value: object, size_bytes: int) -> None:
-        self._remove(key)
-        if size_bytes > self._settings.max_bytes:
-            return  # it would evict everything else and still not fit
-        self.shrink(self._settings.max_bytes - size_bytes)
-        self._entries[key] = _Entry(value, size_bytes)
-        self._stored_at[key] = self._clock()
 
     def _drop_if_expired(self, key: Hashable, now: float) -> bool:
         stored_at = self._stored_at.get(key)

@@ -3,24 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from kubernetes.utils.quantity import parse_quantity
 
+from agentscaler.api.quantity import format_size
+from agentscaler.gate.cache.size import DEFAULT_LIMIT_BYTES
 
-def default_resources(containers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+_CACHE_MEMORY: Final = ("160Mi", format_size(DEFAULT_LIMIT_BYTES))
+"""The memory request and limit of a gate with a cache. The request covers a full cache."""
+
+
+def default_resources(containers: Sequence[Mapping[str, Any]], *, cache: bool = False) -> dict[str, Any]:
     """Return the resources of a gate that joins these containers and init containers.
 
     A throttled proxy delays every client, so the gate gets a CPU limit only if the pod depends on having one. A quota
     on `limits.cpu` and the Guaranteed class both require it of every container.
     """
     resources = [each.get("resources") or {} for each in containers]
+    request, limit = _CACHE_MEMORY if cache else ("64Mi", "128Mi")
     if all(_is_guaranteed(each, "cpu") and _is_guaranteed(each, "memory") for each in resources):
-        return {"requests": {"cpu": "250m", "memory": "128Mi"}, "limits": {"cpu": "250m", "memory": "128Mi"}}
+        return {"requests": {"cpu": "250m", "memory": limit}, "limits": {"cpu": "250m", "memory": limit}}
     limited = all("cpu" in (each.get("limits") or {}) for each in resources)
     return {
-        "requests": {"cpu": "50m", "memory": "64Mi"},
-        "limits": {**({"cpu": "500m"} if limited else {}), "memory": "128Mi"},
+        "requests": {"cpu": "50m", "memory": request},
+        "limits": {**({"cpu": "500m"} if limited else {}), "memory": limit},
     }
 
 

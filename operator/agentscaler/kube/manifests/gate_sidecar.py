@@ -18,6 +18,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
+from agentscaler.api.quantity import format_size
+from agentscaler.frameworks.gate_cache import memory_limit_bytes
+from agentscaler.gate.cache.size import MIN_LIMIT_BYTES
 from agentscaler.kube.manifests.gate_egress import EGRESS_PORT, Egress, EgressError, route_through_gate
 from agentscaler.kube.manifests.gate_resources import default_resources
 from agentscaler.kube.manifests.sleep_hook import sleep_seconds
@@ -148,6 +151,17 @@ def _egress(agent: Body, gate: Gate) -> Egress:
     except EgressError as error:
         field = "providers" if gate.written_line is None else "line"
         raise GateError(f"spec.gate.{field}: {error}") from None
+
+
+def _cache_args(gate: Gate) -> list[str]:
+    if gate.cache is None:
+        return []
+    if memory_limit_bytes(gate) < MIN_LIMIT_BYTES:
+        raise GateError(
+            "spec.gate.resources.limits.memory: the limit leaves no memory for spec.gate.cache. "
+            f"Set it to at least {format_size(MIN_LIMIT_BYTES)}, or remove the cache."
+        )
+    return ["--cache", *([f"--cache-calls={gate.cache.calls.lower()}"] if gate.cache.calls else ())]
 
 
 def _port(agent: Body, gate: Gate) -> int:
@@ -313,7 +327,7 @@ def _sidecar(
     args = ["gate", f"--agent=http://127.0.0.1:{agent_port}", f"--door=:{listen_port}", f"--admin=:{ADMIN_PORT}"]
     args += [f"--run-method={method}" for method in (runs.methods if runs else None) or ()]
     args += [f"--run-path={path}" for path in (runs.paths if runs else None) or ()]
-    args += egress.args
+    args += [*egress.args, *_cache_args(gate)]
     return {
         "name": CONTAINER,
         "image": image,
@@ -325,7 +339,9 @@ def _sidecar(
             "postStart": _post_start(),
             "preStop": {"exec": {"command": ["agentscaler", "gate", "--drain", f"--admin=:{ADMIN_PORT}"]}},
         },
-        "resources": gate.resources if gate.resources is not None else default_resources(tuple(_containers(pod))),
+        "resources": gate.resources
+        if gate.resources is not None
+        else default_resources(tuple(_containers(pod)), cache=gate.cache is not None),
         "securityContext": gate.security_context if gate.security_context is not None else _restricted(pod),
         "volumeMounts": list(mounts),
     }

@@ -10,7 +10,8 @@ from typing import Any, Final
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.api.gate import Gate
 from agentscaler.core.observation import Health, Observation, SignalName
-from agentscaler.kube.manifests.owned_objects import gate_advice
+from agentscaler.kube.manifests.gate_egress import assumed_url_warning, assumed_variables
+from agentscaler.kube.manifests.owned_objects import gate_advice, patch_command
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 
@@ -125,8 +126,9 @@ def _seen(gate: Gate, observation: Observation, egress_since: float | None) -> I
         return
     # Calls rejected for their key or content are not counted, and their runs fail.
     healthy = (observation.value(SignalName.ERROR_RATIO) or 0.0) < _MAJORITY
-    if calls > 0 or (healthy and _runs_since(observation, egress_since) >= MIN_EVENTS):
-        yield Reason.NO_CALLS, calls == 0
+    cached = bool(observation.value(SignalName.CACHE_HIT_RATIO))  # a hit passes through the proxy but is not a call
+    if calls > 0 or cached or (healthy and _runs_since(observation, egress_since) >= MIN_EVENTS):
+        yield Reason.NO_CALLS, calls == 0 and not cached
     outside = observation.value(SignalName.OUTSIDE_CALL_RATE)
     if outside is not None and calls * _WINDOW_SECONDS >= MIN_EVENTS:
         yield Reason.CALLS_OUTSIDE_RUNS, outside > _MAJORITY * calls
@@ -149,6 +151,27 @@ def without_obsolete(conditions: Iterable[Mapping[str, Any]], gate: Gate | None)
             if each.get("type") != _UNUSED and each.get("reason") != Reason.CALLS_OUTSIDE_RUNS
         ]
     return list(conditions)
+
+
+def with_egress_conditions(live: LiveState, record: AgentDeploymentRecord) -> LiveState:
+    """Add the conditions that follow from the arguments of the live gate."""
+    args = live.deployment.gate_args if live.deployment is not None else ()
+    found = []
+    if any(each.startswith("--provider=") for each in args):
+        kind, variables = ConditionType.PROVIDER_URL_ASSUMED, assumed_variables(args)
+        found.append(
+            Condition(kind, True, Reason.URL_NOT_IN_ENV, assumed_url_warning(variables))
+            if variables
+            else Condition(kind, False, Reason.URL_IN_ENV, "The egress proxy uses the provider URLs in env.")
+        )
+    wants_cache = record.spec is not None and record.spec.gate is not None and record.spec.gate.cache is not None
+    if record.adopts and wants_cache and args and "--cache" not in args:
+        message = (
+            f"The gate of Deployment {record.target_name} has no cache, and the operator never edits adopted "
+            f"templates. Apply your own manifest without the gate, then run `{patch_command(record)}`."
+        )
+        found.append(Condition(ConditionType.DELIVERED, False, Reason.GATE_NOT_PATCHED, message))
+    return replace(live, problems=(*live.problems, *found))
 
 
 def lacks_gate(record: AgentDeploymentRecord, live: LiveState) -> bool:

@@ -19,6 +19,7 @@ from agentscaler.kube.write.write_progress import WriteProgress
 WARNING_STATUS = {
     ConditionType.STALLED: "True",
     ConditionType.CONFLICT: "True",
+    ConditionType.PROVIDER_URL_ASSUMED: "True",
     ConditionType.METRICS_AVAILABLE: "False",
     ConditionType.OBJECTIVE_UNREACHABLE: "True",
     ConditionType.UNEVEN_LOAD: "True",

@@ -1,0 +1,1 @@
+"""The response cache of the egress proxy. It keeps responses in memory only, and separately for each credential."""

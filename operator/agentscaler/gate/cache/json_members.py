@@ -1,0 +1,39 @@
+"""Lookup of members in a JSON object without parsing it. Parsing a large body would take several times its size."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container
+from typing import Final
+
+_OPENING: Final = re.compile(rb"\s*\{")
+_TOKEN: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
+_COLON: Final = re.compile(rb"\s*:\s*")
+_MAX_NAME_BYTES: Final = 64
+
+
+def members(
+    document: bytes | bytearray, names: Container[bytes], start: int = 0
+) -> tuple[dict[bytes, int], int] | None:
+    """Find some members of the object that begins at `start`, ignoring those of nested objects.
+
+    Returns:
+        The offset of each member's value and the offset after the object. The result is None if there is no complete
+        object, or if a name has an escape sequence, which could hide one of `names`.
+    """
+    if not _OPENING.match(document, start):
+        return None
+    found: dict[bytes, int] = {}
+    depth = 0
+    for token in _TOKEN.finditer(document, start):
+        character = document[token.start()]
+        depth += (character in b"[{") - (character in b"]}")
+        if depth == 0:
+            return found, token.end()
+        if depth == 1 and character == ord('"') and (colon := _COLON.match(document, token.end())):
+            name = bytes(document[token.start() + 1 : min(token.end() - 1, token.start() + _MAX_NAME_BYTES)])
+            if b"\\" in name:
+                return None
+            if name in names:
+                found[name] = colon.end()
+    return None

@@ -1,0 +1,291 @@
+"""The response cache of a real gate, between the OpenAI SDK or a plain client and a mock provider."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import sys
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import ClientError, ClientResponse, ClientSession, TCPConnector, web
+
+from agentscaler.gate.cache.response_cache import IN_TRANSIT_BYTES, RESULT_HEADER
+from agentscaler.gate.cache.shared import MAX_RESPONSE_BYTES
+from agentscaler.gate.cache.size import reserved_bytes
+from e2e.agents import chat
+from e2e.harness.process import PATIENCE_SECONDS, Process, wait_until
+from tests.component.agent_stage import until as until_true
+from tests.component.test_gate import ROOT, metric, metrics, until
+from tests.component.test_gate_egress_failures import Stage, body
+from tests.component.test_gate_egress_routing import peak_resident_bytes
+from tests.component.test_gate_line import Answer, Line, Provider, provider, status, until_metrics
+
+__all__ = ["provider"]
+
+MIB = 2**20
+HITS, MISSES = "agent_cache_hits_total", "agent_cache_misses_total"
+SAVED = 'agent_cache_tokens_saved_total{{direction="{}",provider="openai"}}'
+FIRST, LAST = b'data: {"usage":{"prompt_tokens":3}}\n\n', b"data: [DONE]\n\n"
+
+
+@pytest.fixture
+async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[Stage]:
+    """A gate with a cache. A test's parameter holds further arguments."""
+    gate = Line(tmp_path, provider.port, "--cache", *getattr(request, "param", ()))
+    gate.process.start()
+    try:
+        async with ClientSession(connector=TCPConnector(limit=0)) as session:
+            await until(session, f"{gate.admin_url}/livez", 200)
+            yield Stage(gate, provider, session)
+    finally:
+        provider.go_on.set()
+        gate.process.stop()
+    assert "Traceback" not in (tmp_path / "gate.log").read_text()
+
+
+async def post(stage: Stage, headers: dict[str, str] | None = None, **fields: Any) -> ClientResponse:
+    url = f"{stage.gate.line}/openai/v1/chat/completions"
+    return await stage.session.post(url, json={"model": "a", "temperature": 0, **fields}, headers=headers)
+
+
+async def result(stage: Stage, headers: dict[str, str] | None = None, **fields: Any) -> str | None:
+    """Make a call, and return the cache's response header."""
+    async with await post(stage, headers, **fields) as response:
+        await response.read()
+        return response.headers.get(RESULT_HEADER)
+
+
+async def tune(stage: Stage, generation: int, **cache: int) -> None:
+    (stage.gate.directory / "tuning.json").write_text(json.dumps({"generation": generation, "cache": cache}))
+    await metric(stage.session, stage.gate, "agent_tuning_applied_generation", generation)
+
+
+def paused_stream(provider: Provider, rest: bytes | None = LAST) -> Answer:
+    """Send one event, wait for `go_on`, and then send the rest or break the connection."""
+
+    async def respond(request: web.Request) -> web.StreamResponse:
+        response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        await response.prepare(request)
+        await response.write(FIRST)
+        await provider.go_on.wait()
+        if rest is None:
+            assert request.transport is not None
+            request.transport.abort()
+        else:
+            await response.write(rest)
+        return response
+
+    return respond
+
+
+async def test_openai_sdk(stage: Stage) -> None:
+    """The provider never ends its streams, so each is stored when the SDK disconnects after the last event."""
+
+    async def openai(request: web.Request) -> web.StreamResponse:
+        document = await request.json()
+        if not document.get("stream"):
+            return web.json_response((chat.embedding if "input" in document else chat.completion)(document))
+        response = web.StreamResponse(headers={"Content-Type": "text/event-stream", "Cache-Control": "no-cache"})
+        await response.prepare(request)
+        for event in chat.chunks(document):
+            await response.write(event.encode())
+        await stage.provider.go_on.wait()
+        return response
+
+    stage.provider.answers = [openai] * 20
+    create = "await client.chat.completions.create(model='%s', messages=[{'role': 'user', 'content': '?'}], %s)"
+    stream = create % ("stream", "temperature=0, stream=True, stream_options={'include_usage': True}")
+    calls = (
+        f"({create % ('cold', 'temperature=0')}).to_json()",
+        f"str([each.to_json() async for each in {stream}])",
+        "(await client.embeddings.create(model='embed', input='?')).to_json()",
+        f"({create % ('warm', 'temperature=1')}).to_json()",
+        f"({create % ('fresh', '''temperature=0, extra_headers={'Cache-Control': 'no-cache'}''')}).to_json()",
+    )
+    assert await stage.sdk(", ".join(f"len({{{each}, {each}, {each}}})" for each in calls)) == "1 1 1 3 3"
+    assert stage.sent() == {"cold": 1, "stream": 1, "embed": 1, "warm": 3, "fresh": 3}
+    found = await metrics(stage.session, stage.gate)
+    assert (found[HITS], found[MISSES]) == (6, 6)
+    assert (found[SAVED.format("in")], found[SAVED.format("out")]) == (2 * (80 + 80 + 4), 2 * (20 + 20))
+    assert found['agent_provider_tokens_total{direction="in",provider="openai"}'] == 8 * 80 + 4
+
+
+async def test_hit_replays_the_response_without_the_headers_of_the_moment(stage: Stage) -> None:
+    async def respond(_: web.Request) -> web.StreamResponse:
+        headers = {"x-request-id": "1", "Set-Cookie": "a=b", "x-ratelimit-remaining-tokens": "5"}
+        return web.json_response({"text": "é" * 100_000}, headers=headers)
+
+    stage.provider.answers = [respond]
+    async with await post(stage) as miss:
+        content = await miss.read()
+    await stage.provider.stop()
+    async with await post(stage) as hit:
+        assert await hit.read() == content
+    assert (miss.headers[RESULT_HEADER], miss.headers["Set-Cookie"]) == ("miss", "a=b")
+    assert (hit.headers[RESULT_HEADER], hit.headers["x-request-id"]) == ("hit", "1")
+    kept = {"age", "x-request-id", "content-type", "content-length", "server", RESULT_HEADER.lower()}
+    assert {name.lower() for name in hit.headers} == kept
+
+
+async def test_credentials_share_nothing(stage: Stage) -> None:
+    one, other = {"Authorization": "Bearer one"}, {"Authorization": "Bearer other"}
+    stage.provider.answers = [stage.provider.waits] * 2
+    calls = [asyncio.create_task(result(stage, each)) for each in (one, other)]
+    await until_true(lambda: stage.provider.running == 2, "both calls reach the provider")
+    stage.provider.go_on.set()
+    assert await asyncio.gather(*calls) == ["miss", "miss"]
+    assert [await result(stage, each) for each in (one, other, None)] == ["hit", "hit", "miss"]
+
+
+async def test_no_cache_refreshes_the_entry_and_no_store_bypasses_it(stage: Stage) -> None:
+    stage.provider.answers = [body(200, b'{"n":%d}' % number) for number in range(3)]
+    directives = ("", "no-cache", "no-store", "max-age=600")
+    assert [await result(stage, {"Cache-Control": each}) for each in directives] == ["miss", "miss", None, "hit"]
+    async with await post(stage) as response:
+        assert await response.json() == {"n": 1}
+
+
+@pytest.mark.parametrize("stage", [("--cache-calls=all",)], indirect=True)
+async def test_all_calls_can_be_cached(stage: Stage) -> None:
+    assert [await result(stage, temperature=1, tools=[{}]) for _ in range(2)] == ["miss", "hit"]
+
+
+async def test_failed_and_incomplete_responses_are_not_stored(stage: Stage) -> None:
+    async def private(_: web.Request) -> web.StreamResponse:
+        return web.json_response({}, headers={"Cache-Control": "no-store"})
+
+    error = b'data: {"error":{"type":"server_error"}}\n\n'
+    streams = [body(200, each, "text/event-stream") for each in (FIRST, FIRST + error + LAST)]
+    stage.provider.answers = [status(400), body(500, b"{}"), body(200, b'{"error":{}}'), *streams, private]
+    assert [await result(stage) for _ in range(8)] == [*["miss"] * 7, "hit"]
+
+
+async def test_the_gates_own_error_reaches_the_client(stage: Stage) -> None:
+    await stage.provider.stop()
+    async with await post(stage, {"X-Agentscaler-Max-Hold": "0"}) as response:
+        assert (response.status, (await response.json())["error"]["type"]) == (502, "agentscaler_gate")
+
+
+async def test_identical_streams_share_one_request_even_if_the_first_client_leaves(stage: Stage) -> None:
+    stage.provider.answers = [paused_stream(stage.provider)]
+    first, *others = [await post(stage) for _ in range(5)]
+    for each in (first, *others):
+        assert await each.content.readexactly(len(FIRST)) == FIRST, "events arrive before the stream ends"
+    first.close()
+    await metric(stage.session, stage.gate, "agent_background_work", len(others))
+    stage.provider.go_on.set()
+    assert [(each.headers[RESULT_HEADER], await each.content.read()) for each in others] == [("hit", LAST)] * 4
+    assert (await result(stage), len(stage.provider.seen)) == ("hit", 1)
+    await metric(stage.session, stage.gate, SAVED.format("in"), 5 * 3)
+
+
+async def test_the_request_ends_when_its_last_client_leaves(stage: Stage) -> None:
+    stage.provider.answers = [paused_stream(stage.provider)]
+    for each in [await post(stage) for _ in range(2)]:
+        each.close()
+    await until_true(lambda: stage.provider.running == 0, "the provider sees the disconnect")
+    assert await result(stage) == "miss"
+
+
+async def test_a_broken_stream_breaks_for_every_client(stage: Stage) -> None:
+    stage.provider.answers = [paused_stream(stage.provider, rest=None)]
+    responses = [await post(stage) for _ in range(2)]
+    stage.provider.go_on.set()
+    for each in responses:
+        with pytest.raises(ClientError):
+            await each.read()
+    assert await result(stage) == "miss"
+
+
+async def test_a_failure_is_not_shared(stage: Stage) -> None:
+    async def fail(_: web.Request) -> web.StreamResponse:
+        await stage.provider.go_on.wait()
+        return web.Response(status=500)
+
+    stage.provider.answers = [fail]
+    calls = [asyncio.create_task(post(stage)) for _ in range(3)]
+    await metric(stage.session, stage.gate, "agent_background_work", len(calls))
+    stage.provider.go_on.set()
+    assert sorted(each.status for each in await asyncio.gather(*calls)) == [200, 200, 500]
+
+
+async def test_a_shared_call_is_retried_after_its_first_client_has_left(stage: Stage) -> None:
+    await stage.provider.stop()
+    first = asyncio.create_task(post(stage))
+    await metric(stage.session, stage.gate, MISSES, 1)
+    second = asyncio.create_task(result(stage))
+    await metric(stage.session, stage.gate, "agent_background_work", 2)
+    first.cancel()
+    await metric(stage.session, stage.gate, "agent_background_work", 1)
+    await stage.provider.start()
+    assert await second == "hit"
+    assert [json.loads(content) for _, content in stage.provider.seen] == [{"model": "a", "temperature": 0}]
+
+
+async def test_an_oversized_response_is_shared_but_not_stored(stage: Stage) -> None:
+    rest = b"data: " + b"x" * (2 * MAX_RESPONSE_BYTES) + b"\n\n" + LAST
+    stage.provider.answers = [paused_stream(stage.provider, rest)]
+    responses = [await post(stage) for _ in range(3)]
+    stage.provider.go_on.set()
+    assert [each == FIRST + rest for each in await asyncio.gather(*(each.read() for each in responses))] == [True] * 3
+    assert await result(stage) == "miss"
+
+
+async def test_tuning_sets_the_size_and_the_ttl(stage: Stage) -> None:
+    await tune(stage, 2, maxBytes=25_000)
+    stage.provider.answers = [body(200, json.dumps({"text": "x" * 10_000}).encode())] * 10
+    assert [await result(stage, seed=seed) for seed in (1, 2, 1, 3, 1, 2)] == "miss miss hit miss hit miss".split()  # noqa: SIM905
+    found = await metrics(stage.session, stage.gate)
+    assert (found["agent_cache_evictions_total"], found["agent_cache_limit_bytes"]) == (2, 25_000)
+    assert 20_000 < found["agent_cache_bytes"] <= 25_000
+    await tune(stage, 3, ttlSeconds=1)
+    await until_metrics(stage.session, stage.gate, lambda found: found["agent_cache_expired_total"] == 2)
+    assert await result(stage, seed=1) == "miss"
+    await tune(stage, 4, maxBytes=0)
+    assert await result(stage, seed=1) is None
+
+
+@pytest.mark.parametrize("stage", [("--memory-limit=192",)], indirect=True)
+async def test_the_cache_stays_within_its_share_of_the_memory_limit(stage: Stage) -> None:
+    """Responses of mixed sizes replace the content of the cache several times, which fragments the heap."""
+    rng, size_bytes = random.Random(1), 48 * MIB
+    await tune(stage, 2, maxBytes=2**30)
+    at_rest = peak_resident_bytes(stage.gate.process.pid)
+
+    async def respond(request: web.Request) -> web.StreamResponse:
+        return web.Response(
+            body=b'{"a":"%s"}' % (b"x" * (await request.json())["size"]), content_type="application/json"
+        )
+
+    async def client() -> None:
+        while sizes:
+            assert await result(stage, size=sizes.pop(), seed=len(sizes)) == "miss"
+
+    sizes = [int(MAX_RESPONSE_BYTES * 0.5 ** rng.uniform(0.1, 10)) for _ in range(350)]
+    assert sum(sizes) > 3.5 * size_bytes
+    stage.provider.answers = [respond] * len(sizes)
+    await asyncio.gather(*(client() for _ in range(4)))
+    found = await metrics(stage.session, stage.gate)
+    assert (
+        size_bytes - MAX_RESPONSE_BYTES < found["agent_cache_bytes"] <= found["agent_cache_limit_bytes"] == size_bytes
+    )
+    assert peak_resident_bytes(stage.gate.process.pid) - at_rest < reserved_bytes(size_bytes) + IN_TRANSIT_BYTES
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--cache"], "--cache requires the egress proxy"),
+        (["--cache-calls=all"], "--cache-calls requires --cache"),
+        (["--cache", "--cache-calls=some"], "invalid choice"),
+    ],
+)
+def test_invalid_options(tmp_path: Path, options: list[str], message: str) -> None:
+    process = Process([sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT)
+    process.start()
+    wait_until(lambda: not process.alive, PATIENCE_SECONDS, "the gate exits")
+    assert (process.returncode, message in (tmp_path / "gate.log").read_text()) == (2, True)
