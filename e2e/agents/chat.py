@@ -1,17 +1,21 @@
-"""The subset of OpenAI's chat completions API that its SDKs and the scenarios' agents use.
+"""The subset of OpenAI's chat completions and embeddings APIs that its SDKs and the scenarios' agents use.
 
 The model calls the first tool that it is offered, and then replies with a fixed text.
 """
 
 from __future__ import annotations
 
+import base64
 import json
+import random
+import struct
 import time
 from itertools import count
 from typing import Any
 
 TEXT = "It is sunny in Lisbon, 25 °C."
 USAGE = {"prompt_tokens": 80, "completion_tokens": 20, "total_tokens": 100}
+DIMENSIONS = 256
 _numbers = count(1)
 
 
@@ -35,6 +39,24 @@ def chunks(request: dict[str, Any]) -> list[str]:
     if (request.get("stream_options") or {}).get("include_usage"):
         bodies.append({**head, "choices": [], "usage": USAGE})
     return [f"data: {text}\n\n" for text in (*map(json.dumps, bodies), "[DONE]")]
+
+
+def embedding(request: dict[str, Any]) -> dict[str, Any]:
+    """Return the response to an embeddings request with one input. The vector depends only on that input."""
+    numbers = random.Random(str(request["input"]))
+    vector = [numbers.uniform(-1, 1) for _ in range(DIMENSIONS)]
+    packed = base64.b64encode(struct.pack(f"<{DIMENSIONS}f", *vector)).decode()
+    item = {
+        "object": "embedding",
+        "index": 0,
+        "embedding": packed if request.get("encoding_format") == "base64" else vector,
+    }
+    return {
+        "object": "list",
+        "model": request.get("model", ""),
+        "data": [item],
+        "usage": {"prompt_tokens": 4, "total_tokens": 4},
+    }
 
 
 def _head(request: dict[str, Any], kind: str) -> dict[str, Any]:

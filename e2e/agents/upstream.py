@@ -6,6 +6,8 @@
 
 `POST /v1/chat/completions` implements OpenAI's API, with or without streaming, and responds after `--answer-seconds`.
 
+`POST /v1/embeddings` responds after a twentieth of that time.
+
 `PUT /mode {"mode": ..., "error_share": x, "slow_factor": x, "requests_per_second": x}` sets the failure mode.
 
 `GET /stats` returns the number of calls and failures.
@@ -115,6 +117,7 @@ class Upstream:
             [
                 web.post("/complete", self.complete),
                 web.post("/v1/chat/completions", self.chat),
+                web.post("/v1/embeddings", self.embeddings),
                 web.put("/mode", self.put_mode),
                 web.get("/mode", self.get_mode),
                 web.get("/stats", self.stats),
@@ -144,6 +147,13 @@ class Upstream:
         for event in chat.chunks(document):
             await answer.write(event.encode())
         return answer
+
+    async def embeddings(self, request: web.Request) -> web.Response:
+        document = await _document(request)
+        if not isinstance(document, dict) or not document.get("input"):
+            raise web.HTTPBadRequest(text="expected an object with input")
+        failure = await self._respond(self._answer_seconds / 20)
+        return web.json_response(chat.embedding(document)) if failure is None else failure
 
     async def _respond(self, seconds: float) -> web.Response | None:
         """Wait for the duration of a call and count it. Return an error response if the call fails."""

@@ -86,14 +86,20 @@ class Gated:
         load: Its callers.
     """
 
-    def __init__(self, cluster: KindCluster, namespace: str, name: str, stack: ExitStack) -> None:
+    def __init__(self, cluster: KindCluster, namespace: str, name: str, stack: ExitStack, keys: int = 0) -> None:
         self._cluster = cluster
         self._namespace = namespace
         self.name = name
         wait_ready(cluster, namespace, name, 1)
         self.seen = stack.enter_context(Timeline(cluster, namespace, name, agents=True, port=METRICS_PORT))
         load = PodLoad(
-            cluster, namespace, name, rate_per_second=QUIET, max_duration_seconds=1800, name=f"callers-of-{name}"
+            cluster,
+            namespace,
+            name,
+            rate_per_second=QUIET,
+            max_duration_seconds=1800,
+            keys=keys,
+            name=f"callers-of-{name}",
         )
         self.load = stack.enter_context(load)
 
@@ -139,10 +145,15 @@ class Gated:
 
 
 @contextmanager
-def under_load(cluster: KindCluster, namespace: str, documents: list[dict[str, Any]]) -> Iterator[list[Gated]]:
-    """Apply some AgentDeployments and what belongs to them, with a model provider, and send each of them runs."""
+def under_load(
+    cluster: KindCluster, namespace: str, documents: list[dict[str, Any]], keys: int = 0
+) -> Iterator[list[Gated]]:
+    """Apply some AgentDeployments and what belongs to them, with a model provider, and send each of them runs.
+
+    With `keys`, each run names one of that many keys, and the first keys are the most frequent.
+    """
     provider = workload.upstream(answer_seconds=CALL_SECONDS)
     cluster.apply(workload.in_namespace(namespace, *provider, *documents))
     names = [each["metadata"]["name"] for each in documents if each["kind"] == "AgentDeployment"]
     with ExitStack() as stack:
-        yield [Gated(cluster, namespace, name, stack) for name in names]
+        yield [Gated(cluster, namespace, name, stack, keys) for name in names]
