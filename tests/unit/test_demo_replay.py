@@ -100,16 +100,18 @@ def test_file_with_several_rates_requires_a_column(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("rows", "said"),
+    ("rows", "expected"),
     [
         (("0,1", "1,nan", "2,1"), "row 3.*finite"),
         (("0,1", "1,1", "2,1", "6,1"), "row 5.*gap of 4 s"),
         (("0,0", "1,0"), "zero requests"),
     ],
 )
-def test_invalid_trace_is_rejected_with_the_loader_message(tmp_path: Path, rows: tuple[str, ...], said: str) -> None:
+def test_invalid_trace_is_rejected_with_the_loader_message(
+    tmp_path: Path, rows: tuple[str, ...], expected: str
+) -> None:
     file = written(tmp_path / "bad.csv", "t_seconds,rps", *rows)
-    with pytest.raises(CliError, match=said) as refused:
+    with pytest.raises(CliError, match=expected) as refused:
         options({"TRACE": file})
     assert refused.value.exit_code == 2
 
@@ -117,13 +119,13 @@ def test_invalid_trace_is_rejected_with_the_loader_message(tmp_path: Path, rows:
 def test_missing_trace_and_unwritable_report_are_rejected(tmp_path: Path) -> None:
     taken = tmp_path / "file"
     taken.touch()
-    for environment, said in (
+    for environment, expected in (
         ({"TRACE": str(tmp_path / "none.csv")}, "cannot be read"),
         ({"COLUMN": "rps"}, "Set TRACE"),
         ({"REPORT": str(tmp_path)}, "is a directory"),
         ({"REPORT": str(taken / "out.html")}, "Cannot create its directory"),
     ):
-        with pytest.raises(CliError, match=said) as refused:
+        with pytest.raises(CliError, match=expected) as refused:
             options(environment)
         assert refused.value.exit_code == 2
 
