@@ -17,15 +17,15 @@ class Case:
     refused: str | None = None
     """The expected error, with the field and the fix. None if the spec is valid."""
     server_only: str | None = None
-    """The API server's own wording where it is not a rule of ours."""
+    """The API server's own wording, if the error is not from a CEL rule."""
 
 
 def owned(**fields: Any) -> dict[str, Any]:
     return {"template": copy.deepcopy(TEMPLATE), **fields}
 
 
-def tuned(**knobs: Any) -> dict[str, Any]:
-    return owned(tuning=knobs)
+def tuned(**settings: Any) -> dict[str, Any]:
+    return owned(tuning=settings)
 
 
 def override(name: str = "latency", **fields: Any) -> dict[str, Any]:
@@ -61,7 +61,7 @@ CONTAINER = "container must name one of template.spec.containers: correct it or 
 
 
 def _ranges(path: str, low: Any, middle: Any, high: Any, *, initial: bool = True) -> list[Case]:
-    """min, max and initial of one range, in and out of order."""
+    """Yield cases for the min, max and initial of one range, in valid and invalid order."""
 
     def at(**values: Any) -> dict[str, Any]:
         block: dict[str, Any] = values
@@ -166,24 +166,22 @@ CASES: tuple[Case, ...] = (
     Case("neither target", {}, f"spec: {ONE_TARGET}"),
     Case("both targets", owned(scaleTargetRef=TARGET), f"spec: {ONE_TARGET}"),
     Case("container of the template", owned(container="agent")),
-    Case("container of an adopted one", {"scaleTargetRef": TARGET, "container": "any"}),
+    Case("container of an adopted Deployment", {"scaleTargetRef": TARGET, "container": "any"}),
     Case("container not in the template", owned(container="other"), f"spec.container: {CONTAINER}"),
     Case("restart with a template", owned(delivery={"mode": "Restart", "minRestartIntervalSeconds": 60})),
     Case(
-        "restart of an adopted one",
+        "restart of an adopted Deployment",
         {"scaleTargetRef": TARGET, "delivery": {"mode": "Restart"}},
         f"spec.delivery.mode: {RESTART}",
     ),
+    Case("a base file", owned(framework="aiecs", delivery={"baseConfigMap": {"name": "mine", "key": "a.env"}})),
     Case(
-        "a file to start from", owned(framework="aiecs", delivery={"baseConfigMap": {"name": "mine", "key": "a.env"}})
-    ),
-    Case(
-        "a file to start from without a framework",
+        "a base file without a framework",
         owned(delivery={"baseConfigMap": {"name": "mine"}}),
         f"spec.delivery.baseConfigMap: {BASED}",
     ),
     Case(
-        "a file to start from for an agent without one",
+        "a base file for an agent without one",
         owned(framework="generic", delivery={"baseConfigMap": {"name": "mine"}}),
         f"spec.delivery.baseConfigMap: {BASED}",
     ),
@@ -206,7 +204,7 @@ CASES: tuple[Case, ...] = (
             }
         ),
     ),
-    Case("a gate of an adopted one", {"scaleTargetRef": TARGET, "gate": {}}),
+    Case("a gate of an adopted Deployment", {"scaleTargetRef": TARGET, "gate": {}}),
     Case("providers under the original name", owned(gate={"line": ["openai"], "maxConcurrentCalls": 40})),
     *(Case(f"unknown {name}", owned(gate={name: ["azure"]}), f"spec.gate.{name}") for name in ("providers", "line")),
     Case(
@@ -361,7 +359,7 @@ CASES: tuple[Case, ...] = (
     Case("counter from a histogram", override("requests", kind="Histogram")),
     Case("gauge", override("inFlight", kind="Gauge")),
     Case(
-        "failures beside all runs",
+        "failures with a total",
         owned(
             signals={
                 "overrides": {

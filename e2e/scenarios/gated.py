@@ -1,4 +1,4 @@
-"""Services that know nothing of Agentscaler, each behind its gate and under load."""
+"""Unmodified services, each behind its gate and under load."""
 
 from __future__ import annotations
 
@@ -22,25 +22,26 @@ if TYPE_CHECKING:
 
 METRICS_PORT = 15091
 CALL_SECONDS = 2.0
-"""Of the model; a run makes one or two of them."""
+"""The duration of a model call. A run makes one or two."""
 QUIET = 0.5
 """Runs a second."""
 WORKERS, MOST_WORKERS, BUSY = 3, 6, 7
-"""At first in a pod, at most in a pod, and as many as there is work for when a service is busy.
+"""The initial and the maximum workers per pod, and the concurrency of a busy service.
 
-That is little more than one pod can take, or its queue is full before the second one is there."""
+That is only slightly more than one pod serves. Otherwise its queue would be full before the second pod starts.
+"""
 TUNING = {
     "intervalSeconds": 5,
     "replicas": {"min": 1, "max": 2},
     "workers": {"max": MOST_WORKERS, "initial": WORKERS},
 }
-"""Two cores carry few pods of few workers, and nobody waits for long windows."""
+"""Small values, because the node has two cores and long windows would slow the scenarios."""
 SMALL_GATE = {"resources": {"requests": {"cpu": "5m", "memory": "32Mi"}, "limits": {"memory": "128Mi"}}}
-"""The node is shared by many scenarios: pods that ask for more may wait until others are over."""
+"""Many scenarios share the node, so pods with larger requests could stay Pending."""
 
 
 def manifests(name: str) -> list[dict[str, Any]]:
-    """What a person writes for a service that has its image: nothing but the gate is asked for."""
+    """Return the manifests that a user writes for an existing image. Only the gate is configured."""
     container = {
         "name": "agent",
         "ports": [{"name": "http", "containerPort": 8080}],
@@ -52,12 +53,12 @@ def manifests(name: str) -> list[dict[str, Any]]:
 
 
 def with_agent(documents: list[dict[str, Any]], agent: str, image: str) -> list[dict[str, Any]]:
-    """The same for an agent of this tree, at the pace and in the size of this cluster.
+    """Adapt manifests to an agent of this repository, and to the speed and size of this cluster.
 
     Args:
-        documents: An AgentDeployment, and what belongs to it.
-        agent: One of ``e2e.kind.agents.PORTS``.
-        image: Of that agent.
+        documents: An AgentDeployment and its related objects.
+        agent: A key of ``e2e.kind.agents.PORTS``.
+        image: That agent's image.
     """
     (spec,) = (each["spec"] for each in documents if each["kind"] == "AgentDeployment")
     spec |= {"signals": {"windowSeconds": 60}, "tuning": TUNING}
@@ -78,12 +79,12 @@ def with_agent(documents: list[dict[str, Any]], agent: str, image: str) -> list[
 
 
 class Gated:
-    """One such service under load.
+    """One gated service under load.
 
     Attributes:
-        name: Of its AgentDeployment.
-        seen: What became of it.
-        load: Its callers.
+        name: The name of its AgentDeployment.
+        seen: Its timeline.
+        load: Its load generator.
     """
 
     def __init__(self, cluster: KindCluster, namespace: str, name: str, stack: ExitStack, keys: int = 0) -> None:
@@ -104,17 +105,17 @@ class Gated:
         self.load = stack.enter_context(load)
 
     def pods(self) -> set[str]:
-        """Names of its pods, those that are ending with them."""
+        """Return the names of its pods, including terminating ones."""
         found = self._cluster.get(f"/api/v1/namespaces/{self._namespace}/pods")["items"]
         mine = (pod["metadata"] for pod in found if pod["metadata"].get("labels", {}).get(NAME_LABEL) == self.name)
         return {pod["name"] for pod in mine}
 
     def ready(self) -> set[str]:
-        """Names of those that are ready."""
+        """Return the names of its ready pods."""
         return {pod["metadata"]["name"] for pod in self._cluster.ready_pods_of(self._namespace, self.name)}
 
     def metric(self, series: str) -> set[float]:
-        """The values of a series that the gates export; none where a pod has gone since it was listed."""
+        """Return the gates' values of a series, or an empty set if a pod was deleted since it was listed."""
         try:
             return {self._cluster.metric(self._namespace, pod, series, port=METRICS_PORT) for pod in self.ready()}
         except requests.RequestException:
@@ -135,12 +136,12 @@ class Gated:
         print(f"{self.name}: 1 to 2 pods, workers {[each.workers for each in self.seen.written]}")
 
     def faults(self) -> dict[str, int]:
-        """What was not well of the runs that have ended, by status."""
+        """Count the failed runs by status."""
         counts: dict[str, int] = self.load.stats()["counts"]
         return {status: count for status, count in counts.items() if count and status != "ok"}
 
     def restarts(self) -> int:
-        """How often its containers were started again."""
+        """Count its container restarts."""
         return restarts(self._cluster, self._namespace, self.name)
 
 

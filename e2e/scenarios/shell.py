@@ -1,4 +1,4 @@
-"""What a person types."""
+"""Runs shell commands as a user would type them."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 
 def type_in(cluster: KindCluster, line: str) -> str:
-    """Run a line in a shell at the root of the repository, with helm and kubectl at hand; what it printed.
+    """Run a shell command in the repository root, with helm and kubectl on the PATH, and return its stdout.
 
     Raises:
-        AssertionError: It failed; the text has what was printed.
+        AssertionError: The command failed. The message contains its output.
     """
     programs = cluster.directory / "bin"
     programs.mkdir(exist_ok=True)
@@ -33,7 +33,7 @@ def type_in(cluster: KindCluster, line: str) -> str:
         "HOME": str(cluster.directory),
         "KUBECONFIG": str(cluster.kubeconfig),
     }
-    for _ in range(1 if "helm" in line else ATTEMPTS):  # Helm's commands cannot be said twice
+    for _ in range(1 if "helm" in line else ATTEMPTS):  # Helm commands are not idempotent
         done = subprocess.run(
             ["bash", "-c", line], cwd=ROOT, env=environment, capture_output=True, text=True, check=False
         )
@@ -46,14 +46,14 @@ def type_in(cluster: KindCluster, line: str) -> str:
 
 
 def refusal(cluster: KindCluster, line: str) -> str:
-    """What a line says that has to fail."""
+    """Run a command that must fail, and return its output."""
     try:
-        said = type_in(cluster, line)
+        output = type_in(cluster, line)
     except AssertionError as error:
         return str(error)
-    raise AssertionError(f"not refused: {line}\n{said}")
+    raise AssertionError(f"not refused: {line}\n{output}")
 
 
 def blocks(page: str, language: str) -> list[str]:
-    """The code blocks of a page of the repository in one language."""
+    """Return the code blocks of one language in a page of the repository."""
     return re.findall(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)

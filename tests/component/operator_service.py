@@ -1,4 +1,4 @@
-"""One AgentDeployment under the whole operator: what a test does to it, and what it sees of it."""
+"""One AgentDeployment under the whole operator, with methods to change and observe it."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 
 NAMESPACE = "whole"
 TIME_SCALE = 0.2
-LOOK_EVERY_SECONDS = 0.5
-"""The operator under test decides once a second: no two changes fall between two looks."""
+POLL_SECONDS = 0.5
+"""The operator under test decides once per second, so at most one change happens between two polls."""
 Json = dict[str, Any]
 
 
 class Seen(NamedTuple):
-    """What was asked of a Deployment and its pods from one moment on."""
+    """The replicas and settings of a Deployment from one moment on."""
 
     at: float
     replicas: int
@@ -40,24 +40,24 @@ class Seen(NamedTuple):
 
 
 class Watcher:
-    """Keeps every change of size and settings, whoever is looking elsewhere at that moment."""
+    """Records every change of replicas and settings in a background thread."""
 
     def __init__(self, cluster: ControlPlane) -> None:
         self._cluster = cluster
         self._stop = threading.Event()
-        self._looked_at = 0.0
+        self._polled_at = 0.0
         self._seen: dict[str, list[Seen]] = {}
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
     def seen(self, name: str, since: float = 0.0) -> list[Seen]:
-        """All that was in force from `since` until now, the state at that moment first."""
+        """Poll once more, and return the state at `since` and all later changes."""
         asked_at = time.time()
-        wait_until(lambda: self._looked_at > asked_at, PATIENCE_SECONDS, "one more look at the Deployments")
+        wait_until(lambda: self._polled_at > asked_at, PATIENCE_SECONDS, "one more poll of the Deployments")
         return self.noted(name, since)
 
     def noted(self, name: str, since: float = 0.0) -> list[Seen]:
-        """The same as far as it was looked at yet."""
+        """Like `seen`, but without waiting for another poll."""
         changes = list(self._seen.get(name, ()))
         first = max((at for at, change in enumerate(changes) if change.at <= since), default=0)
         return changes[first:]
@@ -67,15 +67,15 @@ class Watcher:
         self._thread.join()
 
     def _run(self) -> None:
-        while not self._stop.wait(LOOK_EVERY_SECONDS):
+        while not self._stop.wait(POLL_SECONDS):
             try:
-                self._look()
+                self._poll()
             except (requests.RequestException, KeyError):
-                continue  # the API server is away
+                continue  # the API server is unavailable
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         now = time.time()
-        # Settings are written before their Deployment: read in this order, none stands without them.
+        # Settings are written before their Deployment. Reading in this order never shows a Deployment without them.
         deployments = self._cluster.get(DEPLOYMENTS.path(NAMESPACE))["items"]
         maps = self._cluster.get(CONFIG_MAPS.path(NAMESPACE))["items"]
         files = {each["metadata"]["name"]: each.get("data", {}).get("tuning.json", "") for each in maps}
@@ -89,7 +89,7 @@ class Watcher:
             known = self._seen.setdefault(name, [])
             if not known or known[-1][1:] != new[1:]:
                 known.append(new)
-        self._looked_at = now
+        self._polled_at = now
 
 
 def template(
@@ -126,7 +126,7 @@ def foreign(name: str, pod: Json, replicas: int = 1) -> Json:
 
 
 class Service:
-    """One AgentDeployment and all that belongs to it."""
+    """One AgentDeployment with its Deployment, pods and load."""
 
     def __init__(self, stage: Stage, name: str, target: str) -> None:
         self.stage = stage
@@ -135,11 +135,11 @@ class Service:
         self._load: Load | None = None
 
     def edit(self, **spec: Any) -> None:
-        """A merge patch of the spec, as `kubectl edit` sends it."""
+        """Apply a merge patch to the spec, as `kubectl edit` does."""
         self.stage.merge(AGENT_DEPLOYMENTS.path(NAMESPACE, self.name), {"spec": spec})
 
     def load(self, rate_per_second: float, memory_factor: float | None = None) -> None:
-        """Requests from now on."""
+        """Send requests at this rate from now on."""
         if self._load is None:
             load = Load(
                 self.stage.fleet.url,
@@ -154,7 +154,7 @@ class Service:
         self._load.set_rate(rate_per_second)
 
     def until_edited(self, **spec: Any) -> None:
-        """Edit, and wait until the operator has decided on what was edited and has acted."""
+        """Edit the spec, and wait until the operator has reconciled the change."""
         self.edit(**spec)
         generation = self.body["metadata"]["generation"]
         self.until(lambda: self.status.get("observedGeneration") == generation, "the edit observed")
@@ -184,11 +184,11 @@ class Service:
         return cast("Json", json.loads(data["tuning.json"]))
 
     def urls(self) -> dict[str, str]:
-        """The ready agents, by pod."""
+        """Return the URLs of the ready agents, by pod."""
         return dict(self.stage.fleet.endpoints(NAMESPACE, self.target))
 
     def metric(self, name: str) -> list[float]:
-        """A metric without labels as each ready agent says it itself."""
+        """Scrape an unlabeled metric from each ready agent."""
         found = []
         for url in self.urls().values():
             line = re.search(
@@ -199,34 +199,34 @@ class Service:
         return found
 
     def lowest(self, name: str) -> float:
-        """The lowest that a ready agent says; below everything while none is ready, a busy one for a moment."""
+        """Return the lowest value of the ready agents, or -inf if none is ready, as happens briefly under load."""
         return min(self.metric(name), default=-inf)
 
     def highest(self, name: str) -> float:
-        """The highest that a ready agent says; above everything while none is ready."""
+        """Return the highest value of the ready agents, or inf if none is ready."""
         return max(self.metric(name), default=inf)
 
     def until(self, condition: Callable[[], Any], what: str, seconds: float = PATIENCE_SECONDS) -> None:
-        """Wait; a failure shows what stands. To look costs the machine more than to wait a little longer."""
-        look_at, failure = 0.0, "none"
+        """Wait for a condition, and add the current state to a timeout. Polling is slow, to save CPU."""
+        poll_at, failure = 0.0, "none"
 
         def holds() -> Any:
-            nonlocal look_at, failure
-            if time.monotonic() < look_at:
+            nonlocal poll_at, failure
+            if time.monotonic() < poll_at:
                 return False
             self.stage.operator.check()
             try:
                 found = condition()
-            except requests.RequestException as error:  # not there yet, or gone since it was named
+            except requests.RequestException as error:  # the object does not exist yet, or no longer
                 found, failure = False, repr(error)
-            look_at = time.monotonic() + LOOK_EVERY_SECONDS
+            poll_at = time.monotonic() + POLL_SECONDS
             return found
 
         try:
             wait_until(holds, seconds, what)
         except TimeoutError as error:
-            told = ("conditions", "settings", "recommended", "diagnosis", "lastDecision", "records")
-            status = {key: value for key, value in self.status.items() if key in told}
+            keys = ("conditions", "settings", "recommended", "diagnosis", "lastDecision", "records")
+            status = {key: value for key, value in self.status.items() if key in keys}
             error.add_note(f"last failed request: {failure}")
             error.add_note(f"status of {self.name}: {json.dumps(status, indent=1)}")
             error.add_note("\n".join(map(str, ["seen:", *self.stage.watcher.noted(self.target)])))
@@ -245,23 +245,23 @@ class Service:
         return self.condition(kind)
 
     def until_decided(self) -> None:
-        """Wait until the operator has decided on it once more."""
+        """Wait for one more decision on this object."""
         since = time.time()
         self.until(lambda: self.stage.records(self.name)[-1]["now"] > since, "one more decision")
 
     def until_pods(self, ready: int) -> None:
-        """Wait until status counts so many ready pods."""
+        """Wait until the status reports this many ready pods."""
         self.until(lambda: self.status.get("readyReplicas", 0) == ready, f"{ready} ready pods in status")
 
     def until_without(self, kind: str, reason: str) -> None:
-        """Wait until a condition no longer says that."""
+        """Wait until a condition no longer has this reason."""
         self.until(lambda: self.condition(kind).get("reason") != reason, f"{kind} without {reason}")
 
     def until_size(self, replicas: int, seconds: float = PATIENCE_SECONDS) -> None:
         self.until(lambda: self.replicas == replicas, f"{replicas} replicas of {self.name}", seconds)
 
     def until_serving(self, pods: int = 1) -> None:
-        """Wait until so many agents are ready, under current settings, and seen by the operator."""
+        """Wait until this many agents are ready and the object is Ready."""
         self.until(lambda: len(self.urls()) == pods, f"{pods} ready agents")
         self.until_condition("Ready", "True")
 

@@ -16,7 +16,7 @@ TUNING: dict[str, Any] = {"intervalSeconds": 5, "replicas": {"min": 2, "max": 12
 
 
 def load(stage: Stage, runs: float) -> None:
-    """So many runs at a time, of a second each."""
+    """Report this many concurrent runs of one second each."""
     stage.agents.values |= {SignalName.IN_FLIGHT: runs, SignalName.IN_FLIGHT_MAX: 4.0}
     stage.agents.values |= dict.fromkeys(RATES, runs)
 
@@ -48,7 +48,7 @@ async def test_mode_switch_under_load_keeps_the_pods_until_spec_replicas_changes
 
 async def test_repeatedly_applied_deployment_regains_its_pods_quickly(stage: Stage) -> None:
     def deploy(build: int, replicas: int | None) -> None:
-        """With kubectl's own way to apply, by which a field that is taken out gets the API server's default."""
+        """Use client-side apply, with which a removed field gets the API server's default."""
         labels = {"app": "theirs"}
         spec: dict[str, Any] = {"selector": {"matchLabels": labels}} | ({"replicas": replicas} if replicas else {})
         spec["template"] = {"metadata": {"labels": labels, "annotations": {"build": str(build)}}, **TEMPLATE}
@@ -65,7 +65,7 @@ async def test_repeatedly_applied_deployment_regains_its_pods_quickly(stage: Sta
         assert size(stage) == (replicas or 1)
         began = stage.now
         await stage.until(lambda: size(stage) >= 8, f"the pods back after build {build}")
-        assert stage.now - began <= 60, "seconds of the operator"
+        assert stage.now - began <= 60, "in the operator's simulated time"
     assert stage.condition("Conflict")["reason"] == "ForeignWriter"
 
 
@@ -79,7 +79,7 @@ async def test_old_version_scales_out_during_a_failed_rollout(stage: Stage) -> N
     stage.cluster.kubelet.kill()  # from now on no pod becomes ready
     try:
         stage.cluster.kubectl("set", "image", "deployment/theirs", "agent=missing:1", "-n", stage.namespace)
-        await stage.tick(60)  # longer than any pod is waited for
+        await stage.tick(60)  # longer than the timeout for starting pods
         assert stage.condition("Stalled")["reason"] == "PodsNotComing"
         before = stage.get(path)["spec"]["replicas"]
         load(stage, 28.0)
@@ -104,17 +104,17 @@ async def test_paused_deployment_is_reported_and_may_scale_in(stage: Stage) -> N
     await stage.until(lambda: size(stage) < before, "fewer pods")
 
 
-async def test_an_adopted_deployment_that_is_scaled_to_zero_stays_there(stage: Stage) -> None:
+async def test_adopted_deployment_scaled_to_zero_stays_at_zero(stage: Stage) -> None:
     stage.foreign_deployment("theirs", replicas=3)
     stage.apply(scaleTargetRef=THEIRS, tuning=TUNING)
     await stage.until_rolled_out("theirs")
     stage.cluster.kubectl("scale", "deployment/theirs", "-n", stage.namespace, "--replicas=0")
-    stage.start()  # it happened while the operator was away
+    stage.start()  # it was scaled while the operator was down
     await stage.tick(4)
     assert size(stage) == 0
-    told = stage.condition("ScalingActive")
-    assert (told["status"], told["reason"]) == ("False", "ScaledToZero")
-    assert "Scale it to 1 or more" in told["message"]
+    condition = stage.condition("ScalingActive")
+    assert (condition["status"], condition["reason"]) == ("False", "ScaledToZero")
+    assert "Scale it to 1 or more" in condition["message"]
     stage.cluster.kubectl("scale", "deployment/theirs", "-n", stage.namespace, "--replicas=1")
     await stage.until(lambda: size(stage) >= 2, "the user's minimum")
     assert stage.conditions()["Conflict"] == "False"

@@ -1,4 +1,4 @@
-"""Records come through a real API server and the port-forward of a kubelet, for which kwok stands in."""
+"""Decision records are read through a real API server and a port-forward, with kwok as the kubelet."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ UNUSED_STAGE = {
 
 
 class Operator(BaseHTTPRequestHandler):
-    """Its port of records, on loopback."""
+    """A fake of the operator's /records endpoint."""
 
     def do_GET(self) -> None:
         body = json.dumps({"records": [RECORD], "asked": self.path}).encode()
@@ -43,7 +43,7 @@ class Operator(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress the access log."""
 
 
 @contextmanager
@@ -60,7 +60,7 @@ def operator() -> Iterator[int]:
 
 @contextmanager
 def kubelet(cluster: ControlPlane, directory: Path, namespace: str, pod: str, target: int) -> Iterator[None]:
-    """Of a node of its own: it forwards port 8080 of the pod to a port of loopback."""
+    """Run a kubelet on a new node that forwards port 8080 of the pod to a loopback port."""
     port, name = free_port(), f"edge-{namespace}"
     cluster.request(
         "POST", "/api/v1/nodes", {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}
@@ -107,7 +107,7 @@ def kubelet(cluster: ControlPlane, directory: Path, namespace: str, pod: str, ta
         cluster.request("DELETE", f"/api/v1/nodes/{name}")
 
 
-def test_records_come_by_way_of_the_kubelet(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
+def test_records_are_read_through_the_kubelet(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     labels = {"app": "operator"}
     container = {"name": "operator", "image": "operator:1", "ports": [{"name": "http", "containerPort": 8080}]}
     cluster.apply(
@@ -129,14 +129,14 @@ def test_records_come_by_way_of_the_kubelet(cluster: ControlPlane, namespace: st
     with operator() as target, kubelet(cluster, tmp_path, namespace, "operator", target):
 
         def ask() -> Any:
-            # The Service has no endpoints here, so that the API server's proxy has no way to the pod.
+            # The Service has no endpoints here, so the API server's proxy cannot reach the pod.
             with Cluster(str(cluster.kubeconfig)) as connected:
                 found = records(connected, "agents", "one", url=None, service=f"{namespace}/agentscaler:http")
-            said.append(found.problem)
+            problems.append(found.problem)
             return found.newest
 
-        said: list[str] = []
+        problems: list[str] = []
         try:
             assert wait_until(ask, PATIENCE_SECONDS, "a record") == RECORD
         finally:
-            print(said[-1:])
+            print(problems[-1:])

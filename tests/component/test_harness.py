@@ -1,4 +1,4 @@
-"""The harness itself: what the other component tests, the demo and the benchmarks stand on."""
+"""The harness on which the other component tests, the demo and the benchmarks run."""
 
 from __future__ import annotations
 
@@ -82,11 +82,11 @@ def test_scale_in_removes_plain_pods_at_once(cluster: ControlPlane, namespace: s
     create(cluster, namespace, deployment("agent", 5, grace_seconds=600))
     wait_until(lambda: ready(cluster, namespace, "agent") == 5, PATIENCE_SECONDS, "5 ready pods")
     scale(cluster, namespace, "agent", 2)
-    # far below the grace period
+    # The timeout is far below the grace period.
     wait_until(lambda: len(pods(cluster, namespace)) == 2, PATIENCE_SECONDS, "2 pods left")
 
 
-def test_start_up_time_comes_from_the_annotation_and_survives_a_touch(cluster: ControlPlane, namespace: str) -> None:
+def test_startup_time_comes_from_the_annotation_and_survives_pod_updates(cluster: ControlPlane, namespace: str) -> None:
     annotations = {"agentscaler.dev/start-up-seconds": "3"}
     create(cluster, namespace, deployment("agent", 1, annotations=annotations))
     pod = wait_until(lambda: pods(cluster, namespace), PATIENCE_SECONDS, "the pod")[0]["metadata"]["name"]
@@ -99,7 +99,7 @@ def test_start_up_time_comes_from_the_annotation_and_survives_a_touch(cluster: C
             f"/api/v1/namespaces/{namespace}/pods/{pod}",
             {"metadata": {"annotations": {"touched": str(touches)}}},
         )
-        assert time.monotonic() - started < PATIENCE_SECONDS, "touching the pod puts its readiness off"
+        assert time.monotonic() - started < PATIENCE_SECONDS, "updating the pod delays its readiness"
     (seen,) = pods(cluster, namespace)
     at = next(each["lastTransitionTime"] for each in seen["status"]["conditions"] if each["type"] == "Ready")
     took = datetime.fromisoformat(at) - datetime.fromisoformat(seen["metadata"]["creationTimestamp"])
@@ -129,23 +129,23 @@ def test_a_pod_that_never_drains_is_removed_at_the_end_of_its_grace_period(
     started = time.monotonic()
     scale(cluster, namespace, "agent", 0)
     wait_until(lambda: not pods(cluster, namespace), PATIENCE_SECONDS, "the removal of the expired pod")
-    assert time.monotonic() - started > 2  # the API keeps whole seconds
+    assert time.monotonic() - started > 2  # timestamps in the API have whole seconds
 
 
-def test_a_service_account_has_no_rights_of_its_own(cluster: ControlPlane, namespace: str) -> None:
+def test_new_service_account_has_no_permissions(cluster: ControlPlane, namespace: str) -> None:
     cluster.kubectl("create", "serviceaccount", "stranger", "-n", namespace)
     kubeconfig = cluster.user_kubeconfig(namespace, "stranger")
     assert stat_mode(kubeconfig) == 0o600
-    answer = cluster.kubectl(f"--kubeconfig={kubeconfig}", "get", "pods", check=False)
-    assert f"system:serviceaccount:{namespace}:stranger" in answer.stderr
-    assert "forbidden" in answer.stderr
+    result = cluster.kubectl(f"--kubeconfig={kubeconfig}", "get", "pods", check=False)
+    assert f"system:serviceaccount:{namespace}:stranger" in result.stderr
+    assert "forbidden" in result.stderr
 
 
 def stat_mode(path: Path) -> int:
     return path.stat().st_mode & 0o777
 
 
-def test_a_failing_kubectl_says_why(cluster: ControlPlane) -> None:
+def test_kubectl_failure_includes_its_output(cluster: ControlPlane) -> None:
     with pytest.raises(subprocess.CalledProcessError) as raised:
         cluster.kubectl("get", "nothing-of-the-kind")
     assert any("nothing-of-the-kind" in note for note in raised.value.__notes__)
@@ -153,7 +153,7 @@ def test_a_failing_kubectl_says_why(cluster: ControlPlane) -> None:
 
 @pytest.fixture(scope="module")
 def other() -> Iterator[ControlPlane]:
-    """One more control plane; it must leave nothing."""
+    """A second control plane, which must leave nothing behind."""
     with ControlPlane(nodes=2) as plane:
         yield plane
     assert not plane.directory.exists()
@@ -169,7 +169,7 @@ def test_two_control_planes_run_side_by_side(cluster: ControlPlane, other: Contr
     assert other.request("GET", f"/api/v1/namespaces/{namespace}").status_code == 404
 
 
-def test_the_parts_come_back_with_their_objects_after_being_killed(other: ControlPlane) -> None:
+def test_killed_components_restart_with_their_objects(other: ControlPlane) -> None:
     create(other, "default", deployment("agent", 3))
     wait_until(lambda: ready(other, "default", "agent") == 3, PATIENCE_SECONDS, "3 ready pods")
     before = {pod["metadata"]["uid"] for pod in pods(other, "default")}
@@ -198,7 +198,7 @@ def test_cached_tools_are_not_built_again(capfd: pytest.CaptureFixture[str]) -> 
     assert ROOT not in first["etcd"].parents
 
 
-def test_of_two_that_need_a_tool_at_once_one_builds_and_the_other_waits(tmp_path: Path) -> None:
+def test_concurrent_requests_for_a_tool_build_it_once(tmp_path: Path) -> None:
     compiler = Path(tools.go()).parent
     environment = {**os.environ, "AGENTSCALER_CACHE": str(tmp_path), "PATH": f"{compiler}:{os.environ['PATH']}"}
     script = "from e2e.harness import tools; print(tools.ensure('pause')['pause'])"
@@ -216,8 +216,8 @@ def test_of_two_that_need_a_tool_at_once_one_builds_and_the_other_waits(tmp_path
     answers = [process.communicate(timeout=600) for process in both]
     assert [process.returncode for process in both] == [0, 0]
     assert len({path for path, _ in answers}) == 1
-    assert sum("pause: done" in said for _, said in answers) == 1
-    assert sum("waiting for another process" in said for _, said in answers) <= 1
+    assert sum("pause: done" in log for _, log in answers) == 1
+    assert sum("waiting for another process" in log for _, log in answers) <= 1
     binary = Path(answers[0][0].strip())
     assert tmp_path in binary.parents
     built = subprocess.run([tools.go(), "version", "-m", binary], capture_output=True, text=True, check=True)

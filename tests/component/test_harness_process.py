@@ -1,4 +1,4 @@
-"""Processes that end with their parent, ports, and waiting for either."""
+"""Child processes that exit with their parent, port allocation, and waits."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def family(pid: int) -> list[psutil.Process]:
 
 
 def guarded(children: list[psutil.Process]) -> list[Path]:
-    """The directories that go with their parent: each has a shell that waits for that."""
+    """Return the directories that are removed with the parent. Each has a shell that waits for its exit."""
     return [Path(child.cmdline()[-1]) for child in children if child.name() == "sh"]
 
 
@@ -49,7 +49,7 @@ def test_nothing_is_left_when_the_parent_ends(number: signal.Signals) -> None:
     assert not any(path.exists() for path in directories)
 
 
-def test_nothing_is_left_of_what_is_ended_while_it_starts() -> None:
+def test_nothing_is_left_after_sigterm_during_startup() -> None:
     with subprocess.Popen(
         [sys.executable, "-m", "e2e.harness", "up"], cwd=ROOT, stdout=subprocess.PIPE, text=True
     ) as parent:
@@ -61,10 +61,10 @@ def test_nothing_is_left_of_what_is_ended_while_it_starts() -> None:
             directories = guarded(children)
             assert len(directories) == 1
             parent.send_signal(signal.SIGTERM)
-            said, _ = parent.communicate(timeout=PATIENCE_SECONDS)
+            output, _ = parent.communicate(timeout=PATIENCE_SECONDS)
         finally:
             parent.kill()
-    assert said == ""
+    assert output == ""
     wait_until(lambda: not any(child.is_running() for child in children), PATIENCE_SECONDS, "the end of all children")
     assert not directories[0].exists()
 
@@ -101,7 +101,7 @@ def test_a_process_that_ignores_sigterm_is_killed(tmp_path: Path) -> None:
     assert process.returncode == -signal.SIGKILL
 
 
-def test_a_process_that_ended_says_how(tmp_path: Path) -> None:
+def test_exited_process_reports_its_code_and_log(tmp_path: Path) -> None:
     process = Process(["sh", "-c", "echo out of luck; exit 3"], tmp_path / "log")
     process.start()
     wait_until(lambda: not process.alive, PATIENCE_SECONDS, "the end")
@@ -137,7 +137,7 @@ input()
     assert not taken & ours
 
 
-def test_a_process_that_ends_before_it_serves_says_why(tmp_path: Path) -> None:
+def test_process_that_exits_before_serving_reports_its_log(tmp_path: Path) -> None:
     process = Process(["sh", "-c", "echo out of luck; exit 3"], tmp_path / "log")
     with pytest.raises(RuntimeError, match=r"(?s)exited with code 3.*out of luck"):
         process.start_serving(f"http://127.0.0.1:{free_port()}", "luck")
@@ -153,6 +153,6 @@ def test_a_process_that_never_serves_shows_its_log(tmp_path: Path) -> None:
     assert raised.value.__notes__ == ["still warming up"]
 
 
-def test_waiting_in_vain_names_what_was_awaited() -> None:
+def test_timeout_names_the_awaited_condition() -> None:
     with pytest.raises(TimeoutError, match="a blue moon"):
         wait_until(lambda: None, 0.1, "a blue moon")

@@ -17,8 +17,8 @@ from e2e.harness.cluster import ControlPlane
 from tests.component.targets_stage import TEMPLATE, World, eventually
 
 
-def is_at_rest(live: LiveState, replicas: int) -> bool:
-    """Whether it was read as it is now that nothing changes any more."""
+def is_steady(live: LiveState, replicas: int) -> bool:
+    """Return whether the live state shows this many ready pods and no change in progress."""
     facts = live.deployment
     known = live.adopted or live.configmap is not None
     return facts is not None and not facts.changing and live.ready_replicas == replicas and known
@@ -29,7 +29,7 @@ async def test_owned_objects_are_read(world: World) -> None:
     assert (await world.live())["one"].deployment is None
     await world.make("one", replicas=2)
     world.ready("one", 2)
-    live = (await eventually(world.live, lambda seen: is_at_rest(seen["one"], 2), "two ready pods"))["one"]
+    live = (await eventually(world.live, lambda seen: is_steady(seen["one"], 2), "two ready pods"))["one"]
     facts = live.deployment
     assert facts is not None
     assert facts.owned
@@ -57,11 +57,11 @@ async def test_grace_period_comes_from_the_live_pod_template(world: World) -> No
     assert grace == {"short": 30.0, "long": 120.0}
 
 
-async def test_pods_are_listed_while_the_size_changes_and_when_asked_for(world: World) -> None:
+async def test_pods_are_listed_while_scaling_and_on_request(world: World) -> None:
     world.agent("one")
     record = await world.make("one", replicas=1)
     world.ready("one", 1)
-    lives = await eventually(world.live, lambda seen: is_at_rest(seen["one"], 1), "a ready pod")
+    lives = await eventually(world.live, lambda seen: is_steady(seen["one"], 1), "a ready pod")
     assert not lives["one"].pods_known
     asked = (await world.live(pods_for={record.uid}))["one"]
     assert [pod.ready for pod in asked.pods] == [True]
@@ -101,7 +101,7 @@ async def test_pods_of_an_older_replica_set_do_not_count(world: World) -> None:
 
 
 @pytest.mark.parametrize("objects", [1, 12])
-async def test_at_rest_a_tick_takes_at_most_four_requests(world: World, objects: int) -> None:
+async def test_steady_state_tick_takes_at_most_four_requests(world: World, objects: int) -> None:
     for number in range(objects):
         world.agent(f"o{number}")
         await world.make(f"o{number}")
@@ -110,7 +110,7 @@ async def test_at_rest_a_tick_takes_at_most_four_requests(world: World, objects:
     world.deployment("adopted")
     world.agent("a", scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "adopted"})
     world.ready("adopted", 1)
-    await eventually(world.live, lambda seen: all(is_at_rest(live, 1) for live in seen.values()), "all ready")
+    await eventually(world.live, lambda seen: all(is_steady(live, 1) for live in seen.values()), "all ready")
     records = tuple((await world.records()).values())
     fresh = Targets(world.api, [world.namespace])
     await fresh.list(records, now=time.time())  # the first round also reads pods, for their limits

@@ -54,10 +54,10 @@ def test_gated_object_omits_settings_without_effect(spec: dict[str, Any], tuned:
 
 
 def test_tuning_a_setting_that_the_gate_lacks_is_reported() -> None:
-    told = resolved(gate={}, tuning={"cache": {"max": "1Gi"}, "workers": {"max": 5}})
-    assert told.effective["delivery"]["limits"] == ["tuning.cache has no effect, because gate.cache is not set."]
+    described = resolved(gate={}, tuning={"cache": {"max": "1Gi"}, "workers": {"max": 5}})
+    assert described.effective["delivery"]["limits"] == ["tuning.cache has no effect, because gate.cache is not set."]
     shown = Console(width=200)
-    body = {"metadata": {"namespace": "a", "name": "b"}, "status": {"effective": told.effective}}
+    body = {"metadata": {"namespace": "a", "name": "b"}, "status": {"effective": described.effective}}
     with shown.capture() as capture:
         shown.print(explained(from_status(body, missing=""), full=False))
     assert "tuning.cache has no effect" in capture.get()
@@ -92,17 +92,17 @@ def test_defaults_lie_within_their_bounds(name: str) -> None:
 
 @pytest.mark.parametrize("name", WITH_FILES)
 def test_the_effective_values_name_the_file(name: str) -> None:
-    told = resolved(framework=name).effective
-    assert told["framework"] == name
+    described = resolved(framework=name).effective
+    assert described["framework"] == name
     adapter = PRESETS[name].adapter
     assert adapter is not None
-    assert told["delivery"]["file"] == adapter.file
+    assert described["delivery"]["file"] == adapter.file
 
 
 @pytest.mark.parametrize("name", sorted({*FRAMEWORKS} - {"langgraph"}))
 def test_unavailable_signals_are_listed_unless_gated(name: str) -> None:
-    told = resolved(framework=name).effective
-    assert "agent_queue_wait_seconds" in told["signals"]["unavailable"]["queueWait"]
+    described = resolved(framework=name).effective
+    assert "agent_queue_wait_seconds" in described["signals"]["unavailable"]["queueWait"]
     assert "unavailable" not in resolved(framework=name, gate={}).effective["signals"]
 
 
@@ -114,9 +114,9 @@ def test_metrics_only_preset_tunes_only_replicas() -> None:
 
 def test_overridden_signal_is_not_listed_as_unavailable() -> None:
     override = {"queueWait": {"metric": "mine_seconds", "kind": "Histogram"}}
-    told = resolved(framework="aiecs", signals={"overrides": override}).effective
-    assert "queueWait" not in told["signals"]["unavailable"]
-    assert "inFlight" in told["signals"]["unavailable"]
+    described = resolved(framework="aiecs", signals={"overrides": override}).effective
+    assert "queueWait" not in described["signals"]["unavailable"]
+    assert "inFlight" in described["signals"]["unavailable"]
 
 
 @pytest.mark.parametrize("name", FRAMEWORKS)
@@ -129,10 +129,10 @@ def test_bounds_are_narrowed_to_framework_limits_and_reported() -> None:
     tuning = {"cache": {"ttlSeconds": {"min": 20, "max": 900, "initial": 30}}}
     made = resolved(framework="genericagents", delivery={"mode": "Restart"}, tuning=tuning)
     assert made.policy.cache.ttl_seconds == Range(60, 900, 60)
-    (told,) = made.narrowed
-    assert told.startswith("tuning.cache.ttlSeconds is limited to the range 60 to 900, because ")
-    assert "Performance:CacheExpirationMinutes accepts only 60 to " in told
-    assert made.effective["delivery"]["limits"] == [told]
+    (described,) = made.narrowed
+    assert described.startswith("tuning.cache.ttlSeconds is limited to the range 60 to 900, because ")
+    assert "Performance:CacheExpirationMinutes accepts only 60 to " in described
+    assert made.effective["delivery"]["limits"] == [described]
     assert made.effective["tuning"]["cache"]["ttlSeconds"] == {"min": 60, "max": 900, "initial": 60}
 
 
@@ -145,8 +145,8 @@ def test_limits_of_undelivered_settings_do_not_apply() -> None:
 
 
 def test_explain_shows_the_framework_defaults() -> None:
-    told = resolved(framework="agentflow", delivery={"baseConfigMap": {"name": "mine"}}).effective
-    body = {"metadata": {"namespace": "ns", "name": "one"}, "status": {"effective": told}}
+    described = resolved(framework="agentflow", delivery={"baseConfigMap": {"name": "mine"}}).effective
+    body = {"metadata": {"namespace": "ns", "name": "one"}, "status": {"effective": described}}
     shown = Console(width=200)
     with shown.capture() as capture:
         shown.print(explained(from_status(body, missing="test"), full=False, now=0.0))

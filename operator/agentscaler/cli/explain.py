@@ -327,12 +327,12 @@ def _steps(e: Explanation) -> RenderableType:
 
 def _conditions(e: Explanation, *, full: bool) -> RenderableType:
     shown = plain_table("TYPE", "STATUS", "REASON", "MESSAGE")
-    said: dict[str, str] = {}
+    first_with_message: dict[str, str] = {}
     for each in e.conditions:
         normal = "False" if each["type"] in _NORMAL_IS_FALSE else "True"
         if each["status"] != normal or each["type"] == "Ready" or full:
             style = "green" if each["status"] == normal else "yellow"
-            first = said.setdefault(each["message"], each["type"])
+            first = first_with_message.setdefault(each["message"], each["type"])
             message = each["message"] if first == each["type"] else f"Same as {first}."
             shown.add_row(each["type"], Text(each["status"], style), each["reason"], message)
     return shown if shown.row_count else Text("None yet.")
