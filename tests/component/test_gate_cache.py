@@ -191,6 +191,38 @@ async def test_the_request_ends_when_its_last_client_leaves(stage: Stage) -> Non
     assert await result(stage) == "miss"
 
 
+async def test_the_first_line_of_an_abandoned_ndjson_stream_is_not_stored(stage: Stage) -> None:
+    line = b'{"response":"Hel","done":false}\n'
+
+    async def ollama(request: web.Request) -> web.StreamResponse:
+        response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
+        await response.prepare(request)
+        await response.write(line)
+        await stage.provider.go_on.wait()
+        return response
+
+    stage.provider.answers = [ollama]
+    first = await post(stage)
+    assert await first.content.readline() == line
+    first.close()
+    await until_true(lambda: stage.provider.running == 0, "the provider sees the disconnect")
+    assert await result(stage) == "miss"
+
+
+async def test_a_retry_does_not_join_the_call_on_which_it_timed_out(stage: Stage) -> None:
+    """Otherwise clients that retry in turn would keep a hung call alive forever."""
+    stage.provider.answers = [stage.provider.waits]
+    first = asyncio.create_task(result(stage))
+    await until_true(lambda: stage.provider.running == 1, "the call reaches the provider")
+    second = asyncio.create_task(result(stage))
+    await metric(stage.session, stage.gate, "agent_background_work", 2)
+    first.cancel()
+    await metric(stage.session, stage.gate, "agent_background_work", 1)
+    assert await asyncio.wait_for(result(stage), PATIENCE_SECONDS) == "miss"
+    stage.provider.go_on.set()
+    assert await second == "hit"
+
+
 async def test_a_broken_stream_breaks_for_every_client(stage: Stage) -> None:
     stage.provider.answers = [paused_stream(stage.provider, rest=None)]
     responses = [await post(stage) for _ in range(2)]

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 from multidict import CIMultiDict
 
+from agentscaler.gate.body import BufferPool
+from agentscaler.gate.cache import shared
 from agentscaler.gate.cache.completeness import is_complete
 from agentscaler.gate.cache.json_members import members
 from agentscaler.gate.cache.request import Directives, Scope, cache_key, is_cacheable
@@ -121,6 +123,7 @@ def test_cache_control(headers: list[tuple[str, str]], expected: tuple[bool, flo
 )
 def test_complete_json(body: str, complete: bool) -> None:
     assert is_complete("application/json", body.encode(), ended=True) is complete
+    assert not is_complete("application/json", body.encode(), ended=False)
 
 
 @pytest.mark.parametrize(
@@ -144,3 +147,10 @@ def test_complete_stream(events: list[str], before_the_end: bool, at_the_end: bo
     assert is_complete("text/event-stream; charset=utf-8", body, ended=False) is before_the_end
     assert is_complete("text/event-stream", body, ended=True) is at_the_end
     assert not is_complete("text/event-stream", body + b"data: {", ended=True)
+
+
+def test_no_reader_joins_a_call_that_has_been_silent_for_too_long(monkeypatch: pytest.MonkeyPatch) -> None:
+    response = shared.SharedResponse(BufferPool(1))
+    joinable_at_first = response.joinable
+    monkeypatch.setattr(shared, "MAX_SILENCE_SECONDS", 0.0)
+    assert (joinable_at_first, response.joinable) == (True, False)

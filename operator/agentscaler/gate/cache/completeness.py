@@ -32,6 +32,8 @@ def is_complete(content_type: str, body: bytes | bytearray, *, ended: bool) -> b
         return False
     if content_type.lower().startswith("text/event-stream"):
         return _stream_is_complete(body, ended=ended)
+    if not ended:  # the first line of a stream of JSON lines looks like a whole object
+        return False
     document = members(body, _EXPECTED)
     if document is None or body[document[1] :].strip():
         return False

@@ -114,7 +114,7 @@ class ResponseCache:
             answer.content_length = sum(map(len, entry.body))
             return await _stream(request, answer, entry.pieces(), lambda: True)
         flight = self._flights.get(key)
-        if flight is not None and flight.response.whole and max_age_seconds > 0:
+        if flight is not None and flight.response.joinable and max_age_seconds > 0:
             shared = await self._follow(request, provider, body, flight)
             if shared is not None:
                 return shared

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -15,6 +16,8 @@ from agentscaler.gate.token_usage import TokenUsage
 
 MAX_RESPONSE_BYTES: Final = 4 * 2**20
 """Maximum size of a response that is kept for later readers and for the cache."""
+MAX_SILENCE_SECONDS: Final = 30.0
+"""A call whose provider has been silent for longer may be hung, so no further reader joins it."""
 
 
 class SharedResponse:
@@ -39,7 +42,8 @@ class SharedResponse:
         self.ended = self.broken = False
         self.tokens = TokenUsage()
         self._pool = pool
-        self._closed = False
+        self._closed = self._abandoned = False
+        self._heard_at = time.monotonic()
         self._dropped_bytes = 0
         self._offsets: dict[object, int] = {}
         self._changed = asyncio.Event()
@@ -48,6 +52,15 @@ class SharedResponse:
     def gone(self) -> bool:
         """Whether all readers have left."""
         return not self._offsets
+
+    @property
+    def joinable(self) -> bool:
+        """Whether a new reader may share this response.
+
+        A reader that has left may have timed out. If its retry could join, clients that retry in turn would keep a hung
+        call alive forever.
+        """
+        return self.whole and not self._abandoned and time.monotonic() - self._heard_at < MAX_SILENCE_SECONDS
 
     @property
     def begun(self) -> bool:
@@ -91,6 +104,7 @@ class SharedResponse:
             yield reader
         finally:
             del self._offsets[reader]
+            self._abandoned = True
             self._drop_read_part()
 
     def release(self) -> None:
@@ -118,6 +132,7 @@ class SharedResponse:
                 await self._changed.wait()
 
     async def _append(self, piece: bytes) -> None:
+        self._heard_at = time.monotonic()
         self.tokens.read(piece)
         self.whole &= len(piece) <= min(self._pool.free_bytes, MAX_RESPONSE_BYTES - len(self.content))
         self.content += piece
