@@ -158,7 +158,9 @@ async def test_the_gate_stays_inside_its_memory_limit(tmp_path: Path) -> None:
         (egress, 300, request("GET", "/own/download")),
     ]
     with memory_cgroup() as cgroup:
-        if cgroup is not None:
+        if cgroup is None:  # otherwise the gate would use the limit of the container that runs the tests
+            gate.process.argv.append(f"--memory-limit={LIMIT_BYTES // 2**20}")
+        else:
             gate.process.argv[:0] = ["sh", "-c", f'echo $$ > {cgroup}/cgroup.procs && exec "$@"', "sh"]
         async with running(gate, uvicorn(gate)) as session, session.post(f"{gate.url}/stream"):
             for port, count, data in floods:
