@@ -42,6 +42,9 @@ class PodServer(Server):
         await self.release.wait()
         return web.Response(text=self.name)
 
+    async def health(self, request: web.Request) -> web.StreamResponse:
+        return web.Response(status=int(request.query["status"]))
+
     async def mcp(self, request: web.Request) -> web.StreamResponse:
         if (session := request.headers.get(MCP)) is None:
             self.sessions.add(session := f"{self.name}-{next(self._numbers)}")

@@ -135,6 +135,43 @@ async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: 
     assert await a.value('agent_peer_runs_total{direction="sent"}') == 0
 
 
+async def test_a_reservation_is_released_if_the_client_leaves_on_the_way(stage: Stage) -> None:
+    a, b = pods = stage.create("ab")
+    requests: list[tuple[str, str]] = []
+
+    async def peer(request: web.BaseRequest) -> web.Response:
+        requests.append((request.path, request.headers[protocol.SUBJECT]))
+        if request.method == "POST":
+            await asyncio.Event().wait()
+        return web.Response(body=protocol.Reply("b", ticket="ticket" if request.path == Call.OFFER else "").encode())
+
+    runner = web.ServerRunner(web.Server(peer, handler_cancellation=True))
+    await runner.setup()
+    try:
+        await web.TCPSite(runner, "127.0.0.1", b.door).start()
+        await stage.start([a], pods)
+        await a.occupy()
+        run = a.later("/who")
+        await eventually(lambda: ("/who", "ticket") in requests)
+        run.cancel()
+        await eventually(lambda: (Call.RELEASE, "ticket") in requests)
+    finally:
+        await runner.cleanup()
+
+
+async def test_a_pod_that_fails_its_readiness_probe_gets_no_run(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    kubelet = {"User-Agent": "kube-probe/1.31"}
+    await a.occupy()
+    assert (await b.request("/health?status=503", "GET", headers=kubelet)).status == 503
+    await b.request("/health?status=200", "GET")  # not a probe
+    run = a.later("/who")
+    await a.exceeds(DECLINED, 1)
+    assert not b.agent.count("/who")
+    await b.request("/health?status=200", "GET", headers=kubelet)
+    assert (await run).text == "b"
+
+
 async def test_a_frozen_peer_holds_back_no_run(stage: Stage) -> None:
     a, b, c = await stage.group("abc")
     await a.occupy()

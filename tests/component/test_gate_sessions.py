@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import signal
 
+from e2e.harness.process import PATIENCE_SECONDS
 from tests.component.peers_stage import MCP, READY, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 
 INITIALIZE = {"jsonrpc": "2.0", "id": 0, "method": "initialize"}
@@ -48,7 +49,9 @@ async def test_a_run_of_a_session_waits_for_its_pod_while_others_are_free(stage:
     assert (await a.request("/who")).text == "b"  # a run without a session passes them
     ping = {"jsonrpc": "2.0", "id": 2, "method": "ping"}
     assert (await b.request("/mcp", json=ping, headers=session)).text == "a"
-    assert (await initialize(a))[MCP].startswith("b")  # a full pod gets no new session
+    async with asyncio.timeout(PATIENCE_SECONDS):  # a full pod keeps a new session only if its peer is slow to reply
+        while not (await initialize(a))[MCP].startswith("b"):
+            pass
     a.agent.release.set()
     assert [each.text for each in await asyncio.gather(*runs)] == ["a", "a"]
 
@@ -89,6 +92,14 @@ async def test_messages_of_a_legacy_sse_session_reach_its_stream(stage: Stage) -
             assert b'"result"' in await stream.content.readuntil(b"\n\n")
     assert not b.agent.seen
     await a.reaches("agent_sessions", 0)
+
+
+async def test_a_gate_does_not_own_a_legacy_sse_session_that_it_forwards(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    async with stage.client.get(f"{a.url}/sse", headers=await initialize(b)) as stream:
+        target = (await stream.content.readuntil(b"\n\n")).split()[-1].decode()
+        assert (await a.request(target, json=CALL)).status == 202
+        assert (await a.value("agent_sessions"), a.agent.seen) == (0, [])
 
 
 async def test_a_draining_pod_serves_its_sessions_and_takes_no_new_ones(stage: Stage) -> None:

@@ -23,6 +23,7 @@ from agentscaler.gate.peers.members import UNLISTED_SECONDS, Failure, Members, P
 from agentscaler.gate.peers.metrics import PeerMetrics
 from agentscaler.gate.peers.offers import PEERS_PER_ROUND, Offers
 from agentscaler.gate.peers.protocol import WAITED, Call, Forwarded, Reply
+from agentscaler.gate.peers.readiness import FAILURE_SECONDS, Readiness, is_probe
 from agentscaler.gate.peers.reservations import Reservations
 from agentscaler.gate.peers.sessions import MCP_HEADER, Session, Sessions
 from agentscaler.gate.peers.tasks import Tasks
@@ -270,3 +271,41 @@ def test_a_drain_waits_for_sessions_in_use_for_a_bounded_time() -> None:
         assert (obligations.pending(), obligations.refuses_sessions) == (0, False)
     with obligations.local_run():
         assert obligations.refuses_sessions
+
+
+async def test_a_handover_is_reported_even_if_the_run_is_canceled_at_that_moment() -> None:
+    limiter = WorkerLimiter(1, 1, Metrics())
+    destinations: list[object] = []
+    await limiter.acquire()
+    run = asyncio.create_task(limiter.acquire(Admission(movable=True, on_hand_over=destinations.append)))
+    await settle()
+    assert limiter.hand_over("peer")
+    run.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await run
+    assert (destinations, limiter.running, limiter.waiting) == (["peer"], 1, 0)
+
+
+def test_readiness_follows_the_most_recent_probe() -> None:
+    now = [0.0]
+    readiness = Readiness(lambda: now[0])
+    seen = [readiness.ready]
+    with readiness.probe(lambda: None):  # times out after the next probe has succeeded
+        seen.append(readiness.ready)
+        with readiness.probe(lambda: 204):
+            pass
+    seen.append(readiness.ready)
+    for status in (503, 302, None):
+        with readiness.probe([status].pop):
+            pass
+        seen.append(readiness.ready)
+    now[0] += FAILURE_SECONDS
+    assert [*seen, readiness.ready] == [True, False, True, False, True, False, True]
+
+
+def test_only_a_direct_get_of_the_kubelet_is_a_probe() -> None:
+    kubelet = {"User-Agent": "kube-probe/1.31"}
+    assert is_probe("GET", kubelet)
+    assert not is_probe("POST", kubelet)
+    assert not is_probe("GET", {**kubelet, "X-Forwarded-For": "203.0.113.7"})
+    assert not is_probe("GET", {"User-Agent": "curl/8"})

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
-from dataclasses import dataclass, field
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, nullcontext, suppress
+from dataclasses import dataclass, field, replace
 from typing import Final, cast
 
 from aiohttp import ClientError, ClientResponse, web
@@ -20,6 +20,7 @@ from agentscaler.gate.peers.locator import OwnerSilentError
 from agentscaler.gate.peers.members import Peer
 from agentscaler.gate.peers.offers import Grant
 from agentscaler.gate.peers.protocol import Forwarded
+from agentscaler.gate.peers.readiness import is_probe
 from agentscaler.gate.peers.sessions import Session, Sessions
 from agentscaler.gate.progress import Progress
 from agentscaler.gate.queued import watched_in_queue
@@ -52,6 +53,8 @@ class _Exchange:
     session: Session | None = None
     from_peer: Forwarded | None = None
     to_peer: tuple[Peer, Forwarded] | None = None
+    grant: Grant | None = None
+    """The worker that a peer has reserved for this run."""
     run: Run | None = None
     worker: AsyncExitStack = field(default_factory=AsyncExitStack)
     """Holds the run. Closing it releases the worker."""
@@ -60,6 +63,10 @@ class _Exchange:
     def upstream(self) -> str:
         """The server that the request goes to, for messages."""
         return "agent" if self.to_peer is None else f"gate at {self.to_peer[0].address}"
+
+    def granted(self, destination: object) -> None:
+        """Record the destination of a handover."""
+        self.grant = cast("Grant", destination)
 
     def close(self) -> None:
         """Close the client's connection. Buffered data is still sent."""
@@ -107,10 +114,17 @@ class Door:
                     return routed
                 with self._sessions.serving(exchange.session):
                     if not is_run:
-                        return self._last(await self._pass(exchange))
+                        with self._watching_probe(exchange):
+                            return self._last(await self._pass(exchange))
                     return await (self._run(exchange) if group is None else self._share(exchange, group))
             finally:
                 progress.ended()
+
+    def _watching_probe(self, exchange: _Exchange) -> AbstractContextManager[None]:
+        request, answer = exchange.request, exchange.answer
+        if self._group is None or not is_probe(request.method, request.headers):
+            return nullcontext()
+        return self._group.readiness.probe(lambda: answer.status if answer.prepared else None)
 
     async def _route(
         self, exchange: _Exchange, group: Group, messages: tuple[json_rpc.Message, ...]
@@ -137,17 +151,23 @@ class Door:
         if exchange.from_peer is not None:
             admission = group.receive_run(exchange.from_peer)
         else:  # a WebSocket would tie up both gates for its whole life
-            admission = Admission(movable=exchange.session is None and not exchange.socket)
-        while True:
-            try:
-                with group.obligations.local_run():
-                    return await self._run(exchange, admission)
-            except HandedOverError as handed:
-                grant = cast("Grant", handed.destination)
-            with suppress(NotSentError):
-                forwarded = Forwarded(time.monotonic() - began, grant.ticket)
-                return await self._forward(exchange, group, grant.peer, forwarded)
-            admission = Admission(time.monotonic() - began, movable=True, returning=True)
+            movable = exchange.session is None and not exchange.socket
+            admission = Admission(movable=movable, on_hand_over=exchange.granted)
+        try:
+            while True:
+                try:
+                    with group.obligations.local_run():
+                        return await self._run(exchange, admission)
+                except HandedOverError as handed:
+                    grant = cast("Grant", handed.destination)
+                with suppress(NotSentError):
+                    forwarded = Forwarded(time.monotonic() - began, grant.ticket)
+                    return await self._forward(exchange, group, grant.peer, forwarded)
+                admission = replace(admission, waited_seconds=time.monotonic() - began, returning=True)
+        finally:
+            # The oldest run is the one that moves, and its client is the most likely to give up on the way.
+            if exchange.grant is not None and not exchange.answer.prepared:
+                group.offers.release(exchange.grant)
 
     async def _forward(self, exchange: _Exchange, group: Group, peer: Peer, forwarded: Forwarded) -> web.StreamResponse:
         """Let a peer serve a request. The peer counts the run.
@@ -238,7 +258,7 @@ class Door:
     async def _relay(self, exchange: _Exchange, theirs: ClientResponse) -> web.StreamResponse:
         request, answer, progress = exchange.request, exchange.answer, exchange.progress
         if exchange.to_peer is None or not exchange.is_run:  # the work of a forwarded run is the peer's
-            progress.responded(theirs.status, theirs.headers)
+            progress.responded(theirs.status, theirs.headers, local=exchange.to_peer is None)
         answer.set_status(theirs.status, theirs.reason)
         answer.headers.extend(end_to_end(theirs.headers))
         self._last(answer)

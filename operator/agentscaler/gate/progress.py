@@ -46,6 +46,7 @@ class Progress:
         self._messages: tuple[Message, ...] = ()
         self._sent_at: float | None = None
         self._status = 0
+        self._local = True
         # Socket.IO's long polls replace a stream, and an idle client always has one open.
         self._is_stream = self._path.endswith("/socket.io/")
         self._event_at = -math.inf
@@ -92,9 +93,9 @@ class Progress:
         """Record that the connection has become a WebSocket."""
         self._status, self._socket = 101, activity
 
-    def responded(self, status: int, headers: Mapping[str, str]) -> None:
-        """Record the response headers."""
-        self._status = status
+    def responded(self, status: int, headers: Mapping[str, str], *, local: bool = True) -> None:
+        """Record the response headers. `local` is False if they come from the agent of another pod."""
+        self._status, self._local = status, local
         kind = headers.get("Content-Type", "").partition(";")[0].strip().lower()
         plain = "Content-Encoding" not in headers
         if kind == _EVENT_STREAM or _OTHER_STREAM.fullmatch(kind):
@@ -172,7 +173,8 @@ class Progress:
                 self._session[1].answered(response.id)
         elif event.name == b"endpoint" and not self._is_run:
             self._session = session_key(event.data.decode("latin-1")), SseSession()
-            self._sessions[self._session[0]] = self._session[1]
+            if self._local:  # otherwise this gate would keep the session's messages from the pod that owns it
+                self._sessions[self._session[0]] = self._session[1]
         elif self._is_a2a:
             if (unfinished := jobs.task_is_unfinished(event.data)) is not None:
                 self._awaits_result = unfinished

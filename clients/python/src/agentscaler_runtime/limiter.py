@@ -25,12 +25,15 @@ class Admission:
         movable: Whether `WorkerLimiter.hand_over` may take the run out of the queue.
         reserved: Whether the run brings a worker from `WorkerLimiter.reserve`.
         returning: Whether the run comes back from a failed handover. It regains its place, even in a full queue.
+        on_hand_over: Called with the destination at the moment of a handover. A task that is canceled just then never
+            sees `HandedOverError`.
     """
 
     waited_seconds: float = 0.0
     movable: bool = False
     reserved: bool = False
     returning: bool = False
+    on_hand_over: Callable[[object], None] | None = None
 
 
 ORDINARY: Final = Admission()
@@ -52,7 +55,7 @@ class HandedOverError(Exception):
 class _Waiter:
     arrived_at: float
     turn: asyncio.Future[None]
-    movable: bool = False
+    admission: Admission = ORDINARY
 
 
 class WorkerLimiter:
@@ -135,7 +138,7 @@ class WorkerLimiter:
             raise RejectedError(RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
         waiting_since = arrived_at - admission.waited_seconds
         turn = asyncio.get_running_loop().create_future()
-        waiter = _Waiter(waiting_since if admission.returning else arrived_at, turn, admission.movable)
+        waiter = _Waiter(waiting_since if admission.returning else arrived_at, turn, admission)
         if admission.returning:
             self._waiters.insert(sum(each.arrived_at <= waiting_since for each in self._waiters), waiter)
         else:
@@ -169,6 +172,8 @@ class WorkerLimiter:
             return False
         self._waiters.remove(waiter)
         waiter.turn.set_exception(HandedOverError(destination))
+        if waiter.admission.on_hand_over is not None:
+            waiter.admission.on_hand_over(destination)
         self._metrics.refresh()
         return True
 
@@ -219,7 +224,7 @@ class WorkerLimiter:
             await self._idle.wait()
 
     def _oldest_movable(self) -> _Waiter | None:
-        return next((each for each in self._waiters if each.movable and not each.turn.done()), None)
+        return next((each for each in self._waiters if each.admission.movable and not each.turn.done()), None)
 
     def _takes_worker(self, arrived_at: float, *, waits: bool) -> bool:
         if self.pod is not None:

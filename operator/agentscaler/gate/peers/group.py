@@ -18,6 +18,7 @@ from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.metrics import PeerMetrics
 from agentscaler.gate.peers.offers import Offers
 from agentscaler.gate.peers.protocol import Forwarded, Reply, digest
+from agentscaler.gate.peers.readiness import Readiness
 from agentscaler.gate.peers.reservations import Reservations
 from agentscaler.gate.peers.sessions import Session, Sessions
 from agentscaler.gate.peers.tasks import Tasks
@@ -56,6 +57,7 @@ class Group:
         self._members = members = Members(digest(key))
         self._tasks = tasks = Tasks()
         self._reservations = Reservations(runtime)
+        self.readiness = Readiness()
         self.link = link = Link(key, members)
         self.discovery = discovery = Discovery(listed, port, members, link, tasks)
         self.endpoint = Endpoint(members, discovery, self._reservations, sessions, self._status)
@@ -63,7 +65,7 @@ class Group:
         self.obligations = Obligations(sessions, session_drain_seconds, lambda: runtime.draining_since)
         self.metrics = PeerMetrics(runtime.metrics.registry, members, lambda: discovery.failing)
         self.metrics.forwarded_runs.set_function(lambda: self.obligations.forwarded_runs)
-        self._offers = Offers(runtime.limiter, members, link, tasks, self.metrics)
+        self.offers = Offers(runtime.limiter, members, link, tasks, self.metrics)
         link.on_change = self._changed
 
     async def __aenter__(self) -> Self:
@@ -76,7 +78,7 @@ class Group:
     def start(self) -> None:
         """Contact the peers. The gate must be listening, because they call back."""
         self.discovery.start()
-        self._offers.start()
+        self.offers.start()
 
     @property
     def is_free(self) -> bool:
@@ -111,7 +113,7 @@ class Group:
             await asyncio.sleep(_POLL_SECONDS)
 
     def _accepting(self) -> bool:
-        return self._runtime.ready and self._agent.listens
+        return self._runtime.ready and self._agent.listens and self.readiness.ready
 
     def _status(self) -> Reply:
         return Reply(self._members.own_id, accepting=self._accepting(), free=self.is_free)
@@ -119,4 +121,4 @@ class Group:
     def _changed(self, peer: Peer) -> None:
         self.discovery.wake()
         if peer.state is State.READY:
-            self._offers.prefer(peer)
+            self.offers.prefer(peer)

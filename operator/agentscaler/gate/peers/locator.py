@@ -13,7 +13,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from agentscaler.gate.peers.link import Link
+from agentscaler.gate.peers.link import CALL_SECONDS, Link
 from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.protocol import Call, Reply, digest
 from agentscaler.gate.peers.sessions import Kind, Session, Sessions
@@ -91,9 +91,11 @@ class Locator:
     async def better_pod(self) -> Peer | None:
         """Return a peer for a session that the agent has yet to create, when this pod is full or cannot take it."""
         ready = self._members.ready()
-        asked = random.sample(ready, min(len(ready), _NEW_SESSION_PEERS) if self._accepting() else len(ready))
+        # A pod that is only full can keep the session. One that is about to stop would lose it, so it looks longer.
+        count, seconds = (_NEW_SESSION_PEERS, _NEW_SESSION_SECONDS) if self._accepting() else (len(ready), CALL_SECONDS)
+        asked = random.sample(ready, min(len(ready), count))
         replies: dict[Peer, Reply] = {}
-        await self._ask(asked, "", replies, enough=lambda reply: reply.free, seconds=_NEW_SESSION_SECONDS)
+        await self._ask(asked, "", replies, enough=lambda reply: reply.free, seconds=seconds)
         usable = [peer for peer, reply in replies.items() if reply.free]
         if not usable and not self._accepting():
             usable = [peer for peer, reply in replies.items() if reply.accepting]

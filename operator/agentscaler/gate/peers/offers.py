@@ -66,6 +66,11 @@ class Offers:
             self._turns.remove(peer)
         self._turns.appendleft(peer)
 
+    def release(self, grant: Grant) -> None:
+        """Return a worker that no run will use. The peer ignores this if the run has reached it."""
+        if grant.peer.state is State.READY:
+            self._tasks.start(self._link.call(grant.peer, Call.RELEASE, grant.ticket))
+
     async def _keep_offering(self) -> None:
         while True:
             await self._queued.wait()
@@ -107,8 +112,9 @@ class Offers:
         self._metrics.offers.labels("failed" if reply is None else "accepted" if reply.ticket else "declined").inc()
         if reply is None or not reply.ticket:
             return False
-        if not self._limiter.hand_over(Grant(peer, reply.ticket)):  # a local worker was faster, or the client left
-            self._tasks.start(self._link.call(peer, Call.RELEASE, reply.ticket))
+        grant = Grant(peer, reply.ticket)
+        if not self._limiter.hand_over(grant):  # a local worker was faster, or the client left
+            self.release(grant)
         elif reply.free:
             self.prefer(peer)
         return True

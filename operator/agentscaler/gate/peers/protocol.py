@@ -56,7 +56,7 @@ class Reply:
         knows_sender: Whether it has found the sender at one of its listed addresses.
         ticket: Names the worker that it has reserved. Empty if it declines an offer.
         owns: Whether its pod owns the session.
-        accepting: Whether its agent is listening and its pod is not draining.
+        accepting: Whether its agent is listening and ready, and its pod is not draining.
         free: Whether it has a free worker and no queue.
     """
 

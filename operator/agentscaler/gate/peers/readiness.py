@@ -1,0 +1,49 @@
+"""The agent's readiness, as seen in the kubelet's probes that pass through the gate. No I/O.
+
+Peers also reach pods that the Service leaves out. An agent that listens but is not ready would fail their runs at once,
+so it would always have a free worker and attract every queued run.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final
+
+FAILURE_SECONDS: Final = 60.0
+"""How long a failure counts. Any client can imitate a probe, and a pod without probes would never see a success."""
+
+
+def is_probe(method: str, headers: Mapping[str, str]) -> bool:
+    """Return whether a request is a probe. The kubelet connects directly, and only readiness probes use the gate."""
+    from_kubelet = headers.get("User-Agent", "").startswith("kube-probe/")
+    return from_kubelet and method == "GET" and "X-Forwarded-For" not in headers and "Forwarded" not in headers
+
+
+class Readiness:
+    """The result of the most recent probe. `clock` is monotonic, in seconds."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._started = self._decided = 0
+        self._failed_at = -math.inf
+
+    @property
+    def ready(self) -> bool:
+        """Whether the agent has not failed its probe. An agent that has never been probed counts as ready."""
+        return self._clock() >= self._failed_at + FAILURE_SECONDS
+
+    @contextmanager
+    def probe(self, status: Callable[[], int | None]) -> Iterator[None]:
+        """Track one probe. At its end, `status` returns the agent's status code, or None if it did not respond."""
+        number = self._started = self._started + 1
+        if number == 1:  # as for the kubelet, a pod with a probe is not ready before its first success
+            self._failed_at = self._clock()
+        try:
+            yield
+        finally:
+            if number > self._decided:  # a probe that timed out can end after the next one
+                self._decided = number
+                self._failed_at = -math.inf if (status() or 0) in range(200, 400) else self._clock()
