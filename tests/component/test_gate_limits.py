@@ -20,6 +20,7 @@ from agentscaler.gate.listener_limits import INBOUND
 from e2e.harness.process import PATIENCE_SECONDS, free_port
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import Gate, Server, caller, gate, metric, metrics, raw, server, until  # noqa: F401
+from tests.component.test_gate_line import Line, Provider, provider  # noqa: F401
 
 TIMEOUT_SECONDS = 2.0
 
@@ -179,6 +180,28 @@ async def test_a_run_does_not_start_if_its_client_has_just_left(
     assert await (await first).text() == "done"
     await metric(caller, gate, "agent_inflight_requests", 0)
     assert len(server.seen) == 1
+
+
+async def test_a_burst_of_provider_calls_waits_for_memory(
+    tmp_path: Path, provider: Provider, send: Callable[[int, bytes], socket.socket]
+) -> None:
+    """The budget of 16 MiB has room for about 110 calls."""
+    calls = 160
+    gate = Line(tmp_path, provider.port, "--memory-limit=64")
+    provider.answers = [provider.waits] * calls
+    gate.process.start()
+    try:
+        async with ClientSession() as session:
+            await until(session, f"{gate.admin_url}/livez", 200)
+            await until(session, f"{gate.line}/", 404)
+            clients = [send(gate.port, post("/openai/v1/embeddings", 2) + b"{}") for _ in range(calls)]
+            await until(session, f"{gate.admin_url}/livez", 200)
+            await until_true(lambda: provider.running >= 60, "the first calls reach the provider")
+            provider.go_on.set()
+            assert [(await received(each))[:12] for each in clients] == [b"HTTP/1.1 200"] * calls
+            assert (await metrics(session, gate))[limited("memory")] == 0
+    finally:
+        gate.process.kill()
 
 
 @pytest.mark.usefixtures("caller")

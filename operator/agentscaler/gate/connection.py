@@ -64,6 +64,8 @@ class Limits:
     request_bytes: int = 16_384
     """Estimated memory of a request in progress, including the connection on which it is forwarded."""
     admission_share: float = ADMISSION_SHARE
+    memory_wait_seconds: float = 0.0
+    """How long a request may wait for the memory that the listener's other requests hold."""
 
 
 class Connection(web.RequestHandler):
@@ -108,9 +110,7 @@ class Connection(web.RequestHandler):
 
     def begin(self, request: web.BaseRequest) -> web.Response | None:
         """Admit a request, or return the response that rejects it. Call `end` after an admitted request."""
-        size, lines = _head_size(request.raw_path, request.raw_headers), len(request.raw_headers)
-        self._kept_bytes = _head_bytes(size, lines)
-        if size > self._limits.head_bytes:
+        if self._keep_head(request) > self._limits.head_bytes:
             return self._rejection(Limit.HEADER_SIZE)
         # A rejected readiness probe would move this pod's load to the other pods, and overload them too.
         is_probe = request.headers.get("User-Agent", "").startswith("kube-probe/")
@@ -120,6 +120,11 @@ class Connection(web.RequestHandler):
         self._request = request
         self._charge()
         return None
+
+    def defer(self, request: web.BaseRequest) -> None:
+        """Account for a request that waits before `begin`."""
+        self._keep_head(request)
+        self._charge()
 
     def end(self) -> None:
         """Record that the request's handler has returned."""
@@ -254,6 +259,12 @@ class Connection(web.RequestHandler):
         elif isinstance(message.exc, LineTooLong) or message.message.startswith("Too many headers"):
             self._reject(Limit.HEADER_SIZE)  # aiohttp would respond with 400
         self._charge()
+
+    def _keep_head(self, request: web.BaseRequest) -> int:
+        """Record the memory of a request's head, and return the head's size."""
+        size = _head_size(request.raw_path, request.raw_headers)
+        self._kept_bytes = _head_bytes(size, len(request.raw_headers))
+        return size
 
     def _grow_head(self, data: bytes) -> None:
         if not self._head_size:

@@ -20,8 +20,9 @@ from agentscaler_runtime.cache import Cache
 from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
 
 INBOUND: Final = Limits()
-EGRESS: Final = Limits(request_bytes=131_072, admission_share=1.0)
-"""A call needs TLS buffers. It belongs to a run that is already in progress, so it may use the headroom."""
+EGRESS: Final = Limits(request_bytes=131_072, admission_share=1.0, memory_wait_seconds=30.0)
+"""A call needs TLS buffers. It belongs to a run that is already in progress, so it may use the headroom. A burst
+of calls waits for memory, because a rejected call can fail its run."""
 ADMIN: Final = Limits(head_bytes=16_384, head_seconds=10.0)
 
 DEFAULT_LIMIT_BYTES: Final = 128 * MIB

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final, Self, cast
 
 from aiohttp import web
@@ -16,6 +17,11 @@ from agentscaler.gate.sockets import configure
 
 _REQUEST_FOLLOWS_SECONDS: Final = 1.0
 """Time that a client that has just connected gets to send its request."""
+_WAIT_ABOVE_SHARE: Final = 0.7
+"""Requests that may wait do so above this share of the budget, which leaves room for their connections and for runs."""
+_BURST_SHARE: Final = 0.25
+"""Waiting helps only if the listener's own requests hold at least this share. Other memory may be held for hours."""
+_POLL_SECONDS: Final = 0.05
 
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
@@ -44,6 +50,10 @@ class Port:
     def __init__(self, handler: Handler, address: Address, budget: Budget, limits: Limits) -> None:
         self._handler = handler
         self._address = address
+        self._budget = budget
+        self._limits = limits
+        self._in_progress = 0
+        self._next_in_line = asyncio.Lock()
         self._cors = Cors()
         self._server = _Server(self._handle, limits, budget)
         self._runner = web.ServerRunner(self._server)
@@ -87,12 +97,30 @@ class Port:
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         connection = cast("Connection", request.protocol)
+        if self._limits.memory_wait_seconds and (self._next_in_line.locked() or self._is_crowded()):
+            connection.defer(request)
+            await self._wait_for_memory()
         response: web.StreamResponse | None = connection.begin(request)
         if response is None:
+            self._in_progress += 1
             try:
                 response = await self._handler(request)
             finally:
+                self._in_progress -= 1
                 connection.end()
         if (origin := request.headers.get("Origin")) is not None:
             (self._cors.learn if response.prepared else self._cors.apply)(origin, response)
         return response
+
+    def _is_crowded(self) -> bool:
+        """Return whether memory is short, and the end of this listener's own requests will free some."""
+        budget, request_bytes = self._budget, self._limits.request_bytes
+        is_burst = self._in_progress * request_bytes >= _BURST_SHARE * budget.capacity_bytes
+        return is_burst and not budget.has_room(request_bytes, _WAIT_ABOVE_SHARE)
+
+    async def _wait_for_memory(self) -> None:
+        """Wait in the order of arrival. After the timeout, the request is admitted or rejected like any other."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._limits.memory_wait_seconds), self._next_in_line:
+                while self._is_crowded():  # noqa: ASYNC110 (buffers and connections free memory without an event)
+                    await asyncio.sleep(_POLL_SECONDS)
