@@ -40,19 +40,13 @@ def gate(words: Sequence[str]) -> None:
         if wrong := begin(admin.port):
             _fail(wrong)
         return
-    try:
-        import asyncio  # noqa: PLC0415 (see the module)
+    import asyncio  # noqa: PLC0415 (see the module)
 
-        from yarl import URL  # noqa: PLC0415
+    from yarl import URL  # noqa: PLC0415
 
-        from agentscaler.gate.serve import Options, serve  # noqa: PLC0415
-        from agentscaler_runtime import Runs  # noqa: PLC0415
-    except ModuleNotFoundError as error:
-        if error.name != "agentscaler_runtime":
-            raise
-        _fail(
-            "The package agentscaler-runtime is missing. Run `pip install ./clients/python` in a clone of the project."
-        )
+    from agentscaler.gate.serve import Options, serve  # noqa: PLC0415
+    from agentscaler_runtime import Runs  # noqa: PLC0415
+
     url = URL(given.agent)
     if url.scheme != "http" or not url.host or url.path != "/":
         _fail(f"--agent: {given.agent!r} is not a valid agent URL. Use http://HOST:PORT, without a path.")
