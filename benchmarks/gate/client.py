@@ -13,7 +13,7 @@ _REQUEST = b"POST /run HTTP/1.1\r\nHost: agent\r\nContent-Type: application/json
 _STREAM = b"GET /stream HTTP/1.1\r\nHost: agent\r\n\r\n"
 
 
-class Caller:
+class RunClient:
     """One keep-alive connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -44,29 +44,29 @@ class Caller:
         self._writer.close()
 
 
-async def with_callers(port: int, count: int, work: Callable[[list[Caller]], Awaitable[T]]) -> T:
-    callers = [Caller(*await asyncio.open_connection("127.0.0.1", port)) for _ in range(count)]
+async def with_callers(port: int, count: int, work: Callable[[list[RunClient]], Awaitable[T]]) -> T:
+    clients = [RunClient(*await asyncio.open_connection("127.0.0.1", port)) for _ in range(count)]
     try:
-        return await work(callers)
+        return await work(clients)
     finally:
-        for caller in callers:
-            caller.close()
+        for client in clients:
+            client.close()
 
 
 async def at_rate(port: int, per_second: float, seconds: float) -> list[float]:
     """Send runs at a constant rate without waiting for responses, and return their durations."""
 
-    async def work(callers: list[Caller]) -> list[float]:
-        free: asyncio.Queue[Caller] = asyncio.Queue()
-        for caller in callers:
-            free.put_nowait(caller)
+    async def work(callers: list[RunClient]) -> list[float]:
+        free: asyncio.Queue[RunClient] = asyncio.Queue()
+        for client in callers:
+            free.put_nowait(client)
 
         async def one() -> float:
-            caller = await free.get()
+            client = await free.get()
             try:
-                return await caller.run()
+                return await client.run()
             finally:
-                free.put_nowait(caller)
+                free.put_nowait(client)
 
         began, runs = time.perf_counter(), []
         for number in range(int(per_second * seconds)):
@@ -80,13 +80,13 @@ async def at_rate(port: int, per_second: float, seconds: float) -> list[float]:
 async def at_most(port: int, seconds: float) -> float:
     """Return the runs per second that 32 closed-loop clients achieve."""
 
-    async def work(callers: list[Caller]) -> float:
+    async def work(callers: list[RunClient]) -> float:
         until = time.perf_counter() + seconds
 
-        async def busy(caller: Caller) -> int:
+        async def busy(client: RunClient) -> int:
             count = 0
             while time.perf_counter() < until:
-                await caller.run()
+                await client.run()
                 count += 1
             return count
 
@@ -98,8 +98,8 @@ async def at_most(port: int, seconds: float) -> float:
 async def streams(port: int, count: int, seconds: float) -> list[float]:
     """Return the delay of each event in many concurrent streams."""
 
-    async def work(callers: list[Caller]) -> list[float]:
-        followed = await asyncio.gather(*(caller.follow(seconds) for caller in callers))
+    async def work(callers: list[RunClient]) -> list[float]:
+        followed = await asyncio.gather(*(client.follow(seconds) for client in callers))
         return [late for each in followed for late in each[5:]]  # all streams open at once
 
     return await with_callers(port, count, work)

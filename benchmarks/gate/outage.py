@@ -35,7 +35,7 @@ OUTAGES: Final = {
 """Status and headers by name. The first Retry-After covers the six-second outage, and the second does not."""
 
 
-ALONE, LINE = "SDK alone", "behind the line"
+ALONE, PROXIED = "SDK alone", "behind the egress proxy"
 
 
 @dataclass
@@ -86,7 +86,7 @@ async def measure(outage: str, way: str, python: Path, directory: Path, args: ar
     await web.TCPSite(runner, "127.0.0.1", port).start()
     url = f"http://127.0.0.1:{port}"
     with ExitStack() as stack:
-        if way == LINE:
+        if way == PROXIED:
             url = start_gate(stack, url, directory, args.open_seconds)
         client = await asyncio.create_subprocess_exec(
             python, HERE / "runs.py", f"{url}/v1", str(args.runs), str(CALLS), str(args.seed), stdout=-1
@@ -102,12 +102,12 @@ def start_gate(stack: ExitStack, provider: str, directory: Path, open_seconds: i
     """Start a gate without an agent, and return the provider's URL through its egress proxy."""
     breaker = {"waitDurationInOpenStateSeconds": open_seconds}
     (directory / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": breaker}))
-    line, door, admin, agent = (free_port() for _ in range(4))
+    egress, listen, admin, agent = (free_port() for _ in range(4))
     gate = Process(
         [
             *(sys.executable, "-m", "agentscaler", "gate", f"--settings-dir={directory}"),
-            *(f"--egress-listen=127.0.0.1:{line}", f"--provider=openai={provider}"),
-            *(f"--listen=127.0.0.1:{door}", f"--admin=127.0.0.1:{admin}", f"--agent=http://127.0.0.1:{agent}"),
+            *(f"--egress-listen=127.0.0.1:{egress}", f"--provider=openai={provider}"),
+            *(f"--listen=127.0.0.1:{listen}", f"--admin=127.0.0.1:{admin}", f"--agent=http://127.0.0.1:{agent}"),
         ],
         directory / "gate.log",
         cwd=ROOT,
@@ -115,7 +115,7 @@ def start_gate(stack: ExitStack, provider: str, directory: Path, open_seconds: i
     stack.callback(gate.stop)
     gate.start()
     gate.wait_for(lambda: serves(f"http://127.0.0.1:{admin}/livez"), 30, "the gate")
-    return f"http://127.0.0.1:{line}/openai"
+    return f"http://127.0.0.1:{egress}/openai"
 
 
 async def measure_all(args: argparse.Namespace) -> list[Row]:
@@ -123,7 +123,7 @@ async def measure_all(args: argparse.Namespace) -> list[Row]:
     rows = []
     with tempfile.TemporaryDirectory(prefix="agentscaler-outage-") as scratch:
         for outage in OUTAGES:
-            for way in (ALONE, LINE):
+            for way in (ALONE, PROXIED):
                 rows.append(await measure(outage, way, python, Path(scratch), args))
                 print(".", end="", file=sys.stderr, flush=True)
     return rows

@@ -86,15 +86,15 @@ class Exporter:
 async def follow(session: aiohttp.ClientSession, path: str, selector: str, take: Callable[[str, Body], None]) -> None:
     """Deliver a whole collection and then each change. Start again when the server ends the watch."""
     while True:
-        async with session.get(path, params={"labelSelector": selector}) as answer:
-            answer.raise_for_status()
-            listing = await answer.json()
+        async with session.get(path, params={"labelSelector": selector}) as response:
+            response.raise_for_status()
+            listing = await response.json()
         for body in listing["items"]:
             take("ADDED", body)
         watch = {"watch": "1", "labelSelector": selector, "timeoutSeconds": str(WATCH_SECONDS)}
         version = listing["metadata"]["resourceVersion"]
-        async with session.get(path, params={**watch, "resourceVersion": version}) as answer:
-            async for line in lines(answer):
+        async with session.get(path, params={**watch, "resourceVersion": version}) as response:
+            async for line in lines(response):
                 event = json.loads(line)
                 if event["type"] == "ERROR":
                     break

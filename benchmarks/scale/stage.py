@@ -135,14 +135,14 @@ class Stage:
     def post(self) -> None:
         """Create all objects, as fast as the API server takes them."""
         with ThreadPoolExecutor(POSTERS) as threads:
-            for answer in threads.map(self._create, self.agents):
-                checked(answer)
+            for response in threads.map(self._create, self.agents):
+                checked(response)
 
     def set_runs(self, agent: Agent, runs: float) -> float:
         """Change the load of a service, and return the Unix time of the change."""
-        answer = self._http.post(f"{self._exporter_url}/runs", json={"service": agent.key, "runs": runs}, timeout=10)
-        answer.raise_for_status()
-        return float(answer.json()["at"])
+        response = self._http.post(f"{self._exporter_url}/runs", json={"service": agent.key, "runs": runs}, timeout=10)
+        response.raise_for_status()
+        return float(response.json()["at"])
 
     def watch_ready(self) -> Watch:
         """Follow which objects are Ready."""
@@ -154,9 +154,9 @@ class Stage:
 
     def operator_metrics(self) -> str:
         """Read the operator's own metrics."""
-        answer = self._http.get(f"{self.operator_url}/metrics", timeout=10)
-        answer.raise_for_status()
-        return answer.text
+        response = self._http.get(f"{self.operator_url}/metrics", timeout=10)
+        response.raise_for_status()
+        return response.text
 
     def _create(self, agent: Agent) -> requests.Response:
         path = f"{AGENT_DEPLOYMENTS}/namespaces/{agent.namespace}/agentdeployments"

@@ -142,11 +142,11 @@ class Upstream:
             return failure
         if not document.get("stream"):
             return web.json_response(chat.completion(document))
-        answer = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
-        await answer.prepare(request)
+        response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        await response.prepare(request)
         for event in chat.chunks(document):
-            await answer.write(event.encode())
-        return answer
+            await response.write(event.encode())
+        return response
 
     async def embeddings(self, request: web.Request) -> web.Response:
         document = await _document(request)

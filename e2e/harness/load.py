@@ -113,10 +113,10 @@ class Load(LoadHandle, Part):
         self.process = Process(argv, self.directory / "load.log", cwd=_ROOT)
 
     def _put(self, change: dict[str, Any]) -> None:
-        answer = self._http.put(f"{self.url}/load", json=change, timeout=REQUEST_SECONDS)
-        if answer.status_code == 400:
-            raise ValueError(answer.text)
-        answer.raise_for_status()
+        response = self._http.put(f"{self.url}/load", json=change, timeout=REQUEST_SECONDS)
+        if response.status_code == 400:
+            raise ValueError(response.text)
+        response.raise_for_status()
 
     def _get(self, path: str, **params: float) -> Any:
         return self.ask(path, params)

@@ -23,7 +23,7 @@ T = TypeVar("T")
 POLL_SECONDS = 0.05
 BACKOFF_FACTOR, MAX_POLL_SECONDS = 1.2, 0.25
 """The backoff factor between polls, and the maximum interval."""
-PATIENCE_SECONDS = 90.0
+WAIT_TIMEOUT_SECONDS = 90.0
 """Timeout for things that take seconds on an idle machine. Only a failing test waits this long."""
 START_SECONDS = 60.0
 """Timeout for a process to start serving on a busy machine."""

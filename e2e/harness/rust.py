@@ -31,10 +31,10 @@ def cargo() -> str:
     found = shutil.which("cargo", path=f"{os.environ.get('PATH', os.defpath)}:{Path.home() / '.cargo/bin'}")
     if found is None:
         raise RuntimeError(f"The Rust agent requires cargo. {REMEDY}")
-    answer = subprocess.run([found, "--version"], capture_output=True, text=True, check=True).stdout
-    version = re.search(r"(\d+)\.(\d+)", answer)
+    response = subprocess.run([found, "--version"], capture_output=True, text=True, check=True).stdout
+    version = re.search(r"(\d+)\.(\d+)", response)
     if version is None or tuple(map(int, version.groups())) < OLDEST:
-        raise RuntimeError(f"{answer.strip()} is older than {'.'.join(map(str, OLDEST))}. {REMEDY}")
+        raise RuntimeError(f"{response.strip()} is older than {'.'.join(map(str, OLDEST))}. {REMEDY}")
     return found
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from e2e.harness.part import Part
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, Process, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, wait_until
 
 _ROOT = Path(__file__).parents[2]
 
@@ -47,5 +47,5 @@ class Upstream(Part):
 
     def reset(self) -> None:
         """Wait for all calls to finish, then restore the initial state. This is faster than a restart."""
-        wait_until(lambda: self.stats()["in_flight"] == 0, PATIENCE_SECONDS, "all calls to finish")
+        wait_until(lambda: self.stats()["in_flight"] == 0, WAIT_TIMEOUT_SECONDS, "all calls to finish")
         self._http.post(f"{self.url}/reset", timeout=REQUEST_SECONDS).raise_for_status()

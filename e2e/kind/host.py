@@ -59,7 +59,7 @@ def registry(engine: Engine) -> Registry:
 
 def _registry_is_reachable() -> bool:
     try:
-        answer = requests.get(REGISTRY, timeout=REGISTRY_SECONDS)
+        response = requests.get(REGISTRY, timeout=REGISTRY_SECONDS)
     except requests.RequestException:
         return False
-    return answer.status_code in (200, 401)
+    return response.status_code in (200, 401)

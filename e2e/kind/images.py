@@ -79,8 +79,8 @@ def build(engine: Engine, registry: Registry) -> Images:
 
 def build_operator(engine: Engine, tree: Path) -> str:
     """Build the operator image of this or an older work tree. Return its name, with a content-based tag."""
-    answer = engine.docker("build", "--quiet", "--network=host", "--file", tree / "Dockerfile", tree)
-    identity = answer.stdout.strip().splitlines()[-1]
+    response = engine.docker("build", "--quiet", "--network=host", "--file", tree / "Dockerfile", tree)
+    identity = response.stdout.strip().splitlines()[-1]
     name = f"{OPERATOR}:{VERSION}-{identity.rpartition(':')[2][:12]}"
     engine.docker("tag", identity, name)
     return name

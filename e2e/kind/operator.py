@@ -113,8 +113,8 @@ def operator_pods(cluster: KindCluster, namespace: str = NAMESPACE, release: str
 def records(cluster: KindCluster, namespace: str, name: str, *, operator: str = NAMESPACE) -> list[dict[str, Any]]:
     """Return the leader's decision records for an object, oldest first, or an empty list if no pod has any."""
     for pod in operator_pods(cluster, operator):
-        answer = cluster.http(operator, f"pods/{pod}:8080", "records", params={"namespace": namespace, "name": name})
-        if answer.ok:
-            found: list[dict[str, Any]] = answer.json()["records"]
+        response = cluster.http(operator, f"pods/{pod}:8080", "records", params={"namespace": namespace, "name": name})
+        if response.ok:
+            found: list[dict[str, Any]] = response.json()["records"]
             return found
     return []

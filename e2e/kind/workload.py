@@ -126,7 +126,7 @@ def set_mode(cluster: KindCluster, namespace: str, mode: str, **numbers: float) 
 
 def upstream_stats(cluster: KindCluster, namespace: str) -> dict[str, Any]:
     """Return the model provider's statistics: calls, failed, in_flight, by_mode and failed_by_kind."""
-    answer = cluster.http(namespace, f"services/{UPSTREAM}:http", "stats")
-    answer.raise_for_status()
-    found: dict[str, Any] = answer.json()
+    response = cluster.http(namespace, f"services/{UPSTREAM}:http", "stats")
+    response.raise_for_status()
+    found: dict[str, Any] = response.json()
     return found

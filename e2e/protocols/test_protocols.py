@@ -14,7 +14,7 @@ import requests
 
 from agentscaler.gate.work import QUIET_SECONDS
 from e2e.harness import environments
-from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 
 HERE = Path(__file__).parent
 WORKERS = 8
@@ -46,7 +46,7 @@ class Pod:
         self.client = self._process("client", self._python, HERE / "clients.py", client, url, self.directory, jobs)
 
     def admin(self, path: str, method: str = "GET") -> str:
-        return requests.request(method, f"http://127.0.0.1:{self._admin_port}{path}", timeout=PATIENCE_SECONDS).text
+        return requests.request(method, f"http://127.0.0.1:{self._admin_port}{path}", timeout=WAIT_TIMEOUT_SECONDS).text
 
     def metric(self, name: str) -> float:
         return next(
@@ -57,7 +57,7 @@ class Pod:
         return len(list(self.directory.glob(pattern)))
 
     def wait(self, condition: Callable[[], bool], what: str) -> None:
-        wait_until(condition, PATIENCE_SECONDS, f"{what} (logs: {self.directory})")
+        wait_until(condition, WAIT_TIMEOUT_SECONDS, f"{what} (logs: {self.directory})")
 
     def _is_ready(self) -> bool:
         try:

@@ -15,7 +15,7 @@ from aiohttp import ClientSession, web
 from e2e.harness import environments
 from e2e.harness.process import free_port
 from tests.component.test_gate import ROOT, until
-from tests.component.test_gate_line import Line, Provider, provider, status, well
+from tests.component.test_gate_egress import EgressGate, Provider, provider, status, well
 
 __all__ = ["provider"]
 
@@ -44,8 +44,8 @@ def base_path(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 async def client(tmp_path: Path, node: list[Path], provider: Provider, base_path: str) -> AsyncIterator[Client]:
-    gate = Line(tmp_path, provider.port, f"--provider=google=http://127.0.0.1:{provider.port}{base_path}")
-    urls = {"GOOGLE_GEMINI_BASE_URL": f"{gate.line}/google", "OPENAI_BASE_URL": f"{gate.line}/openai/v1"}
+    gate = EgressGate(tmp_path, provider.port, f"--provider=google=http://127.0.0.1:{provider.port}{base_path}")
+    urls = {"GOOGLE_GEMINI_BASE_URL": f"{gate.egress_url}/google", "OPENAI_BASE_URL": f"{gate.egress_url}/openai/v1"}
 
     async def run(*arguments: object) -> str:
         process = await asyncio.create_subprocess_exec(

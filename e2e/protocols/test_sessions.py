@@ -64,7 +64,7 @@ async def test_a_session_survives_a_scale_out(tmp_path: Path, kind: str) -> None
             (gate.directory / "release").touch()
             argv = [str(each) for each in (python, HERE / "servers.py", kind, gate.agent_port, gate.directory)]
             start(Process(argv, gate.directory / "agent.log"))
-            gate.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.door}" for each in gates))
+            gate.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.listen_port}" for each in gates))
             start(gate.process)
             await until(session, f"{gate.admin_url}/readyz", 200)
             backends.append(gate)

@@ -1,4 +1,4 @@
-"""Fixtures: one cluster for all scenarios, a namespace for each, and the artefacts of failed scenarios."""
+"""Fixtures: one cluster for all scenarios, a namespace for each, and the artifacts of failed scenarios."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from e2e.kind import artefacts, operator, stages
+from e2e.kind import artifacts, operator, stages
 from e2e.kind.cluster import KindCluster
 from e2e.kind.lifecycle import kind_cluster
 from e2e.scenarios.together import place, together  # noqa: F401 - a fixture
@@ -41,7 +41,7 @@ def namespace(request: pytest.FixtureRequest, cluster: KindCluster) -> Iterator[
         yield name
         if request.node.stash.get(FAILED, False):
             test = re.sub(r"[^\w.-]+", "-", request.node.name)
-            artefacts.collect(cluster, test, [name, operator.NAMESPACE])
+            artifacts.collect(cluster, test, [name, operator.NAMESPACE])
 
 
 def pytest_configure() -> None:
@@ -65,5 +65,5 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     terminalreporter.section("stages")
     terminalreporter.line(stages.summary())
-    for directory in artefacts.kept:
+    for directory in artifacts.kept:
         terminalreporter.line(f"logs, events, objects and decisions: {directory}")

@@ -14,7 +14,7 @@ from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
 from e2e.harness.load_generator import summarize
-from e2e.kind import agents, artefacts, operator, workload
+from e2e.kind import agents, artifacts, operator, workload
 from e2e.kind.load import PodLoad
 from e2e.kind.stages import say
 from e2e.scenarios.steps import other_than_ok, wait_ready
@@ -137,7 +137,7 @@ def test_gunicorn_with_sync_workers_is_scaled_for_its_throughput(cluster: KindCl
         settled_at = started_at + SETTLE_SECONDS
         failures = {name: other_than_ok(load, since=settled_at) for name, load in loads.items()}
         stats = {name: load.stats(since=settled_at) for name, load in loads.items()}
-        artefacts.collect(cluster, "capacity", [namespace, operator.NAMESPACE])
+        artifacts.collect(cluster, "capacity", [namespace, operator.NAMESPACE])
 
     mean_replicas = {
         name: fmean(row.replicas for row in rows if row.seconds >= SETTLE_SECONDS) for name, rows in timelines.items()

@@ -12,7 +12,7 @@ import pytest
 import requests
 
 from e2e.harness.process import wait_until
-from e2e.kind import artefacts, operator, workload
+from e2e.kind import artifacts, operator, workload
 from e2e.kind.load import PodLoad
 from e2e.kind.timeline import Timeline
 from e2e.scenarios.steps import READY_SECONDS, change, other_than_ok, restarts, wait_ready
@@ -68,7 +68,7 @@ def served(together: Together, request: pytest.FixtureRequest) -> Iterator[Serve
         ):
             yield Served(cluster, namespace, seen, load)
         if request.session.testsfailed > failed:
-            artefacts.collect(cluster, "operator", [namespace, operator.NAMESPACE])
+            artifacts.collect(cluster, "operator", [namespace, operator.NAMESPACE])
 
 
 def metric_of(cluster: KindCluster, pod: str, name: str) -> float | None:

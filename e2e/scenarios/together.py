@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import psutil
 import pytest
 
-from e2e.kind import artefacts, operator
+from e2e.kind import artifacts, operator
 from e2e.kind.stages import stage
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ class Together:
                 try:
                     scenario(self.cluster, namespace)
                 except BaseException:
-                    artefacts.collect(self.cluster, scenario.__name__, [namespace, operator.NAMESPACE])
+                    artifacts.collect(self.cluster, scenario.__name__, [namespace, operator.NAMESPACE])
                     raise
         except BaseException as error:  # noqa: BLE001 - the test that waits for it raises it
             future.set_exception(error)

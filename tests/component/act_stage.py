@@ -22,7 +22,7 @@ from agentscaler.signals.collector import Collector
 from agentscaler.signals.request import SignalRequest
 from agentscaler.telemetry import Telemetry
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
 
 EVENTS = Resource("", "v1", "events")
 MEBIBYTE = 2**20
@@ -142,7 +142,7 @@ class Stage:
 
     async def until(self, condition: Callable[[], Any], what: str) -> Any:
         """Run passes until the condition holds."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
         while True:
             if found := condition():
                 return found

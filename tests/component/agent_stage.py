@@ -12,7 +12,7 @@ from aiohttp import ClientSession
 from prometheus_client.parser import text_string_to_metric_families
 
 from e2e.harness.fleet_mount import Volume
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, Process, free_port, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -26,7 +26,7 @@ HASTY = ("--call-timeout-seconds", "2.4")
 LONG_RUNS = ("--run-seconds", "200")
 """Flags for an agent whose runs take about 4 s."""
 
-Answer = tuple[int, dict[str, str], Any]
+RunResult = tuple[int, dict[str, str], Any]
 """Status, headers and body."""
 
 
@@ -74,23 +74,23 @@ class Agent:
         return float(psutil.Process(self.process.pid).memory_info().rss) / 1e6
 
 
-class Caller:
+class RunClient:
     """Sends runs to an agent and returns the status, headers and body of each response."""
 
     def __init__(self, session: ClientSession, agent: Agent) -> None:
         self._session = session
         self._agent = agent
 
-    async def run(self, **body: Any) -> Answer:
+    async def run(self, **body: Any) -> RunResult:
         async with self._session.post(f"{self._agent.url}/run", json=body) as response:
             return response.status, dict(response.headers), await response.json(content_type=None)
 
-    def start(self, count: int, **body: Any) -> list[asyncio.Task[Answer]]:
+    def start(self, count: int, **body: Any) -> list[asyncio.Task[RunResult]]:
         return [asyncio.create_task(self.run(**body)) for _ in range(count)]
 
     async def statuses(self, count: int, **body: Any) -> list[int]:
         return [status for status, _, _ in await asyncio.gather(*self.start(count, **body))]
 
 
-async def until(condition: Callable[[], bool], what: str, timeout_seconds: float = PATIENCE_SECONDS) -> None:
+async def until(condition: Callable[[], bool], what: str, timeout_seconds: float = WAIT_TIMEOUT_SECONDS) -> None:
     await asyncio.to_thread(wait_until, condition, timeout_seconds, what)

@@ -141,13 +141,13 @@ class Recorder:
         try:
             async with self._http.request(
                 request.method, f"{self._cluster.url}{request.path_qs}", data=body or None, headers=headers
-            ) as answer:
+            ) as reply:
                 if asked.is_write:
                     await asyncio.sleep(self.delay_seconds)
-                response = web.StreamResponse(status=answer.status)
-                response.content_type = answer.content_type
+                response = web.StreamResponse(status=reply.status)
+                response.content_type = reply.content_type
                 await response.prepare(request)
-                async for chunk in answer.content.iter_any():
+                async for chunk in reply.content.iter_any():
                     await response.write(chunk)
                 return response
         except (aiohttp.ClientError, ConnectionError):

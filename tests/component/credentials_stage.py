@@ -13,7 +13,7 @@ import yaml
 from aiohttp import web
 from requests.auth import HTTPBasicAuth
 
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 from e2e.harness.prometheus import Prometheus
 
 PASSWORD, OTHER_PASSWORD = "s3cret-ü", "0ther-s3cret"
@@ -109,7 +109,7 @@ class Guarded:
 
         certificate, key = authority.issue("administrator")
         self.prometheus.process.start()
-        wait_until(is_ready, PATIENCE_SECONDS, "Prometheus")
+        wait_until(is_ready, WAIT_TIMEOUT_SECONDS, "Prometheus")
 
     @property
     def fields(self) -> dict[str, Any]:

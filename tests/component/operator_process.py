@@ -15,10 +15,10 @@ import requests
 
 from agentscaler.kube.client.permissions import RULES
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 
 ROOT = Path(__file__).parents[2]
-SLOW_SECONDS = PATIENCE_SECONDS
+SLOW_SECONDS = WAIT_TIMEOUT_SECONDS
 TEMPLATE = {"spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
 
 
@@ -57,14 +57,14 @@ class Running:
         text = self.log.read_text().rpartition("\n")[0]
         return [json.loads(line) for line in text.splitlines() if line.startswith("{")]
 
-    def said(self, message: str) -> dict[str, Any]:
+    def logged(self, message: str) -> dict[str, Any]:
         def find() -> dict[str, Any] | None:
             return next((line for line in self.lines if line["message"] == message), None)
 
         return wait_until(find, SLOW_SECONDS, f"the log line {message!r}")
 
     def get(self, path: str) -> requests.Response:
-        return requests.get(f"http://127.0.0.1:{self.said('serving')['port']}{path}", timeout=REQUEST_SECONDS)
+        return requests.get(f"http://127.0.0.1:{self.logged('serving')['port']}{path}", timeout=REQUEST_SECONDS)
 
     def metric(self, name: str) -> float:
         lines = self.get("/metrics").text.splitlines()
@@ -111,11 +111,11 @@ def allow(cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]]) ->
             },
         ]
     )
-    until_in_force(cluster, namespace, rules)
+    until_applied(cluster, namespace, rules)
     return cluster.user_kubeconfig(namespace, "operator")
 
 
-def until_in_force(
+def until_applied(
     cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]], account: str = "operator"
 ) -> None:
     """Wait until the authorizer, which sees roles with a delay, allows exactly these of the operator's permissions."""

@@ -15,7 +15,7 @@ import requests
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS
 from e2e.harness.cluster import ControlPlane
 from e2e.harness.load import Load
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 
 if TYPE_CHECKING:
     from tests.component.operator_stage import Stage
@@ -53,7 +53,7 @@ class Watcher:
     def seen(self, name: str, since: float = 0.0) -> list[Seen]:
         """Poll once more, and return the state at `since` and all later changes."""
         asked_at = time.time()
-        wait_until(lambda: self._polled_at > asked_at, PATIENCE_SECONDS, "one more poll of the Deployments")
+        wait_until(lambda: self._polled_at > asked_at, WAIT_TIMEOUT_SECONDS, "one more poll of the Deployments")
         return self.noted(name, since)
 
     def noted(self, name: str, since: float = 0.0) -> list[Seen]:
@@ -206,7 +206,7 @@ class Service:
         """Return the highest value of the ready agents, or inf if none is ready."""
         return max(self.metric(name), default=inf)
 
-    def until(self, condition: Callable[[], Any], what: str, seconds: float = PATIENCE_SECONDS) -> None:
+    def until(self, condition: Callable[[], Any], what: str, seconds: float = WAIT_TIMEOUT_SECONDS) -> None:
         """Wait for a condition, and add the current state to a timeout. Polling is slow, to save CPU."""
         poll_at, failure = 0.0, "none"
 
@@ -233,7 +233,7 @@ class Service:
             raise
 
     def until_condition(
-        self, kind: str, status: str, reason: str | None = None, seconds: float = PATIENCE_SECONDS
+        self, kind: str, status: str, reason: str | None = None, seconds: float = WAIT_TIMEOUT_SECONDS
     ) -> Json:
         """Wait for a condition and return it."""
 
@@ -257,7 +257,7 @@ class Service:
         """Wait until a condition no longer has this reason."""
         self.until(lambda: self.condition(kind).get("reason") != reason, f"{kind} without {reason}")
 
-    def until_size(self, replicas: int, seconds: float = PATIENCE_SECONDS) -> None:
+    def until_size(self, replicas: int, seconds: float = WAIT_TIMEOUT_SECONDS) -> None:
         self.until(lambda: self.replicas == replicas, f"{replicas} replicas of {self.name}", seconds)
 
     def until_serving(self, pods: int = 1) -> None:

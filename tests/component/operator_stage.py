@@ -19,7 +19,7 @@ import yaml
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, HORIZONTAL_POD_AUTOSCALERS
 from e2e.harness.cluster import ControlPlane
 from e2e.harness.fleet import Fleet
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, Process, free_port, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from e2e.harness.prometheus import Prometheus
 from e2e.harness.upstream import Upstream
 from e2e.harness.workspace import Workspace
@@ -131,7 +131,7 @@ class Stage:
         """Wait for this many more reconcile passes."""
         name = "agentscaler_tick_duration_seconds_count"
         before = self.operator_metric(name)
-        wait_until(lambda: self.operator_metric(name) >= before + more, PATIENCE_SECONDS, f"{more} ticks")
+        wait_until(lambda: self.operator_metric(name) >= before + more, WAIT_TIMEOUT_SECONDS, f"{more} ticks")
 
     def close(self) -> None:
         """Stop all components and delete their objects from the cluster."""
@@ -141,7 +141,7 @@ class Stage:
         self.cluster.request("DELETE", namespace)
         # The pods need the fleet to terminate, and the next stage of this worker reuses the namespace.
         gone = f"the end of namespace {NAMESPACE}"
-        wait_until(lambda: self.cluster.request("GET", namespace).status_code == 404, PATIENCE_SECONDS, gone)
+        wait_until(lambda: self.cluster.request("GET", namespace).status_code == 404, WAIT_TIMEOUT_SECONDS, gone)
         self.stack.close()
 
     def service(self, name: str, *, target: str | None = None, **spec: Any) -> Service:

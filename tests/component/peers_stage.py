@@ -16,7 +16,7 @@ import pytest
 from aiohttp import ClientSession, TCPConnector, web
 from multidict import CIMultiDictProxy
 
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
 from tests.component.test_gate import Gate, Server, metric, metrics, until
 
 READY = 'agent_peers{state="ready"}'
@@ -111,7 +111,7 @@ class Pod(Gate):
         await metric(self._client, self, name, value)
 
     async def exceeds(self, name: str, value: float) -> None:
-        async with asyncio.timeout(PATIENCE_SECONDS):
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             while await self.value(name) <= value:  # noqa: ASYNC110 (the state is in another process)
                 await asyncio.sleep(0.05)
 
@@ -140,7 +140,7 @@ class Stage:
     async def start(self, pods: list[Pod], listed: list[Pod], *options: str) -> None:
         for pod in pods:
             if listed:
-                pod.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.door}" for each in listed))
+                pod.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.listen_port}" for each in listed))
             pod.process.argv += options
             await pod.agent.start(pod.agent_port)
             self._stack.push_async_callback(pod.agent.stop)
@@ -173,6 +173,6 @@ async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
 
 
 async def eventually(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(PATIENCE_SECONDS):
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while not condition():  # noqa: ASYNC110 (any condition)
             await asyncio.sleep(0.02)

@@ -13,7 +13,7 @@ from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 
 TEMPLATE = {
     "spec": {
@@ -93,12 +93,12 @@ class World:
             counts = (status.get("replicas", 0), status.get("readyReplicas", 0), status.get("updatedReplicas", 0))
             return counts == (replicas,) * 3 and status["observedGeneration"] == found["metadata"]["generation"]
 
-        wait_until(settled, PATIENCE_SECONDS, f"{replicas} ready pods of {name}")
+        wait_until(settled, WAIT_TIMEOUT_SECONDS, f"{replicas} ready pods of {name}")
 
 
 async def eventually(read: Callable[[], Any], condition: Callable[[Any], bool], what: str) -> Any:
     """Poll until the condition holds, because a read with `resourceVersion=0` can lag behind a write."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
     while not condition(seen := await read()):
         assert time.monotonic() < deadline, f"never saw {what}, but {seen}"
     return seen

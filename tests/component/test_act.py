@@ -6,7 +6,7 @@ import json
 
 from agentscaler.api.status import AgentDeploymentStatus
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, TEMPLATE, Stage
 
 
@@ -121,4 +121,4 @@ async def test_owned_objects_are_garbage_collected(stage: Stage) -> None:
     stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(stage.namespace, "one")).raise_for_status()
     paths = (DEPLOYMENTS.path(stage.namespace, "one"), CONFIG_MAPS.path(stage.namespace, "one-settings"))
     # The garbage collector discovers new kinds every 30 s.
-    wait_until(lambda: not any(map(stage.find, paths)), 2 * PATIENCE_SECONDS, "garbage collection")
+    wait_until(lambda: not any(map(stage.find, paths)), 2 * WAIT_TIMEOUT_SECONDS, "garbage collection")

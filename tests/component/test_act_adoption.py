@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import TEMPLATE, Stage
 
 
@@ -21,7 +21,9 @@ async def test_adoption_keeps_the_template_and_deletion_keeps_target_and_setting
     assert [owner["uid"] for owner in stage.config_map()["metadata"]["ownerReferences"]] == [uid]
     stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(stage.namespace, "one")).raise_for_status()
     wait_until(
-        lambda: stage.find(AGENT_DEPLOYMENTS.path(stage.namespace, "one")) is None, PATIENCE_SECONDS, "the object gone"
+        lambda: stage.find(AGENT_DEPLOYMENTS.path(stage.namespace, "one")) is None,
+        WAIT_TIMEOUT_SECONDS,
+        "the object gone",
     )
     await stage.tick(2)
     assert stage.deployment("theirs")["metadata"]["uid"] == uid
@@ -76,7 +78,9 @@ async def test_second_adoption_continues_from_the_existing_settings(stage: Stage
     was = stage.tuning()
     stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(stage.namespace, "one")).raise_for_status()
     wait_until(
-        lambda: stage.find(AGENT_DEPLOYMENTS.path(stage.namespace, "one")) is None, PATIENCE_SECONDS, "the object gone"
+        lambda: stage.find(AGENT_DEPLOYMENTS.path(stage.namespace, "one")) is None,
+        WAIT_TIMEOUT_SECONDS,
+        "the object gone",
     )
     stage.start()
     stage.apply(scaleTargetRef=reference, tuning={"workers": {"min": 11, "max": 20}})

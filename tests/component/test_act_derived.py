@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.collector import Collector
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from e2e.harness.prometheus import Prometheus
 from tests.component import signals_stage
 from tests.component.act_stage import Stage
@@ -21,7 +21,7 @@ async def test_service_with_only_durations_scales_in_and_keeps_pods_without_comp
     stage.apply(framework="opentelemetry", replicas=3, tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
     await stage.until(lambda: len(stage.pods()) == 3, "three pods")
     # Each tick advances the stage's time, so ticking while slow pods start would let the operator scale in.
-    wait_until(lambda: len(ready(stage)) == 3, PATIENCE_SECONDS, "three ready pods")
+    wait_until(lambda: len(ready(stage)) == 3, WAIT_TIMEOUT_SECONDS, "three ready pods")
     *known, young = ready(stage)
     series = signals_stage.Stage(stage.now)
     for name in (*known, young):
@@ -35,7 +35,7 @@ async def test_service_with_only_durations_scales_in_and_keeps_pods_without_comp
     stage.agents = cast("Any", signals)
     stage.start()
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
-    wait_until(lambda: len(stage.pods()) == 1, PATIENCE_SECONDS, "one pod left")
+    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
     assert [pod["metadata"]["name"] for pod in stage.pods()] == [young]
     await signals.close()
 

@@ -10,7 +10,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, SERVIC
 from agentscaler.kube.watch.store import project
 from agentscaler.kube.write.gate_patch import gate_patch
 from agentscaler.kube.write.peer_service import CHECK_SECONDS
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, Stage
 from tests.component.helm import Helm
 from tests.component.test_act_gate import with_a_port
@@ -79,7 +79,7 @@ async def test_missing_permission_is_reported_and_does_not_stop_scaling(stage: S
     stage.cluster.apply(list(bound([without(role, Permission("", "services", "create")) for role in roles], "peers")))
     kubeconfig = stage.cluster.user_kubeconfig(SYSTEM, "peers")
     may_list = ("auth", "can-i", "list", "pods", f"--as=system:serviceaccount:{SYSTEM}:peers", "-n", stage.namespace)
-    wait_until(lambda: stage.cluster.kubectl(*may_list, check=False).returncode == 0, PATIENCE_SECONDS, "the role")
+    wait_until(lambda: stage.cluster.kubectl(*may_list, check=False).returncode == 0, WAIT_TIMEOUT_SECONDS, "the role")
     stage.start(kubeconfig)
     stage.agents.values |= CONNECTED
     stage.apply(template=with_a_port(), gate=SHARED, tuning=AT_LEAST_TWO)

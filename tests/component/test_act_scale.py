@@ -13,7 +13,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOY
 from agentscaler.kube.stored.decision_records import from_json
 from agentscaler.kube.write import write_progress
 from agentscaler.watched_object import STARTING_SECONDS
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, RATES, Stage
 
 
@@ -181,7 +181,7 @@ async def test_scale_in_removes_the_idle_pods(stage: Stage) -> None:
     busy = names[1]
     stage.agents.in_flight = {name: 5.0 if name == busy else 0.0 for name in names}
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
-    wait_until(lambda: len(stage.pods()) == 1, PATIENCE_SECONDS, "one pod left")
+    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
     assert stage.pods()[0]["metadata"]["name"] == busy
     stage.agents.in_flight = {busy: 1.0}
     await stage.settle()
@@ -197,7 +197,7 @@ async def test_users_deletion_cost_takes_precedence(stage: Stage) -> None:
     stage.merge(first, {"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": str(-(2**31))}}})
     stage.agents.in_flight = dict.fromkeys(names, 0.0) | {names[0]: 5.0, names[-1]: 1.0}
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
-    wait_until(lambda: len(stage.pods()) == 1, PATIENCE_SECONDS, "one pod left")
+    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
     assert stage.pods()[0]["metadata"]["name"] == names[-1]
 
 

@@ -10,7 +10,7 @@ import pytest
 from agentscaler.core.observation import SignalName
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from agentscaler.kube.client.token_bucket import TokenBucket
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import Stage
 
 
@@ -72,9 +72,9 @@ async def test_loop_runs_until_it_is_stopped(stage: Stage) -> None:
     stop = asyncio.Event()
     running = asyncio.create_task(stage.loop.run(stop))
     path = DEPLOYMENTS.path(stage.namespace, "one")
-    await asyncio.to_thread(wait_until, lambda: stage.find(path), PATIENCE_SECONDS, "a Deployment")
+    await asyncio.to_thread(wait_until, lambda: stage.find(path), WAIT_TIMEOUT_SECONDS, "a Deployment")
     stop.set()
-    await asyncio.wait_for(running, PATIENCE_SECONDS)
+    await asyncio.wait_for(running, WAIT_TIMEOUT_SECONDS)
     assert stage.find(path) is not None
     assert stage.telemetry.ticked_at is not None
 

@@ -66,7 +66,7 @@ def test_missing_permission_exits_with_the_rule_to_add(cluster: ControlPlane, na
     kubeconfig = allow(cluster, namespace, as_rbac(without="deployments/scale"))
     with running(tmp_path, kubeconfig, "-n", namespace) as operator:
         assert operator.exit_code() == 1
-        error = operator.said("cannot start")["error"]
+        error = operator.logged("cannot start")["error"]
     assert f"may not patch deployments/scale.apps in namespace {namespace}" in error
     assert 'apiGroups ["apps"], resources ["deployments/scale"], verbs ["patch"]' in error
 
@@ -74,7 +74,7 @@ def test_missing_permission_exits_with_the_rule_to_add(cluster: ControlPlane, na
 def test_missing_list_permission_is_reported(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     with running(tmp_path, allow(cluster, namespace, [])) as operator:
         assert operator.exit_code() == 1
-        error = operator.said("cannot start")["error"]
+        error = operator.logged("cannot start")["error"]
     assert "may not list agentdeployments.agentscaler.dev in the whole cluster" in error
 
 
@@ -107,7 +107,7 @@ def test_process_exits_when_a_component_crashes(
     )
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, program=program) as operator:
         assert operator.exit_code() == 1
-        assert "ZeroDivisionError" in operator.said("exiting because a component crashed")["exception"]
+        assert "ZeroDivisionError" in operator.logged("exiting because a component crashed")["exception"]
 
 
 def is_discovered(cluster: ControlPlane) -> bool:
@@ -122,7 +122,7 @@ def test_operator_waits_for_the_api_server_and_survives_its_outage(
     cluster.apiserver.kill()
     try:
         with running(tmp_path, cluster.kubeconfig, "-n", namespace) as operator:
-            operator.said("the API server is unavailable; retrying")
+            operator.logged("the API server is unavailable; retrying")
             assert operator.get("/livez").ok
             assert operator.get("/readyz").status_code == 503
             # kopf discovers kinds only once, so the operator must not see an incomplete discovery document.

@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestServer
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, PODS
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from e2e.harness.prometheus import Prometheus
 from tests.component.operator_process import Running, agent, running
 
@@ -60,16 +60,16 @@ def scale_in(cluster: ControlPlane, namespace: str, discovery: str, directory: P
         manifest = agent(namespace, "writer")
         manifest["spec"] |= {"replicas": 2, "tuning": {"intervalSeconds": 5, "replicas": {"mode": "Off"}}}
         cluster.apply(manifest)
-        wait_until(lambda: len(prometheus.query("up == 1")) == 2, PATIENCE_SECONDS, "two scraped pods")
-        wait_until(lambda: metrics_available().get("status") == "True", PATIENCE_SECONDS, "MetricsAvailable")
+        wait_until(lambda: len(prometheus.query("up == 1")) == 2, WAIT_TIMEOUT_SECONDS, "two scraped pods")
+        wait_until(lambda: metrics_available().get("status") == "True", WAIT_TIMEOUT_SECONDS, "MetricsAvailable")
         before = metrics_available()
 
         cluster.request("PATCH", path, {"spec": {"replicas": 1}}, "application/merge-patch+json").raise_for_status()
-        wait_until(lambda: prometheus.query("up == 0"), PATIENCE_SECONDS, "a failing scrape")
+        wait_until(lambda: prometheus.query("up == 0"), WAIT_TIMEOUT_SECONDS, "a failing scrape")
         failing_since = time.time()
         wait_until(
             lambda: decisions(operator, namespace)[-1]["now"] > failing_since + 6,
-            PATIENCE_SECONDS,
+            WAIT_TIMEOUT_SECONDS,
             "two more decisions",
         )
         after = metrics_available()

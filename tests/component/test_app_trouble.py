@@ -20,7 +20,7 @@ from tests.component.operator_process import (
     as_rbac,
     exists,
     running,
-    until_in_force,
+    until_applied,
 )
 
 MERGE = "application/merge-patch+json"
@@ -99,7 +99,7 @@ def until_unready(operator: Running, remedy: str) -> None:
 def grant(cluster: ControlPlane, namespace: str, rules: list[dict[str, Any]]) -> None:
     path = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}/roles/operator"
     cluster.request("PUT", path, {**cluster.get(path), "rules": rules}).raise_for_status()
-    until_in_force(cluster, namespace, rules)
+    until_applied(cluster, namespace, rules)
 
 
 def test_exception_in_a_decision_stalls_only_its_object_until_it_stops(
@@ -114,7 +114,7 @@ def test_exception_in_a_decision_stalls_only_its_object_until_it_stops(
         assert stalled["status"] == "True"
         assert "Please report it with the 'object failed' entry" in stalled["message"]
         assert condition(cluster, namespace, "unlucky", "Ready")["status"] == "False"
-        line = operator.said("object failed")
+        line = operator.logged("object failed")
         assert (line["object"], line["namespace"]) == ("unlucky", namespace)
         assert "ZeroDivisionError" in line["exception"]
         assert operator.metric("agentscaler_object_failures_total") >= 1
@@ -159,7 +159,7 @@ def test_revoked_permission_is_reported_and_recovers_without_a_restart(
         stalled = until_condition(cluster, namespace, "one", "Stalled", "Forbidden")
         assert f"may not patch deployments/scale.apps in namespace {namespace}" in stalled["message"]
         wait_until(lambda: "deployments/scale" in operator.get("/readyz").text, SLOW_SECONDS, "the missing permission")
-        assert "deployments/scale.apps" in operator.said("permissions are missing")["mend"]
+        assert "deployments/scale.apps" in operator.logged("permissions are missing")["mend"]
         grant(cluster, namespace, as_rbac())
         until_ready(operator)
         until_size(cluster, namespace, "one", 3)
@@ -203,7 +203,7 @@ def test_operator_without_a_server_stays_up_and_names_the_setting(  # noqa: PLR0
     config = tmp_path / "config.yaml"
     config.write_text(text)
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, "--config", str(config), prometheus="") as operator:
-        assert remedy in operator.said("not ready")["mend"]
+        assert remedy in operator.logged("not ready")["mend"]
         cluster.apply(agent(namespace, "one"))
         assert remedy in until_condition(cluster, namespace, "one", "MetricsAvailable", reason)["message"]
         until_unready(operator, remedy)
@@ -218,7 +218,7 @@ def test_missing_secret_is_reported_and_its_value_is_never_exposed(
     config.write_text(yaml.safe_dump({"prometheus": {"main": server}, "logLevel": "debug"}))
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, "--config", str(config), prometheus="") as operator:
         remedy = f"prometheus.main.bearerTokenFile: file {token} cannot be read"
-        assert remedy in operator.said("not ready")["mend"]
+        assert remedy in operator.logged("not ready")["mend"]
         cluster.apply(agent(namespace, "one"))
         lacking = until_condition(cluster, namespace, "one", "MetricsAvailable", "ServerNotConfigured")
         assert (lacking["status"], remedy in lacking["message"]) == ("False", True)

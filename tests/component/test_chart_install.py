@@ -16,7 +16,7 @@ import yaml
 from agentscaler.api import crd
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.chart_world import CRD, agent, config, knows_paused, made_in, older, restarts
 from tests.component.helm import CHART, RELEASE, VERSIONS, Helm, HelmError
 from tests.component.operator_process import running
@@ -45,7 +45,7 @@ def space(bare: ControlPlane) -> Callable[[], str]:
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         bare.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
         account = f"/api/v1/namespaces/{name}/serviceaccounts/default"
-        wait_until(lambda: bare.request("GET", account).ok, PATIENCE_SECONDS, "the default ServiceAccount")
+        wait_until(lambda: bare.request("GET", account).ok, WAIT_TIMEOUT_SECONDS, "the default ServiceAccount")
         return name
 
     return make
@@ -73,7 +73,7 @@ def test_install_upgrade_rollback_uninstall(helm: Helm, bare: ControlPlane, spac
     assert restarts(bare, namespace) == 2
 
     helm("uninstall", RELEASE, *at, namespace, *WAIT)
-    wait_until(lambda: made_in(bare, namespace) == [], PATIENCE_SECONDS, "the end of the release")
+    wait_until(lambda: made_in(bare, namespace) == [], WAIT_TIMEOUT_SECONDS, "the end of the release")
     assert bare.get(AGENT_DEPLOYMENTS.path(namespace, "researcher"))["metadata"] == before
     helm.install(*WAIT, namespace=namespace)
     assert bare.get(AGENT_DEPLOYMENTS.path(namespace, "researcher"))["metadata"] == before
@@ -93,7 +93,7 @@ def test_several_replicas_and_every_volume_come_up(helm4: Helm, bare: ControlPla
     helm4.install(*WAIT, namespace=namespace, values=values)
     assert bare.get(DEPLOYMENTS.path(namespace, RELEASE))["status"]["readyReplicas"] == 2
     budget = f"/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets/{RELEASE}"
-    wait_until(lambda: bare.get(budget)["status"].get("disruptionsAllowed") == 1, PATIENCE_SECONDS, "the budget")
+    wait_until(lambda: bare.get(budget)["status"].get("disruptionsAllowed") == 1, WAIT_TIMEOUT_SECONDS, "the budget")
     assert bare.request("GET", f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies/{RELEASE}").ok
 
 
@@ -104,12 +104,12 @@ def test_helm_test_checks_readiness(helm4: Helm, bare: ControlPlane, space: Call
 
     def runs() -> bool:
         """Return whether the new test pod is Running. After that, the kubelet no longer writes its status."""
-        answer = bare.request("GET", path)
-        return answer.ok and answer.json()["status"]["phase"] == "Running"
+        response = bare.request("GET", path)
+        return response.ok and response.json()["status"]["phase"] == "Running"
 
     def end(phase: str) -> None:
         """End the pod, which the simulated kubelet never does."""
-        wait_until(runs, PATIENCE_SECONDS, "the pod of the test")
+        wait_until(runs, WAIT_TIMEOUT_SECONDS, "the pod of the test")
         body = {"status": {"phase": phase}}
         bare.request("PATCH", f"{path}/status", body, "application/merge-patch+json").raise_for_status()
 
@@ -200,7 +200,7 @@ def test_failed_release_can_be_rolled_back(helm: Helm, bare: ControlPlane, space
     flag = "--rollback-on-failure" if helm.version == "helm" else "--atomic"
     with pytest.raises(HelmError):
         helm.install(flag, "--timeout", "3s", namespace=namespace, values={"nodeSelector": {"no": "such"}})
-    wait_until(lambda: made_in(bare, namespace) == [], PATIENCE_SECONDS, "the end of the release")
+    wait_until(lambda: made_in(bare, namespace) == [], WAIT_TIMEOUT_SECONDS, "the end of the release")
 
 
 def test_an_operator_on_a_crd_of_an_older_version_names_what_it_lacks(bare: ControlPlane, tmp_path: Path) -> None:
@@ -208,22 +208,24 @@ def test_an_operator_on_a_crd_of_an_older_version_names_what_it_lacks(bare: Cont
         """Whether OpenAPI, which follows a CRD after a while, tells of the new one and not of the one before."""
         if not bare.request("GET", AGENT_DEPLOYMENTS.path("default")).ok:
             return False
-        answer = bare.request("GET", "/openapi/v3/apis/agentscaler.dev/v1alpha1")
-        return answer.ok and ('"paused"' in answer.text) is paused
+        response = bare.request("GET", "/openapi/v3/apis/agentscaler.dev/v1alpha1")
+        return response.ok and ('"paused"' in response.text) is paused
 
     bare.apply(older())
-    wait_until(lambda: published(paused=False), PATIENCE_SECONDS, "the older CRD in OpenAPI")
+    wait_until(lambda: published(paused=False), WAIT_TIMEOUT_SECONDS, "the older CRD in OpenAPI")
     with running(tmp_path, bare.kubeconfig) as operator:
         assert operator.exit_code() == 1
-        error = operator.said("cannot start")["error"]
+        error = operator.logged("cannot start")["error"]
     assert "lacks spec.paused, status.settings.cache." in error
     assert "helm upgrade" in error
     bare.apply(crd.render())
-    wait_until(lambda: published(paused=True), PATIENCE_SECONDS, "the CRD of now in OpenAPI")
+    wait_until(lambda: published(paused=True), WAIT_TIMEOUT_SECONDS, "the CRD of now in OpenAPI")
     with running(tmp_path, bare.kubeconfig) as operator:
-        wait_until(lambda: operator.get("/livez").ok, PATIENCE_SECONDS, "the operator")
-        operator.said("synced")
-        wait_until(lambda: operator.metric("agentscaler_tick_duration_seconds_count") > 0, PATIENCE_SECONDS, "a tick")
+        wait_until(lambda: operator.get("/livez").ok, WAIT_TIMEOUT_SECONDS, "the operator")
+        operator.logged("synced")
+        wait_until(
+            lambda: operator.metric("agentscaler_tick_duration_seconds_count") > 0, WAIT_TIMEOUT_SECONDS, "a tick"
+        )
 
 
 def test_missing_namespace_fails_before_creating_resources(
@@ -254,7 +256,7 @@ def test_missing_namespace_permissions_install_nothing(
     who = f"--as=system:serviceaccount:{namespace}:default"
     wait_until(
         lambda: bare.kubectl(*may, who, check=False).returncode == 0,
-        PATIENCE_SECONDS,
+        WAIT_TIMEOUT_SECONDS,
         "the rights in its own namespace",
     )
     before = made_in(bare, namespace)

@@ -26,13 +26,13 @@ from e2e.harness.load import Load
 from e2e.harness.process import REQUEST_SECONDS, Process, free_port, wait_until
 from e2e.harness.prometheus import Prometheus
 from tests.component.helm import CHART, RELEASE, ROOT, Helm, Json, of
-from tests.component.operator_process import as_rbac, until_in_force
+from tests.component.operator_process import as_rbac, until_applied
 from tests.component.operator_service import template
 
 RULES = CHART / "files" / "rules.yaml"
 CASES = Path(__file__).with_name("chart_alerts.yaml")
 RUNBOOK = ROOT / "docs" / "runbook.md"
-PATIENCE_SECONDS = 120.0
+WAIT_TIMEOUT_SECONDS = 120.0
 NAMESPACE = "monitored"
 JOB = "agentscaler"
 RBAC_KINDS = {"ServiceAccount", "Role", "RoleBinding"}
@@ -98,7 +98,7 @@ class Stage(NamedTuple):
             self.operator.check()
             return condition()
 
-        wait_until(holds, PATIENCE_SECONDS, what)
+        wait_until(holds, WAIT_TIMEOUT_SECONDS, what)
 
     def values(self, promql: str) -> list[float]:
         """Return the values of a query. Dashboard rates get a short window, because there is little history."""
@@ -178,7 +178,7 @@ def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> It
         cluster.apply([each for each in objects if each["kind"] in RBAC_KINDS])
         config = directory / "operator.yaml"
         config.write_text(of(objects, "ConfigMap")["data"]["operator.yaml"])
-        until_in_force(cluster, NAMESPACE, as_rbac(), RELEASE)
+        until_applied(cluster, NAMESPACE, as_rbac(), RELEASE)
         kubeconfig = cluster.user_kubeconfig(NAMESPACE, RELEASE)
         operator = Process(
             [sys.executable, "-m", "agentscaler", "run", "--config", config, "--kubeconfig", kubeconfig],

@@ -15,7 +15,7 @@ from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import load_configuration
 from agentscaler.kube.client.permissions import LEASE_RULE, RULES, missing
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, TEMPLATE, Stage
 from tests.component.helm import RELEASE, Helm, Json, kinds
 
@@ -94,7 +94,7 @@ async def check_permissions(
 ) -> list[str]:
     """Return the result of the startup check, once the API server has seen all roles."""
     api = KubeApi(load_configuration(str(cluster.user_kubeconfig(SYSTEM, account))))
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
     try:
         while True:
             messages = await missing(api, namespaces, LEASE)
@@ -223,7 +223,7 @@ def test_edit_role_includes_agent_deployments(accounts: ControlPlane, tmp_path: 
             views = [may("may-view", verb) for verb in ("get", "list", "watch")]
             return all(edits + views)
 
-        wait_until(allowed, PATIENCE_SECONDS, "the controller that aggregates roles")
+        wait_until(allowed, WAIT_TIMEOUT_SECONDS, "the controller that aggregates roles")
         assert not may("may-view", "create")
     finally:
         accounts.kubectl("delete", "clusterroles", "--selector=app.kubernetes.io/part-of=agentscaler")

@@ -16,7 +16,7 @@ from agentscaler.cli.cluster import Cluster
 from agentscaler.cli.operator_records import records
 from e2e.harness import tools
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, serves, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, serves, wait_until
 
 RECORD = {"decision": {"current": 1, "settings": 2}}
 UNUSED_STAGE = {
@@ -100,7 +100,7 @@ def kubelet(cluster: ControlPlane, directory: Path, namespace: str, pod: str, ta
                 "PATCH", f"/api/v1/{path}/status", {"status": new}, "application/merge-patch+json"
             )
             patched.raise_for_status()
-        process.wait_for(lambda: serves(f"http://127.0.0.1:{port}/healthz"), PATIENCE_SECONDS, "kwok")
+        process.wait_for(lambda: serves(f"http://127.0.0.1:{port}/healthz"), WAIT_TIMEOUT_SECONDS, "kwok")
         yield
     finally:
         process.kill()
@@ -137,6 +137,6 @@ def test_records_are_read_through_the_kubelet(cluster: ControlPlane, namespace: 
 
         problems: list[str] = []
         try:
-            assert wait_until(ask, PATIENCE_SECONDS, "a record") == RECORD
+            assert wait_until(ask, WAIT_TIMEOUT_SECONDS, "a record") == RECORD
         finally:
             print(problems[-1:])

@@ -12,7 +12,7 @@ from agentscaler.api.crd import API_VERSION, KIND, NAME, PLURAL, render
 from agentscaler.api.rules import VALIDATIONS
 from agentscaler.api.spec import SpecError, parse_spec
 from agentscaler.api.status import AgentDeploymentStatus
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.api_corpus import CASES, TARGET, Case, owned, tuned
 
 if TYPE_CHECKING:
@@ -105,9 +105,9 @@ def test_invalid_spec_is_rejected_by_api_server_and_models(
     assert field in reason(response)
     assert (case.server_only or fix) in reason(response)
     assert stored(cluster, empty_namespace) == []
-    with pytest.raises(SpecError) as refusal:
+    with pytest.raises(SpecError) as rejection:
         parse_spec(case.spec)
-    assert case.refused in str(refusal.value)
+    assert case.refused in str(rejection.value)
 
 
 def test_every_crd_rule_has_a_rejected_case() -> None:
@@ -295,7 +295,7 @@ def test_kubectl_explain_prints_field_descriptions(cluster: ControlPlane) -> Non
     def is_published() -> bool:
         return "Minimum cache size" in cluster.kubectl("explain", "agd.spec.tuning.cache.min", check=False).stdout
 
-    wait_until(is_published, PATIENCE_SECONDS, "the field description in OpenAPI")
+    wait_until(is_published, WAIT_TIMEOUT_SECONDS, "the field description in OpenAPI")
 
 
 def test_mode_off_needs_no_quotes(cluster: ControlPlane, namespace: str) -> None:

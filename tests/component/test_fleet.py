@@ -12,7 +12,7 @@ import requests
 from e2e.harness.cluster import ControlPlane
 from e2e.harness.fleet import Fleet
 from e2e.harness.load import Load
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 from e2e.harness.prometheus import Prometheus
 from e2e.harness.upstream import Upstream
 
@@ -80,7 +80,7 @@ def endpoints(fleet: Fleet, namespace: str, name: str, count: int) -> dict[str, 
         found = fleet.endpoints(namespace, name)
         return dict(found) if len(found) == count else None
 
-    return wait_until(ready, PATIENCE_SECONDS, f"{count} ready endpoints of {name}")
+    return wait_until(ready, WAIT_TIMEOUT_SECONDS, f"{count} ready endpoints of {name}")
 
 
 def scale(cluster: ControlPlane, namespace: str, name: str, replicas: int) -> None:
@@ -117,15 +117,15 @@ def test_scale_in_drains_without_losing_a_request(
     deploy("researcher", 3)
     endpoints(fleet, namespace, "researcher", 3)
     with Load(fleet.url, namespace, "researcher", rate_per_second=8, max_duration_seconds=60) as load:
-        wait_until(lambda: len(load.stats()["by_pod"]) == 3, PATIENCE_SECONDS, "requests on all three")
+        wait_until(lambda: len(load.stats()["by_pod"]) == 3, WAIT_TIMEOUT_SECONDS, "requests on all three")
         scale(cluster, namespace, "researcher", 1)
-        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, PATIENCE_SECONDS, "the removal of two pods")
+        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, WAIT_TIMEOUT_SECONDS, "the removal of two pods")
         after = time.time()
         wait_until(
-            lambda: load.stats(since=after)["counts"]["ok"] > 5, PATIENCE_SECONDS, "requests on the one that stays"
+            lambda: load.stats(since=after)["counts"]["ok"] > 5, WAIT_TIMEOUT_SECONDS, "requests on the one that stays"
         )
         load.set_rate(0)
-        wait_until(lambda: load.stats()["in_flight"] == 0, PATIENCE_SECONDS, "the last responses")
+        wait_until(lambda: load.stats()["in_flight"] == 0, WAIT_TIMEOUT_SECONDS, "the last responses")
         assert {record.status for record in load.records()} == {"ok"}
     totals = fleet.stats()["totals"]
     assert (totals["drained"], totals["drain_kills"], totals["lost_runs"]) == (2, 0, 0)
@@ -135,7 +135,7 @@ def test_scale_in_drains_without_losing_a_request(
 def test_pod_annotation_refreshes_the_mount_and_a_config_map_change_alone_does_not(
     cluster: ControlPlane, namespace: str, upstream_url: str, deploy: Deploy
 ) -> None:
-    never = 100 * PATIENCE_SECONDS
+    never = 100 * WAIT_TIMEOUT_SECONDS
     with Fleet(cluster.kubeconfig, upstream_url, namespace=namespace, refresh_seconds=never) as fleet:
         cluster.apply(settings(namespace, 1))
         deploy("researcher", 2, volumes=(SETTINGS,))
@@ -145,7 +145,7 @@ def test_pod_annotation_refreshes_the_mount_and_a_config_map_change_alone_does_n
 
         cluster.apply(settings(namespace, 2))
         cluster.kubectl("annotate", "-n", namespace, f"pod/{touched}", "agentscaler.dev/touched=2")
-        wait_until(lambda: files[touched].read_text() == '{"generation": 2}', PATIENCE_SECONDS, "the touched mount")
+        wait_until(lambda: files[touched].read_text() == '{"generation": 2}', WAIT_TIMEOUT_SECONDS, "the touched mount")
         assert files[untouched].read_text() == '{"generation": 1}'
 
 
@@ -158,7 +158,7 @@ def test_mount_is_refreshed_periodically(
         (pod,) = endpoints(fleet, namespace, "researcher", 1)
         file = mounted(cluster, fleet, namespace, pod)
         cluster.apply(settings(namespace, 2))
-        wait_until(lambda: file.read_text() == '{"generation": 2}', PATIENCE_SECONDS, "the refreshed mount")
+        wait_until(lambda: file.read_text() == '{"generation": 2}', WAIT_TIMEOUT_SECONDS, "the refreshed mount")
 
 
 def test_a_pod_waits_for_a_config_map_that_is_not_optional(
@@ -172,17 +172,17 @@ def test_a_pod_waits_for_a_config_map_that_is_not_optional(
         pods = fleet.stats()["pods"]
         return [pod for key, pod in pods.items() if key.startswith(f"{namespace}/writer-") and pod["waiting"]]
 
-    (writer,) = wait_until(waiting, PATIENCE_SECONDS, "the pod without its ConfigMap")
+    (writer,) = wait_until(waiting, WAIT_TIMEOUT_SECONDS, "the pod without its ConfigMap")
     assert writer["waiting"] == 'configmap "settings" not found'
     assert writer["pid"] is None
     wait_until(
-        lambda: ready_replicas(cluster, namespace, "researcher") == 1, PATIENCE_SECONDS, "the one that may start"
+        lambda: ready_replicas(cluster, namespace, "researcher") == 1, WAIT_TIMEOUT_SECONDS, "the one that may start"
     )
-    wait_until(lambda: ready_replicas(cluster, namespace, "writer") == 0, PATIENCE_SECONDS, "the one that may not")
+    wait_until(lambda: ready_replicas(cluster, namespace, "writer") == 0, WAIT_TIMEOUT_SECONDS, "the one that may not")
 
     cluster.apply(settings(namespace, 1))
     endpoints(fleet, namespace, "writer", 1)
-    wait_until(lambda: ready_replicas(cluster, namespace, "writer") == 1, PATIENCE_SECONDS, "both")
+    wait_until(lambda: ready_replicas(cluster, namespace, "writer") == 1, WAIT_TIMEOUT_SECONDS, "both")
 
 
 def test_a_process_above_its_memory_limit_is_killed_restarted_and_counted(
@@ -196,13 +196,13 @@ def test_a_process_above_its_memory_limit_is_killed_restarted_and_counted(
     assert 0 < before["rss_bytes"] < before["memory_limit_bytes"]
 
     with pytest.raises(requests.ConnectionError):
-        requests.post(f"{url}/run", json={"memory_factor": 40}, timeout=PATIENCE_SECONDS)
+        requests.post(f"{url}/run", json={"memory_factor": 40}, timeout=WAIT_TIMEOUT_SECONDS)
 
     def again() -> dict[str, Any] | None:  # The connection breaks before the fleet notices the exit.
         pod: dict[str, Any] = fleet.stats()["pods"][f"{namespace}/{name}"]
         return pod if pod["ready"] and pod["pid"] != before["pid"] else None
 
-    after = wait_until(again, PATIENCE_SECONDS, "the next process")
+    after = wait_until(again, WAIT_TIMEOUT_SECONDS, "the next process")
     assert (after["restarts"], after["oom_kills"]) == (1, 1)
     assert fleet.stats()["totals"]["oom_kills"] == 1
 
@@ -211,7 +211,7 @@ def test_a_process_above_its_memory_limit_is_killed_restarted_and_counted(
         last = status.get("lastState", {}).get("terminated", {})
         return bool(status["restartCount"] == 1 and status["ready"] and last["reason"] == "OOMKilled")
 
-    wait_until(is_reported, PATIENCE_SECONDS, "the pod's status")
+    wait_until(is_reported, WAIT_TIMEOUT_SECONDS, "the pod's status")
 
 
 def test_run_that_outlasts_the_grace_period_is_interrupted_and_counted(
@@ -221,11 +221,11 @@ def test_run_that_outlasts_the_grace_period_is_interrupted_and_counted(
     ((name, _),) = endpoints(fleet, namespace, "researcher", 1).items()
     pid = fleet.stats()["pods"][f"{namespace}/{name}"]["pid"]
     with Load(fleet.url, namespace, "researcher", rate_per_second=20, max_duration_seconds=0.5) as load:
-        wait_until(lambda: load.stats()["in_flight"] > 0, PATIENCE_SECONDS, "a run")
+        wait_until(lambda: load.stats()["in_flight"] > 0, WAIT_TIMEOUT_SECONDS, "a run")
         cluster.kubectl("delete", "pod", "-n", namespace, name, "--grace-period=3", "--wait=false")
-        wait_until(lambda: load.stats()["counts"]["lost"] > 0, PATIENCE_SECONDS, "the cut run")
-        wait_until(lambda: not psutil.pid_exists(pid), PATIENCE_SECONDS, "the end of the process")
-    wait_until(lambda: f"{namespace}/{name}" not in fleet.stats()["pods"], PATIENCE_SECONDS, "the end of the pod")
+        wait_until(lambda: load.stats()["counts"]["lost"] > 0, WAIT_TIMEOUT_SECONDS, "the cut run")
+        wait_until(lambda: not psutil.pid_exists(pid), WAIT_TIMEOUT_SECONDS, "the end of the process")
+    wait_until(lambda: f"{namespace}/{name}" not in fleet.stats()["pods"], WAIT_TIMEOUT_SECONDS, "the end of the pod")
     totals = fleet.stats()["totals"]
     assert (totals["drained"], totals["drain_kills"]) == (0, 1)
     assert totals["lost_runs"] > 0
@@ -242,12 +242,12 @@ def test_hidden_targets_disappear_from_prometheus_until_shown(namespace: str, fl
             found = prometheus.query(f'up{{job="agents", namespace="{namespace}", container="agent"}} == 1')
             return {sample["metric"]["pod"].split("-")[0] for sample in found}
 
-        wait_until(lambda: up() == {"researcher", "writer"}, PATIENCE_SECONDS, "the series of both")
+        wait_until(lambda: up() == {"researcher", "writer"}, WAIT_TIMEOUT_SECONDS, "the series of both")
         fleet.hide(namespace, "researcher-")
         assert all(target["labels"]["pod"].startswith("writer-") for target in fleet.targets())
-        wait_until(lambda: up() == {"writer"}, PATIENCE_SECONDS, "stale series")
+        wait_until(lambda: up() == {"writer"}, WAIT_TIMEOUT_SECONDS, "stale series")
         fleet.show()
-        wait_until(lambda: up() == {"researcher", "writer"}, PATIENCE_SECONDS, "the series of both again")
+        wait_until(lambda: up() == {"researcher", "writer"}, WAIT_TIMEOUT_SECONDS, "the series of both again")
 
 
 def test_processes_survive_an_api_server_outage_and_the_watch_resumes(
@@ -274,6 +274,6 @@ def test_a_killed_fleet_leaves_no_agent_and_a_new_one_runs_the_pods_again(
     endpoints(fleet, namespace, "researcher", 2)
     pids = [pod["pid"] for pod in fleet.stats()["pods"].values()]
     fleet.process.kill()
-    wait_until(lambda: not any(psutil.pid_exists(pid) for pid in pids), PATIENCE_SECONDS, "the end of the agents")
+    wait_until(lambda: not any(psutil.pid_exists(pid) for pid in pids), WAIT_TIMEOUT_SECONDS, "the end of the agents")
     fleet.start()
     endpoints(fleet, namespace, "researcher", 2)

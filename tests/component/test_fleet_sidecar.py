@@ -11,7 +11,7 @@ from e2e.demo.plan import manifest
 from e2e.harness.cluster import ControlPlane
 from e2e.harness.fleet import Fleet
 from e2e.harness.load import Load
-from e2e.harness.process import PATIENCE_SECONDS, REQUEST_SECONDS, wait_until
+from e2e.harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 from e2e.harness.upstream import Upstream
 
 NAME = "researcher"
@@ -42,7 +42,7 @@ def pods(cluster: ControlPlane, namespace: str, fleet: Fleet) -> list[str]:
             "spec": {"replicas": 2, "selector": {"matchLabels": {"app": NAME}}, "template": template},
         }
     )
-    wait_until(lambda: len(fleet.endpoints(namespace, NAME)) == 2, PATIENCE_SECONDS, "two pods")
+    wait_until(lambda: len(fleet.endpoints(namespace, NAME)) == 2, WAIT_TIMEOUT_SECONDS, "two pods")
     return [endpoint.pod for endpoint in fleet.endpoints(namespace, NAME)]
 
 
@@ -50,11 +50,11 @@ def test_runs_and_provider_calls_pass_the_gate_and_scale_in_loses_no_run(
     cluster: ControlPlane, namespace: str, fleet: Fleet, upstream: Upstream, pods: list[str]
 ) -> None:
     with Load(fleet.url, namespace, NAME, rate_per_second=8, max_duration_seconds=60) as load:
-        wait_until(lambda: len(load.stats()["by_pod"]) == 2, PATIENCE_SECONDS, "runs on both")
+        wait_until(lambda: len(load.stats()["by_pod"]) == 2, WAIT_TIMEOUT_SECONDS, "runs on both")
         cluster.kubectl("scale", "-n", namespace, f"deployment/{NAME}", "--replicas=1")
-        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, PATIENCE_SECONDS, "the removal of one pod")
+        wait_until(lambda: fleet.stats()["totals"]["pods"] == 1, WAIT_TIMEOUT_SECONDS, "the removal of one pod")
         load.set_rate(0)
-        wait_until(lambda: load.stats()["in_flight"] == 0, PATIENCE_SECONDS, "the last responses")
+        wait_until(lambda: load.stats()["in_flight"] == 0, WAIT_TIMEOUT_SECONDS, "the last responses")
         records = load.records()
     assert {record.status for record in records} == {"ok"}
     assert all(record.queue_wait_seconds is not None for record in records), "only the gate reports the queue wait"

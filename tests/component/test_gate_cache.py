@@ -17,12 +17,12 @@ from agentscaler.gate.cache.response_cache import IN_TRANSIT_BYTES, RESULT_HEADE
 from agentscaler.gate.cache.shared import MAX_RESPONSE_BYTES
 from agentscaler.gate.cache.size import reserved_bytes
 from e2e.agents import chat
-from e2e.harness.process import PATIENCE_SECONDS, Process, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, Process, wait_until
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import ROOT, metric, metrics, until
+from tests.component.test_gate_egress import EgressGate, Provider, Responder, provider, status, until_metrics
 from tests.component.test_gate_egress_failures import Stage, body
 from tests.component.test_gate_egress_routing import peak_resident_bytes
-from tests.component.test_gate_line import Answer, Line, Provider, provider, status, until_metrics
 
 __all__ = ["provider"]
 
@@ -35,7 +35,7 @@ FIRST, LAST = b'data: {"usage":{"prompt_tokens":3}}\n\n', b"data: [DONE]\n\n"
 @pytest.fixture
 async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[Stage]:
     """A gate with a cache. A test's parameter holds further arguments."""
-    gate = Line(tmp_path, provider.port, "--cache", *getattr(request, "param", ()))
+    gate = EgressGate(tmp_path, provider.port, "--cache", *getattr(request, "param", ()))
     gate.process.start()
     try:
         async with ClientSession(connector=TCPConnector(limit=0)) as session:
@@ -48,7 +48,7 @@ async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureReque
 
 
 async def post(stage: Stage, headers: dict[str, str] | None = None, **fields: Any) -> ClientResponse:
-    url = f"{stage.gate.line}/openai/v1/chat/completions"
+    url = f"{stage.gate.egress_url}/openai/v1/chat/completions"
     return await stage.session.post(url, json={"model": "a", "temperature": 0, **fields}, headers=headers)
 
 
@@ -64,7 +64,7 @@ async def tune(stage: Stage, generation: int, **cache: int) -> None:
     await metric(stage.session, stage.gate, "agent_tuning_applied_generation", generation)
 
 
-def paused_stream(provider: Provider, rest: bytes | None = LAST) -> Answer:
+def paused_stream(provider: Provider, rest: bytes | None = LAST) -> Responder:
     """Send one event, wait for `go_on`, and then send the rest or break the connection."""
 
     async def respond(request: web.Request) -> web.StreamResponse:
@@ -218,7 +218,7 @@ async def test_a_retry_does_not_join_the_call_on_which_it_timed_out(stage: Stage
     await metric(stage.session, stage.gate, "agent_background_work", 2)
     first.cancel()
     await metric(stage.session, stage.gate, "agent_background_work", 1)
-    assert await asyncio.wait_for(result(stage), PATIENCE_SECONDS) == "miss"
+    assert await asyncio.wait_for(result(stage), WAIT_TIMEOUT_SECONDS) == "miss"
     stage.provider.go_on.set()
     assert await second == "hit"
 
@@ -319,5 +319,5 @@ async def test_the_cache_stays_within_its_share_of_the_memory_limit(stage: Stage
 def test_invalid_options(tmp_path: Path, options: list[str], message: str) -> None:
     process = Process([sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT)
     process.start()
-    wait_until(lambda: not process.alive, PATIENCE_SECONDS, "the gate exits")
+    wait_until(lambda: not process.alive, WAIT_TIMEOUT_SECONDS, "the gate exits")
     assert (process.returncode, message in (tmp_path / "gate.log").read_text()) == (2, True)

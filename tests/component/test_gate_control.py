@@ -10,17 +10,17 @@ import pytest
 from aiohttp import ClientSession
 
 from agentscaler.gate.socket_activity import IDLE_SECONDS
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
 from tests.component import test_gate
 from tests.component.test_gate import Gate, Server, metric, metrics
 
-server, gate, caller = test_gate.server, test_gate.gate, test_gate.caller
+server, gate, http_client = test_gate.server, test_gate.gate, test_gate.http_client
 pytestmark = pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
 HEADERS = {"Content-Type": "application/json", "Mcp-Session-Id": "1"}
 
 
 async def test_control_traffic_passes_unchanged_and_work_waits(
-    gate: Gate, server: Server, caller: ClientSession
+    gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
     async def echo(message: object, path: str = "/back", *, expect: bool = False) -> bool:
         body = json.dumps(message).encode()
@@ -30,43 +30,43 @@ async def test_control_traffic_passes_unchanged_and_work_waits(
             await asyncio.sleep(0.05)
             yield body[4:]
 
-        async with caller.post(f"{gate.url}{path}", data=chunks(), headers=HEADERS, expect100=expect) as answer:
-            return (await answer.read()).endswith(body)
+        async with http_client.post(f"{gate.url}{path}", data=chunks(), headers=HEADERS, expect100=expect) as response:
+            return (await response.read()).endswith(body)
 
-    async with asyncio.timeout(PATIENCE_SECONDS):
-        busy = asyncio.create_task(caller.post(f"{gate.url}/waits"))
-        await metric(caller, gate, "agent_inflight_requests", 1)
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        busy = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
+        await metric(http_client, gate, "agent_inflight_requests", 1)
         large = "x" * 200_000
         call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": large}
         runs = [asyncio.create_task(echo(each)) for each in (call, {"prompt": large})]
-        await metric(caller, gate, "agent_queue_depth", 2)
+        await metric(http_client, gate, "agent_queue_depth", 2)
         assert await echo({"jsonrpc": "2.0", "id": 2, "method": "GetTask"}, expect=True)
         assert await echo({"result": large, "jsonrpc": "2.0", "id": 0})
         assert await echo({}, "/threads/t/runs/r/cancel")
-        assert (await metrics(caller, gate))["agent_queue_wait_seconds_count"] == 1
+        assert (await metrics(http_client, gate))["agent_queue_wait_seconds_count"] == 1
         server.go_on.set()
         (await busy).release()
         assert await asyncio.gather(*runs) == [True, True]
-    await metric(caller, gate, 'agent_requests_total{status="success"}', 3)
+    await metric(http_client, gate, 'agent_requests_total{status="success"}', 3)
 
 
 async def test_a_websocket_holds_a_worker_only_while_it_is_active(
-    gate: Gate, server: Server, caller: ClientSession
+    gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
-    async with asyncio.timeout(PATIENCE_SECONDS), caller.ws_connect(f"{gate.url}/chat") as socket:
-        async with caller.post(f"{gate.url}/plain") as answer:
-            assert answer.status == 200
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), http_client.ws_connect(f"{gate.url}/chat") as socket:
+        async with http_client.post(f"{gate.url}/plain") as response:
+            assert response.status == 200
         await asyncio.sleep(IDLE_SECONDS)
         await socket.ping()
         await socket.send_str("2")  # a heartbeat of Socket.IO
         assert await socket.receive_str() == "2"
-        assert (await metrics(caller, gate))["agent_queue_wait_seconds_count"] == 2
-        busy = asyncio.create_task(caller.post(f"{gate.url}/waits"))
-        await metric(caller, gate, "agent_inflight_requests", 1)
+        assert (await metrics(http_client, gate))["agent_queue_wait_seconds_count"] == 2
+        busy = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
+        await metric(http_client, gate, "agent_inflight_requests", 1)
         await socket.send_str("x" * 100)  # it counts as a run, but does not wait for the busy worker
         assert await socket.receive_str() == "x" * 100
-        await metric(caller, gate, "agent_inflight_requests", 2)
+        await metric(http_client, gate, "agent_inflight_requests", 2)
         server.go_on.set()
         (await busy).release()
-    await metric(caller, gate, 'agent_requests_total{status="success"}', 4)
-    await metric(caller, gate, "agent_inflight_requests", 0)
+    await metric(http_client, gate, 'agent_requests_total{status="success"}', 4)
+    await metric(http_client, gate, "agent_inflight_requests", 0)

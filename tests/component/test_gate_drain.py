@@ -11,9 +11,9 @@ import pytest
 from aiohttp import ClientError, ClientSession, WSCloseCode, web
 
 from agentscaler.gate.work import QUIET_SECONDS
-from e2e.harness.process import PATIENCE_SECONDS, free_port
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.component.agent_stage import until as until_true
-from tests.component.test_gate import Gate, Server, caller, gate, metric, metrics, until  # noqa: F401 - fixtures
+from tests.component.test_gate import Gate, Server, gate, http_client, metric, metrics, until  # noqa: F401 - fixtures
 
 EMPTY_DRAIN_SECONDS = 2.5
 """Longer than a drain that finds no work."""
@@ -42,53 +42,55 @@ async def server() -> AsyncIterator[Server]:
     await one.stop()
 
 
-async def blocked_drain(caller: ClientSession, gate: Gate) -> asyncio.Task[str]:
+async def blocked_drain(http_client: ClientSession, gate: Gate) -> asyncio.Task[str]:
     """Start a drain, and check that it waits."""
-    (await caller.post(f"{gate.admin_url}/drain")).release()
-    drained = asyncio.create_task(until(caller, f"{gate.admin_url}/drained", 200))
+    (await http_client.post(f"{gate.admin_url}/drain")).release()
+    drained = asyncio.create_task(until(http_client, f"{gate.admin_url}/drained", 200))
     await asyncio.sleep(EMPTY_DRAIN_SECONDS)
     assert not drained.done()
     return drained
 
 
 async def test_a_drain_waits_for_a_result_on_a_stream_and_then_closes_idle_connections(
-    gate: Gate, server: Server, caller: ClientSession
+    gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
-    async with caller.ws_connect(f"{gate.url}/chat") as socket, caller.get(f"{gate.url}/sse") as stream:
+    async with http_client.ws_connect(f"{gate.url}/chat") as socket, http_client.get(f"{gate.url}/sse") as stream:
         await stream.content.readuntil(b"\n\n")
         call = {"jsonrpc": "2.0", "id": 7, "method": "tools/call"}
-        (await caller.post(f"{gate.url}/accepts?session_id=1", json=call)).release()
-        await metric(caller, gate, "agent_early_responses_total", 1)
-        await metric(caller, gate, "agent_background_work", 1)
-        drained = await blocked_drain(caller, gate)
+        (await http_client.post(f"{gate.url}/accepts?session_id=1", json=call)).release()
+        await metric(http_client, gate, "agent_early_responses_total", 1)
+        await metric(http_client, gate, "agent_background_work", 1)
+        drained = await blocked_drain(http_client, gate)
         server.go_on.set()
         assert b'"result"' in await stream.content.readuntil(b"\n\n")
         assert await asyncio.wait_for(drained, QUIET_SECONDS) == "drained\n"
         with pytest.raises(ClientError):
-            await asyncio.wait_for(stream.read(), PATIENCE_SECONDS)
-        assert (await socket.receive(PATIENCE_SECONDS)).data == WSCloseCode.SERVICE_RESTART
+            await asyncio.wait_for(stream.read(), WAIT_TIMEOUT_SECONDS)
+        assert (await socket.receive(WAIT_TIMEOUT_SECONDS)).data == WSCloseCode.SERVICE_RESTART
         await until_true(lambda: not server.running, "the agent has no open connection")
 
 
-async def test_a_drain_waits_for_a_request_that_is_not_a_run(gate: Gate, server: Server, caller: ClientSession) -> None:
-    join = asyncio.create_task(until(caller, f"{gate.url}/waits", 200))
-    await metric(caller, gate, "agent_background_work", 1)
-    drained = await blocked_drain(caller, gate)
+async def test_a_drain_waits_for_a_request_that_is_not_a_run(
+    gate: Gate, server: Server, http_client: ClientSession
+) -> None:
+    join = asyncio.create_task(until(http_client, f"{gate.url}/waits", 200))
+    await metric(http_client, gate, "agent_background_work", 1)
+    drained = await blocked_drain(http_client, gate)
     server.go_on.set()
     assert (await join, await drained) == ("done", "drained\n")
 
 
 async def test_a_drain_waits_after_a_client_has_left_and_can_be_canceled(
-    gate: Gate, server: Server, caller: ClientSession
+    gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
-    run = asyncio.create_task(caller.post(f"{gate.url}/waits"))
+    run = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
     await until_true(lambda: server.running == 1, "the agent has the run")
     run.cancel()
-    await metric(caller, gate, "agent_inflight_requests", 0)
-    await metric(caller, gate, "agent_background_work", 1)
-    drained = await blocked_drain(caller, gate)
-    (await caller.post(f"{gate.admin_url}/resume")).release()
-    assert await until(caller, f"{gate.url}/plain", 200) == "GET "
+    await metric(http_client, gate, "agent_inflight_requests", 0)
+    await metric(http_client, gate, "agent_background_work", 1)
+    drained = await blocked_drain(http_client, gate)
+    (await http_client.post(f"{gate.admin_url}/resume")).release()
+    assert await until(http_client, f"{gate.url}/plain", 200) == "GET "
     drained.cancel()
 
 
@@ -98,13 +100,13 @@ async def test_a_drain_waits_for_a_provider_call_outside_of_runs(tmp_path: Path,
     gate = Gate(tmp_path, f"--egress-listen=127.0.0.1:{egress}", f"--provider=own=http://127.0.0.1:{provider}")
     gate.process.start()
     try:
-        async with ClientSession() as caller:
-            call = asyncio.create_task(until(caller, f"http://127.0.0.1:{egress}/own/waits", 200))
+        async with ClientSession() as http_client:
+            call = asyncio.create_task(until(http_client, f"http://127.0.0.1:{egress}/own/waits", 200))
             await until_true(lambda: server.running == 1, "the provider has the call")
-            drained = await blocked_drain(caller, gate)
+            drained = await blocked_drain(http_client, gate)
             server.go_on.set()
             assert await call == "done"
-            assert (await metrics(caller, gate))["agent_background_work"] == 1, "the next call may follow"
+            assert (await metrics(http_client, gate))["agent_background_work"] == 1, "the next call may follow"
             drained.cancel()
     finally:
         gate.process.kill()

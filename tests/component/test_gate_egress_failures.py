@@ -17,7 +17,7 @@ from aiohttp import ClientSession, TCPConnector, web
 
 from e2e.harness.environments import ensure
 from tests.component.test_gate import ROOT, Server, metric, metrics, until
-from tests.component.test_gate_line import Answer, Line, Provider, status, well
+from tests.component.test_gate_egress import EgressGate, Provider, Responder, status, well
 
 BREAKER = 'agent_provider_breaker_state{provider="openai"}'
 OVERLOADED = b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}\n\n'
@@ -43,12 +43,12 @@ asyncio.run(main())
 
 @dataclass
 class Stage:
-    gate: Line
+    gate: EgressGate
     provider: Provider
     session: ClientSession
 
     async def call(self, model: str, key: str = "key", path: str = "chat/completions") -> int:
-        url, headers = f"{self.gate.line}/openai/v1/{path}", {"Authorization": f"Bearer {key}"}
+        url, headers = f"{self.gate.egress_url}/openai/v1/{path}", {"Authorization": f"Bearer {key}"}
         async with self.session.post(url, json={"model": model}, headers=headers) as response:
             await response.read()
             return response.status
@@ -62,11 +62,11 @@ class Stage:
         python = await asyncio.to_thread(ensure, "openai", ROOT / "benchmarks/gate/openai.lock")
         program = SDK_PROGRAM.replace("STATEMENT", expression)
         process = await asyncio.create_subprocess_exec(
-            python, "-c", program, f"{self.gate.line}/openai/v1", stdout=subprocess.PIPE
+            python, "-c", program, f"{self.gate.egress_url}/openai/v1", stdout=subprocess.PIPE
         )
         return (await process.communicate())[0].decode().strip()
 
-    def respond(self, **by_model: Answer) -> None:
+    def respond(self, **by_model: Responder) -> None:
         async def answer(request: web.Request) -> web.StreamResponse:
             return await by_model.get((await request.json())["model"], well)(request)
 
@@ -81,7 +81,7 @@ async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
     """A gate with one run in flight, so that provider calls count as calls of runs."""
     provider, agent = Provider(), Server()
     await provider.start()
-    gate = Line(tmp_path, provider.port)
+    gate = EgressGate(tmp_path, provider.port)
     await agent.start(gate.agent_port)
     gate.process.start()
     try:
@@ -100,14 +100,14 @@ async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
         await provider.stop()
 
 
-def body(code: int, content: bytes, content_type: str = "application/json") -> Answer:
+def body(code: int, content: bytes, content_type: str = "application/json") -> Responder:
     async def answer(_: web.Request) -> web.StreamResponse:
         return web.Response(status=code, body=content, content_type=content_type)
 
     return answer
 
 
-def for_seconds(seconds: float, failure: Answer, then: Answer = well) -> Answer:
+def for_seconds(seconds: float, failure: Responder, then: Responder = well) -> Responder:
     began: list[float] = []
 
     async def answer(request: web.Request) -> web.StreamResponse:
@@ -238,7 +238,7 @@ async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage
         return response
 
     stage.provider.answers = [late]
-    async with stage.session.post(f"{stage.gate.line}/openai/v1/responses") as response:
+    async with stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses") as response:
         stage.provider.go_on.set()
         assert await response.read() == OVERLOADED
     await metric(stage.session, stage.gate, 'agent_provider_calls_total{outcome="5xx",provider="openai"}', 1)

@@ -16,8 +16,8 @@ from agentscaler.gate.body import ALL_BODIES_BYTES
 from agentscaler.gate.upstream import forward_proxy
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import metric
+from tests.component.test_gate_egress import status, until_metrics
 from tests.component.test_gate_egress_failures import BREAKER, Stage, stage
-from tests.component.test_gate_line import status, until_metrics
 
 __all__ = ["stage"]
 
@@ -48,7 +48,7 @@ async def test_connections_to_providers_have_tcp_keep_alive(stage: Stage) -> Non
 
 
 async def test_redirects_and_upload_urls_lead_to_the_same_provider(stage: Stage) -> None:
-    provider, proxy = f"http://127.0.0.1:{stage.provider.port}", stage.gate.line
+    provider, proxy = f"http://127.0.0.1:{stage.provider.port}", stage.gate.egress_url
     for header, sent, received in (
         ("Location", "/api/v1/b?c=%2F", f"{proxy}/own/b?c=%2F"),
         ("Location", "/elsewhere", f"{provider}/elsewhere"),
@@ -99,7 +99,9 @@ async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stag
         return web.Response(status=200 if available else 503)
 
     async def call() -> int:
-        async with stage.session.post(f"{stage.gate.line}/openai/v1/responses", data=BytesIO(content)) as response:
+        async with stage.session.post(
+            f"{stage.gate.egress_url}/openai/v1/responses", data=BytesIO(content)
+        ) as response:
             return response.status
 
     (stage.gate.directory / "tuning.json").write_text(
@@ -120,7 +122,7 @@ async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stag
 
 async def test_a_body_too_large_to_buffer_is_retried_if_no_connection_was_opened(stage: Stage) -> None:
     await stage.provider.stop()
-    url = f"{stage.gate.line}/openai/v1/files"
+    url = f"{stage.gate.egress_url}/openai/v1/files"
     call = asyncio.create_task(stage.session.post(url, data=BytesIO(bytes(9 * MIB))))
     await metric(stage.session, stage.gate, HELD, 1)
     await stage.provider.start()

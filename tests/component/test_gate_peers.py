@@ -114,7 +114,7 @@ async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: 
     runner = web.ServerRunner(web.Server(peer))
     await runner.setup()
     try:
-        await (site := web.TCPSite(runner, "127.0.0.1", b.door)).start()
+        await (site := web.TCPSite(runner, "127.0.0.1", b.listen_port)).start()
         await stage.start([a], pods)
         await a.occupy()
         runs = []
@@ -148,7 +148,7 @@ async def test_a_reservation_is_released_if_the_client_leaves_on_the_way(stage: 
     runner = web.ServerRunner(web.Server(peer, handler_cancellation=True))
     await runner.setup()
     try:
-        await web.TCPSite(runner, "127.0.0.1", b.door).start()
+        await web.TCPSite(runner, "127.0.0.1", b.listen_port).start()
         await stage.start([a], pods)
         await a.occupy()
         run = a.later("/who")
@@ -208,7 +208,7 @@ async def test_a_client_cannot_use_the_protocol(stage: Stage) -> None:
     a, b = await stage.group("ab")
     public_id = protocol.Reply.decode((await b.request(Call.HELLO, "OPTIONS")).text.encode())
     assert public_id is not None
-    await a.request(Call.HELLO, "OPTIONS", headers={protocol.SUBJECT: f"{protocol.digest('mine')} {b.door}"})
+    await a.request(Call.HELLO, "OPTIONS", headers={protocol.SUBJECT: f"{protocol.digest('mine')} {b.listen_port}"})
     for headers in ({}, {protocol.KEY: "mine"}, {protocol.KEY: public_id.id}, {protocol.KEY: ""}):
         assert (await a.request(Call.OFFER, "OPTIONS", headers=headers)).status == 403
         if headers:
@@ -261,7 +261,7 @@ async def test_runs_move_away_from_an_agent_that_is_down(stage: Stage) -> None:
 async def test_names_are_resolved_and_a_missing_one_is_reported(stage: Stage) -> None:
     a, b = stage.create("ab")
     # The last name is invalid, so it fails without a query to any DNS server.
-    await stage.start([a, b], [], f"--peers=localhost:{a.door}, localhost:{b.door}", "--peers=no..name:1")
+    await stage.start([a, b], [], f"--peers=localhost:{a.listen_port}, localhost:{b.listen_port}", "--peers=no..name:1")
     await a.reaches(READY, 1)
     assert (await a.value("agent_peer_discovery_failing"), await a.value(UNREACHABLE)) == (1, 0)
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession, web
 
-from e2e.harness.process import PATIENCE_SECONDS
-from tests.component.test_gate import Gate, Server, caller, gate, metric, server, until  # noqa: F401 - fixtures
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
+from tests.component.test_gate import Gate, Server, gate, http_client, metric, server, until  # noqa: F401 - fixtures
 
 one_worker = pytest.mark.parametrize("gate", [("--workers=1", "--queue-size=1")], indirect=True, ids=["one_worker"])
 
@@ -26,29 +26,29 @@ async def connection_header(session: ClientSession, url: str, method: str = "POS
 
 @one_worker
 async def test_connections_are_closed_only_while_there_is_a_queue(
-    gate: Gate, server: Server, caller: ClientSession
+    gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
-    runs = [asyncio.create_task(connection_header(caller, f"{gate.url}/waits")) for _ in range(2)]
-    await metric(caller, gate, "agent_queue_depth", 1)
-    assert await connection_header(caller, f"{gate.url}/plain") == (503, "close")
-    assert await connection_header(caller, f"{gate.url}/plain", "GET") == (200, None)  # not a run
+    runs = [asyncio.create_task(connection_header(http_client, f"{gate.url}/waits")) for _ in range(2)]
+    await metric(http_client, gate, "agent_queue_depth", 1)
+    assert await connection_header(http_client, f"{gate.url}/plain") == (503, "close")
+    assert await connection_header(http_client, f"{gate.url}/plain", "GET") == (200, None)  # not a run
     server.go_on.set()
     # The first run responds while the second is queued. The second responds to an empty queue, but it has waited.
     assert await asyncio.gather(*runs) == [(200, "close")] * 2
-    assert await connection_header(caller, f"{gate.url}/plain") == (200, None)
+    assert await connection_header(http_client, f"{gate.url}/plain") == (200, None)
 
 
 @one_worker
 async def test_a_queue_that_forms_during_a_stream_does_not_close_it_unannounced(
-    gate: Gate, server: Server, caller: ClientSession
+    gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
-    reader, writer = await asyncio.open_connection("127.0.0.1", gate.door)
+    reader, writer = await asyncio.open_connection("127.0.0.1", gate.listen_port)
     with closing(writer):
-        async with asyncio.timeout(PATIENCE_SECONDS):
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             writer.write(b"POST /events HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
             assert b"close" not in await reader.readuntil(b"\r\n\r\n")
-            queued = asyncio.create_task(connection_header(caller, f"{gate.url}/pieces"))
-            await metric(caller, gate, "agent_queue_depth", 1)
+            queued = asyncio.create_task(connection_header(http_client, f"{gate.url}/pieces"))
+            await metric(http_client, gate, "agent_queue_depth", 1)
             for number in range(3):
                 await reader.readuntil(f"data: {number}\n\n".encode())
                 server.go_on.set()
@@ -60,17 +60,17 @@ async def test_a_queue_that_forms_during_a_stream_does_not_close_it_unannounced(
 
 @one_worker
 async def test_a_websocket_that_waited_is_upgraded_and_stays_open(
-    gate: Gate, server: Server, caller: ClientSession
+    gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
     async def chat() -> str:
-        async with caller.ws_connect(f"{gate.url}/chat") as socket:
+        async with http_client.ws_connect(f"{gate.url}/chat") as socket:
             await socket.send_str("hello")
-            return await socket.receive_str(timeout=PATIENCE_SECONDS)
+            return await socket.receive_str(timeout=WAIT_TIMEOUT_SECONDS)
 
-    run = asyncio.create_task(connection_header(caller, f"{gate.url}/waits"))
-    await metric(caller, gate, "agent_inflight_requests", 1)
+    run = asyncio.create_task(connection_header(http_client, f"{gate.url}/waits"))
+    await metric(http_client, gate, "agent_inflight_requests", 1)
     reply = asyncio.create_task(chat())
-    await metric(caller, gate, "agent_queue_depth", 1)
+    await metric(http_client, gate, "agent_queue_depth", 1)
     server.go_on.set()
     assert (await run, await reply) == ((200, "close"), "olleh")
 
@@ -127,7 +127,7 @@ async def test_a_default_aiohttp_pool_reaches_new_pods_after_a_scale_out(tmp_pat
         async with ClientSession() as probe:
             for each in gates:
                 await until(probe, f"{each.admin_url}/readyz", 200)
-        backends = [gates[0].door]
+        backends = [gates[0].listen_port]
         url = await stack.enter_async_context(service(backends))
         session = await stack.enter_async_context(ClientSession())
 
@@ -145,7 +145,7 @@ async def test_a_default_aiohttp_pool_reaches_new_pods_after_a_scale_out(tmp_pat
             return sum(wait > 0 for wait in waits) / len(waits)
 
         assert await queued_share(5) > 0.5
-        backends += [each.door for each in gates[1:]]
+        backends += [each.listen_port for each in gates[1:]]
         await queued_share(30)
         for agent in agents:
             agent.seen.clear()

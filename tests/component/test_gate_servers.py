@@ -19,7 +19,7 @@ import httpx
 import pytest
 from aiohttp import ClientSession
 
-from e2e.harness.process import PATIENCE_SECONDS, Process, free_port
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
 from tests.component.test_gate import ROOT, Gate, metric, metrics, until
 
 LIMIT_BYTES = 128 * 2**20
@@ -57,7 +57,7 @@ async def running(gate: Gate, agent_argv: list[str]) -> AsyncIterator[ClientSess
 
 async def output(*argv: str) -> str:
     process = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE)
-    return (await asyncio.wait_for(process.communicate(), PATIENCE_SECONDS))[0].decode().strip()
+    return (await asyncio.wait_for(process.communicate(), WAIT_TIMEOUT_SECONDS))[0].decode().strip()
 
 
 async def test_an_agent_that_listens_on_ipv6_only_is_reached(tmp_path: Path) -> None:
@@ -90,7 +90,7 @@ async def test_clients_accept_a_status_line_that_starts_while_they_are_queued(tm
         curl = ["curl", "--silent", "--noproxy", "*", "--header", "Expect:", "--data-binary", f"@{upload}", gate.url]
 
         def blocking() -> str:
-            return httpx.post(gate.url, content=upload.read_bytes(), timeout=PATIENCE_SECONDS, trust_env=False).text
+            return httpx.post(gate.url, content=upload.read_bytes(), timeout=WAIT_TIMEOUT_SECONDS, trust_env=False).text
 
         clients = asyncio.gather(
             output(*curl), output("node", "-e", NODE_CLIENT, gate.url), asyncio.to_thread(blocking)
@@ -148,13 +148,13 @@ async def test_the_gate_stays_inside_its_memory_limit(tmp_path: Path) -> None:
     gate.process.argv.append(f"--provider=own=http://127.0.0.1:{gate.agent_port}")
     large = (b"X-Large: " + b"a" * 15_000 + b"\r\n") * 4
     floods = [
-        (gate.door, 500, request("GET", "/", large * 2)[:-2]),
-        (gate.door, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)[:-2]),
-        (gate.door, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)),
+        (gate.listen_port, 500, request("GET", "/", large * 2)[:-2]),
+        (gate.listen_port, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)[:-2]),
+        (gate.listen_port, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)),
         (gate.admin, 150, request("GET", "/", b"ab: cd\r\n" * 1_990)[:-2]),
-        (gate.door, 500, request("GET", "/stream", large)),
-        (gate.door, 400, request("GET", "/download")),
-        (gate.door, 400, request("PUT", "/", b"Content-Length: 9000000\r\n") + bytes(300_000)),
+        (gate.listen_port, 500, request("GET", "/stream", large)),
+        (gate.listen_port, 400, request("GET", "/download")),
+        (gate.listen_port, 400, request("PUT", "/", b"Content-Length: 9000000\r\n") + bytes(300_000)),
         (egress, 300, request("GET", "/own/download")),
     ]
     with memory_cgroup() as cgroup:
@@ -183,7 +183,7 @@ def peak_bytes(gate: Gate) -> int:
 
 
 async def until_metric(session: ClientSession, gate: Gate, name: str, holds: Callable[[float], bool]) -> None:
-    async with asyncio.timeout(PATIENCE_SECONDS):
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while not holds((await scrape(session, gate))[name]):  # noqa: ASYNC110 (another process sets it)
             await asyncio.sleep(0.1)
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import signal
 
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
 from tests.component.peers_stage import MCP, READY, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 
 INITIALIZE = {"jsonrpc": "2.0", "id": 0, "method": "initialize"}
@@ -49,7 +49,9 @@ async def test_a_run_of_a_session_waits_for_its_pod_while_others_are_free(stage:
     assert (await a.request("/who")).text == "b"  # a run without a session passes them
     ping = {"jsonrpc": "2.0", "id": 2, "method": "ping"}
     assert (await b.request("/mcp", json=ping, headers=session)).text == "a"
-    async with asyncio.timeout(PATIENCE_SECONDS):  # a full pod keeps a new session only if its peer is slow to reply
+    async with asyncio.timeout(
+        WAIT_TIMEOUT_SECONDS
+    ):  # a full pod keeps a new session only if its peer is slow to reply
         while not (await initialize(a))[MCP].startswith("b"):
             pass
     a.agent.release.set()

@@ -16,7 +16,7 @@ import requests
 
 from e2e.harness import tools
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 
 ROOT = Path(__file__).parents[2]
 
@@ -72,7 +72,7 @@ def scale(cluster: ControlPlane, namespace: str, name: str, replicas: int) -> No
 
 def test_a_deployment_of_twenty_gets_ready_pods_with_addresses(cluster: ControlPlane, namespace: str) -> None:
     create(cluster, namespace, deployment("agent", 20))
-    wait_until(lambda: ready(cluster, namespace, "agent") == 20, PATIENCE_SECONDS, "20 ready pods")
+    wait_until(lambda: ready(cluster, namespace, "agent") == 20, WAIT_TIMEOUT_SECONDS, "20 ready pods")
     items = pods(cluster, namespace)
     assert len({pod["status"]["podIP"] for pod in items}) == 20
     assert {pod["status"]["phase"] for pod in items} == {"Running"}
@@ -80,16 +80,16 @@ def test_a_deployment_of_twenty_gets_ready_pods_with_addresses(cluster: ControlP
 
 def test_scale_in_removes_plain_pods_at_once(cluster: ControlPlane, namespace: str) -> None:
     create(cluster, namespace, deployment("agent", 5, grace_seconds=600))
-    wait_until(lambda: ready(cluster, namespace, "agent") == 5, PATIENCE_SECONDS, "5 ready pods")
+    wait_until(lambda: ready(cluster, namespace, "agent") == 5, WAIT_TIMEOUT_SECONDS, "5 ready pods")
     scale(cluster, namespace, "agent", 2)
     # The timeout is far below the grace period.
-    wait_until(lambda: len(pods(cluster, namespace)) == 2, PATIENCE_SECONDS, "2 pods left")
+    wait_until(lambda: len(pods(cluster, namespace)) == 2, WAIT_TIMEOUT_SECONDS, "2 pods left")
 
 
 def test_startup_time_comes_from_the_annotation_and_survives_pod_updates(cluster: ControlPlane, namespace: str) -> None:
     annotations = {"agentscaler.dev/start-up-seconds": "3"}
     create(cluster, namespace, deployment("agent", 1, annotations=annotations))
-    pod = wait_until(lambda: pods(cluster, namespace), PATIENCE_SECONDS, "the pod")[0]["metadata"]["name"]
+    pod = wait_until(lambda: pods(cluster, namespace), WAIT_TIMEOUT_SECONDS, "the pod")[0]["metadata"]["name"]
     started = time.monotonic()
     touches = 0
     while ready(cluster, namespace, "agent") == 0:
@@ -99,7 +99,7 @@ def test_startup_time_comes_from_the_annotation_and_survives_pod_updates(cluster
             f"/api/v1/namespaces/{namespace}/pods/{pod}",
             {"metadata": {"annotations": {"touched": str(touches)}}},
         )
-        assert time.monotonic() - started < PATIENCE_SECONDS, "updating the pod delays its readiness"
+        assert time.monotonic() - started < WAIT_TIMEOUT_SECONDS, "updating the pod delays its readiness"
     (seen,) = pods(cluster, namespace)
     at = next(each["lastTransitionTime"] for each in seen["status"]["conditions"] if each["type"] == "Ready")
     took = datetime.fromisoformat(at) - datetime.fromisoformat(seen["metadata"]["creationTimestamp"])
@@ -108,27 +108,27 @@ def test_startup_time_comes_from_the_annotation_and_survives_pod_updates(cluster
 
 def test_a_pod_with_a_process_is_removed_when_it_is_drained(cluster: ControlPlane, namespace: str) -> None:
     create(cluster, namespace, deployment("agent", 1, {"agentscaler.dev/process": "true"}, grace_seconds=600))
-    wait_until(lambda: ready(cluster, namespace, "agent") == 1, PATIENCE_SECONDS, "the pod")
+    wait_until(lambda: ready(cluster, namespace, "agent") == 1, WAIT_TIMEOUT_SECONDS, "the pod")
     scale(cluster, namespace, "agent", 0)
     pod = wait_until(
         lambda: [pod for pod in pods(cluster, namespace) if "deletionTimestamp" in pod["metadata"]],
-        PATIENCE_SECONDS,
+        WAIT_TIMEOUT_SECONDS,
         "deletion",
     )[0]
     assert pod["metadata"]["deletionGracePeriodSeconds"] == 600
     path = f"/api/v1/namespaces/{namespace}/pods/{pod['metadata']['name']}"
     patch(cluster, path, {"metadata": {"annotations": {"agentscaler.dev/drained": "true"}}})
-    wait_until(lambda: not pods(cluster, namespace), PATIENCE_SECONDS, "the removal of the drained pod")
+    wait_until(lambda: not pods(cluster, namespace), WAIT_TIMEOUT_SECONDS, "the removal of the drained pod")
 
 
 def test_a_pod_that_never_drains_is_removed_at_the_end_of_its_grace_period(
     cluster: ControlPlane, namespace: str
 ) -> None:
     create(cluster, namespace, deployment("agent", 1, {"agentscaler.dev/process": "true"}, grace_seconds=4))
-    wait_until(lambda: ready(cluster, namespace, "agent") == 1, PATIENCE_SECONDS, "the pod")
+    wait_until(lambda: ready(cluster, namespace, "agent") == 1, WAIT_TIMEOUT_SECONDS, "the pod")
     started = time.monotonic()
     scale(cluster, namespace, "agent", 0)
-    wait_until(lambda: not pods(cluster, namespace), PATIENCE_SECONDS, "the removal of the expired pod")
+    wait_until(lambda: not pods(cluster, namespace), WAIT_TIMEOUT_SECONDS, "the removal of the expired pod")
     assert time.monotonic() - started > 2  # timestamps in the API have whole seconds
 
 
@@ -171,7 +171,7 @@ def test_two_control_planes_run_side_by_side(cluster: ControlPlane, other: Contr
 
 def test_killed_components_restart_with_their_objects(other: ControlPlane) -> None:
     create(other, "default", deployment("agent", 3))
-    wait_until(lambda: ready(other, "default", "agent") == 3, PATIENCE_SECONDS, "3 ready pods")
+    wait_until(lambda: ready(other, "default", "agent") == 3, WAIT_TIMEOUT_SECONDS, "3 ready pods")
     before = {pod["metadata"]["uid"] for pod in pods(other, "default")}
     other.apiserver.kill()
     with pytest.raises(requests.ConnectionError):
@@ -185,7 +185,7 @@ def test_killed_components_restart_with_their_objects(other: ControlPlane) -> No
         process.kill()
         process.start()
     scale(other, "default", "agent", 5)
-    wait_until(lambda: ready(other, "default", "agent") == 5, 2 * PATIENCE_SECONDS, "5 ready pods")
+    wait_until(lambda: ready(other, "default", "agent") == 5, 2 * WAIT_TIMEOUT_SECONDS, "5 ready pods")
 
 
 def test_cached_tools_are_not_built_again(capfd: pytest.CaptureFixture[str]) -> None:
@@ -213,12 +213,12 @@ def test_concurrent_requests_for_a_tool_build_it_once(tmp_path: Path) -> None:
         )
         for _ in range(2)
     ]
-    answers = [process.communicate(timeout=600) for process in both]
+    responses = [process.communicate(timeout=600) for process in both]
     assert [process.returncode for process in both] == [0, 0]
-    assert len({path for path, _ in answers}) == 1
-    assert sum("pause: done" in log for _, log in answers) == 1
-    assert sum("waiting for another process" in log for _, log in answers) <= 1
-    binary = Path(answers[0][0].strip())
+    assert len({path for path, _ in responses}) == 1
+    assert sum("pause: done" in log for _, log in responses) == 1
+    assert sum("waiting for another process" in log for _, log in responses) <= 1
+    binary = Path(responses[0][0].strip())
     assert tmp_path in binary.parents
     built = subprocess.run([tools.go(), "version", "-m", binary], capture_output=True, text=True, check=True)
     assert "agentscaler.dev/harness/tools/pause" in built.stdout

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 
 ROOT = Path(__file__).parents[2]
 
@@ -42,10 +42,12 @@ def test_nothing_is_left_when_the_parent_ends(number: signal.Signals) -> None:
             assert directory in directories
             assert len(directories) == 2
             parent.send_signal(number)
-            parent.wait(PATIENCE_SECONDS)
+            parent.wait(WAIT_TIMEOUT_SECONDS)
         finally:
             parent.kill()
-    wait_until(lambda: not any(child.is_running() for child in children), PATIENCE_SECONDS, "the end of all children")
+    wait_until(
+        lambda: not any(child.is_running() for child in children), WAIT_TIMEOUT_SECONDS, "the end of all children"
+    )
     assert not any(path.exists() for path in directories)
 
 
@@ -55,17 +57,19 @@ def test_nothing_is_left_after_sigterm_during_startup() -> None:
     ) as parent:
         try:
             wait_until(
-                lambda: "etcd" in {child.name() for child in family(parent.pid)}, PATIENCE_SECONDS, "its first part"
+                lambda: "etcd" in {child.name() for child in family(parent.pid)}, WAIT_TIMEOUT_SECONDS, "its first part"
             )
             children = family(parent.pid)
             directories = guarded(children)
             assert len(directories) == 1
             parent.send_signal(signal.SIGTERM)
-            output, _ = parent.communicate(timeout=PATIENCE_SECONDS)
+            output, _ = parent.communicate(timeout=WAIT_TIMEOUT_SECONDS)
         finally:
             parent.kill()
     assert output == ""
-    wait_until(lambda: not any(child.is_running() for child in children), PATIENCE_SECONDS, "the end of all children")
+    wait_until(
+        lambda: not any(child.is_running() for child in children), WAIT_TIMEOUT_SECONDS, "the end of all children"
+    )
     assert not directories[0].exists()
 
 
@@ -89,13 +93,13 @@ time.sleep(60)
         pid, alive = parent.stdout.readline().split()
         parent.kill()
     assert alive == "True"
-    wait_until(lambda: not psutil.pid_exists(int(pid)), PATIENCE_SECONDS, "the child's end")
+    wait_until(lambda: not psutil.pid_exists(int(pid)), WAIT_TIMEOUT_SECONDS, "the child's end")
 
 
 def test_a_process_that_ignores_sigterm_is_killed(tmp_path: Path) -> None:
     process = Process(["sh", "-c", "trap '' TERM; echo up; while :; do sleep 0.1; done"], tmp_path / "log")
     process.start()
-    wait_until(lambda: "up" in process.tail(), PATIENCE_SECONDS, "the trap")
+    wait_until(lambda: "up" in process.tail(), WAIT_TIMEOUT_SECONDS, "the trap")
     process.stop(timeout=0.5)
     assert not process.alive
     assert process.returncode == -signal.SIGKILL
@@ -104,7 +108,7 @@ def test_a_process_that_ignores_sigterm_is_killed(tmp_path: Path) -> None:
 def test_exited_process_reports_its_code_and_log(tmp_path: Path) -> None:
     process = Process(["sh", "-c", "echo out of luck; exit 3"], tmp_path / "log")
     process.start()
-    wait_until(lambda: not process.alive, PATIENCE_SECONDS, "the end")
+    wait_until(lambda: not process.alive, WAIT_TIMEOUT_SECONDS, "the end")
     with pytest.raises(RuntimeError, match=r"(?s)exited with code 3.*out of luck"):
         process.check()
 
@@ -146,7 +150,7 @@ def test_process_that_exits_before_serving_reports_its_log(tmp_path: Path) -> No
 def test_a_process_that_never_serves_shows_its_log(tmp_path: Path) -> None:
     process = Process(["sh", "-c", "echo still warming up; sleep 60"], tmp_path / "log")
     process.start()
-    wait_until(process.tail, PATIENCE_SECONDS, "the log")
+    wait_until(process.tail, WAIT_TIMEOUT_SECONDS, "the log")
     with pytest.raises(TimeoutError, match="the warmth") as raised:
         process.start_serving(f"http://127.0.0.1:{free_port()}", "the warmth", 0.2)
     process.kill()

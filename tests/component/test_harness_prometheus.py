@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 import requests
 
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from e2e.harness.prometheus import Prometheus
 
 if TYPE_CHECKING:
@@ -82,7 +82,9 @@ def exporter() -> Iterator[str]:
 
 def test_discovered_targets_keep_their_labels_and_both_histogram_forms_are_stored() -> None:
     with exporter() as url, Prometheus(scrape_interval_seconds=1, http_sd_urls=[url], native_histograms=True) as server:
-        [native] = wait_until(lambda: server.query("agent_queue_wait_seconds"), PATIENCE_SECONDS, "the first scrape")
+        [native] = wait_until(
+            lambda: server.query("agent_queue_wait_seconds"), WAIT_TIMEOUT_SECONDS, "the first scrape"
+        )
         assert {key: native["metric"][key] for key in ("job", "namespace", "pod")} == {
             "job": "agents",
             "namespace": "ns",
@@ -94,7 +96,7 @@ def test_discovered_targets_keep_their_labels_and_both_histogram_forms_are_store
 
 def test_series_survive_a_kill() -> None:
     with exporter() as url, Prometheus(scrape_interval_seconds=1, http_sd_urls=[url]) as server:
-        assert wait_until(lambda: server.query("up"), PATIENCE_SECONDS, "the first scrape")
+        assert wait_until(lambda: server.query("up"), WAIT_TIMEOUT_SECONDS, "the first scrape")
         before = server.url
         server.process.kill()
         assert not server.ready()

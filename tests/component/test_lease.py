@@ -127,7 +127,7 @@ def test_terminated_leader_hands_over_at_once(pair: Pair) -> None:
     wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
     first.process.send_signal(signal.SIGTERM)
     assert first.exit_code() == 0
-    assert first.said("released the leader Lease")
+    assert first.logged("released the leader Lease")
     wait_until(lambda: leads(second) and has_ticked(second), SLOW_SECONDS, "the standby's first tick")
     second.process.send_signal(signal.SIGTERM)
     assert second.exit_code() == 0
@@ -192,7 +192,7 @@ def test_paused_leader_is_stopped_by_its_deadline_without_reading_the_lease(
     cluster.apply([agent(namespace, f"many-{number}") for number in range(MANY)])
     wait_until(lambda: len(of_first.writes) >= 8, SLOW_SECONDS, "writes in progress")
     first.process.send_signal(signal.SIGUSR1)
-    first.said(STOPPED_RENEWING)
+    first.logged(STOPPED_RENEWING)
     first.process.send_signal(signal.SIGSTOP)
     wait_until(lambda: leads(second) and of_second.writes, SLOW_SECONDS, "the standby's first write")
     woken_at = time.monotonic()
@@ -229,7 +229,7 @@ def test_missing_lease_permission_exits_with_the_rule_to_add(
     kubeconfig = allow(cluster, namespace, [*as_rbac(), rule])
     with running(tmp_path, kubeconfig, "-n", namespace, environ=electing(namespace)) as operator:
         assert operator.exit_code() == 1
-        error = operator.said("cannot start")["error"]
+        error = operator.logged("cannot start")["error"]
     assert f"may not update leases.coordination.k8s.io in namespace {namespace}" in error
 
 
@@ -259,4 +259,4 @@ def test_lease_namespace_is_required_outside_a_cluster(cluster: ControlPlane, na
     environ = {"AGENTSCALER_LEADER_ELECTION": "true"}
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, environ=environ) as operator:
         assert operator.exit_code() == 1
-        assert "set leaseNamespace" in operator.said("cannot start")["error"]
+        assert "set leaseNamespace" in operator.logged("cannot start")["error"]

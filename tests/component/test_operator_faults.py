@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.operator_proxy import Fault
 from tests.component.operator_service import NAMESPACE
 from tests.component.operator_stage import BUSY, Stage, growing, shared_stage
@@ -70,7 +70,7 @@ def test_api_server_outage_keeps_capacity_and_later_edits_apply(stage: Stage) ->
     failures = stage.operator_metric(name)
     stage.cluster.apiserver.kill()
     try:
-        wait_until(lambda: stage.operator_metric(name) > failures, PATIENCE_SECONDS, "a failed request")
+        wait_until(lambda: stage.operator_metric(name) > failures, WAIT_TIMEOUT_SECONDS, "a failed request")
     finally:
         stage.cluster.apiserver.start()
         stage.cluster.wait_ready()

@@ -9,7 +9,7 @@ import pytest
 
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
 from tests.component.operator_proxy import Fault
 from tests.component.operator_service import NAMESPACE, Service, template
 from tests.component.operator_stage import Stage, growing, shared_stage
@@ -137,7 +137,7 @@ def test_provider_outage_tightens_the_breaker_and_keeps_replicas(stage: Stage, s
 
 def test_memory_pressure_reduces_cache_and_workers_before_an_oom_kill(services: dict[str, Service]) -> None:
     heavy = services["heavy"]
-    heavy.until(lambda: heavy.lowest("agent_cache_bytes") > 40 * MEBIBYTE, "a full cache", 2 * PATIENCE_SECONDS)
+    heavy.until(lambda: heavy.lowest("agent_cache_bytes") > 40 * MEBIBYTE, "a full cache", 2 * WAIT_TIMEOUT_SECONDS)
     heavy.until(lambda: heavy.metric("agent_worker_limit") == [8], "all workers")
     kills = heavy.stage.fleet.stats()["totals"].get("oom_kills", 0)
     heavy.load(12, 0.8 * LARGE_RUNS)  # eight need 500 MB: above the objective, below the limit
@@ -153,7 +153,7 @@ def test_oom_kills_reduce_workers_until_the_pod_survives(stage: Stage, services:
     unguarded = services["careless"]
     unguarded.until(lambda: unguarded.metric("agent_worker_limit") == [8], "all workers")
     unguarded.load(12, LARGE_RUNS)  # eight of them need 550 MB, four need 300
-    unguarded.until(lambda: unguarded.tuning["workers"]["maxConcurrent"] < 8, "fewer workers", 2 * PATIENCE_SECONDS)
+    unguarded.until(lambda: unguarded.tuning["workers"]["maxConcurrent"] < 8, "fewer workers", 2 * WAIT_TIMEOUT_SECONDS)
 
     def kill_messages() -> list[str]:
         steps = [step for record in stage.records("careless") for step in record["decision"]["steps"]]
@@ -166,7 +166,7 @@ def test_oom_kills_reduce_workers_until_the_pod_survives(stage: Stage, services:
         """Eight concurrent runs always cause a kill. Six are at the limit, so the pod may die during this check."""
         return unguarded.lowest("agent_queue_wait_seconds_count") >= 40 and unguarded.highest("agent_worker_limit") < 8
 
-    unguarded.until(survives, "forty runs in a pod with fewer workers", 2 * PATIENCE_SECONDS)
+    unguarded.until(survives, "forty runs in a pod with fewer workers", 2 * WAIT_TIMEOUT_SECONDS)
     unguarded.load(0)
 
 

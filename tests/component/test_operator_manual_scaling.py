@@ -11,7 +11,7 @@ import requests
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.operator_service import NAMESPACE, Service, foreign, reference, template
 from tests.component.operator_stage import Stage, contested, shared_stage
 
@@ -118,7 +118,7 @@ def test_an_adopted_deployment_is_tuned_and_outlives_its_agent_deployment(stage:
     stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(NAMESPACE, "adopter")).raise_for_status()
     path = AGENT_DEPLOYMENTS.path(NAMESPACE, "adopter")
     wait_until(
-        lambda: stage.cluster.request("GET", path).status_code == 404, PATIENCE_SECONDS, "the AgentDeployment gone"
+        lambda: stage.cluster.request("GET", path).status_code == 404, WAIT_TIMEOUT_SECONDS, "the AgentDeployment gone"
     )
     stage.until_ticks()
     assert service.deployment["spec"] == before["spec"]
@@ -128,7 +128,7 @@ def test_an_adopted_deployment_is_tuned_and_outlives_its_agent_deployment(stage:
     assert [owner["uid"] for owner in owners] == [before["metadata"]["uid"]]
     service.until(lambda: service.metric("agent_worker_limit") == [3, 3], "workers still applied")
     for url in service.urls().values():
-        assert requests.post(f"{url}/run", json={}, timeout=PATIENCE_SECONDS).status_code == 200
+        assert requests.post(f"{url}/run", json={}, timeout=WAIT_TIMEOUT_SECONDS).status_code == 200
 
 
 def test_adopted_deployment_without_the_mount_is_scaled_and_reported(services: Services) -> None:
@@ -147,7 +147,7 @@ def test_newer_object_on_a_shared_target_waits_until_the_older_is_deleted(stage:
     created = datetime.fromisoformat(older.body["metadata"]["creationTimestamp"])
     wait_until(
         lambda: datetime.now(UTC) - created > timedelta(seconds=1),
-        PATIENCE_SECONDS,
+        WAIT_TIMEOUT_SECONDS,
         "the next second, because creation times have no fractions",
     )
     newer = stage.service(

@@ -10,7 +10,7 @@ from typer.testing import CliRunner, Result
 
 from agentscaler.cli import app
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.operator_service import NAMESPACE, Service
 from tests.component.operator_stage import Stage, growing, shared_stage
 
@@ -25,7 +25,7 @@ def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Sta
 @pytest.fixture(scope="module")
 def service(stage: Stage) -> Service:
     made = growing(stage, NAME)
-    wait_until(lambda: bool(change_times(stage)), PATIENCE_SECONDS, "a decision that changes a setting")
+    wait_until(lambda: bool(change_times(stage)), WAIT_TIMEOUT_SECONDS, "a decision that changes a setting")
     return made
 
 

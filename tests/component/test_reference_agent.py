@@ -15,7 +15,7 @@ from e2e.agents.reference.shape import Shape
 from e2e.harness.process import REQUEST_SECONDS
 from e2e.harness.upstream import Upstream
 from tests.component import agent_checks as checks
-from tests.component.agent_stage import HASTY, LONG_RUNS, PATIENT, TIME_SCALE, Agent, Caller, until
+from tests.component.agent_stage import HASTY, LONG_RUNS, PATIENT, TIME_SCALE, Agent, RunClient, until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -39,15 +39,15 @@ def agent(tmp_path: Path, upstream: Upstream, request: pytest.FixtureRequest) ->
 
 
 @pytest.fixture
-async def caller(agent: Agent) -> AsyncIterator[Caller]:
+async def http_client(agent: Agent) -> AsyncIterator[RunClient]:
     async with ClientSession(connector=TCPConnector(limit=0)) as session:
-        yield Caller(session, agent)
+        yield RunClient(session, agent)
 
 
-async def test_worker_changes_apply_at_once_and_lose_no_request(agent: Agent, caller: Caller) -> None:
+async def test_worker_changes_apply_at_once_and_lose_no_request(agent: Agent, http_client: RunClient) -> None:
     agent.tune(1, workers={"maxConcurrent": 1})
     await until(lambda: agent.metric("agent_worker_limit") == 1, "one worker")
-    runs = caller.start(RUNS)
+    runs = http_client.start(RUNS)
     await until(lambda: agent.metric("agent_queue_depth") > 80, "runs wait")
     agent.tune(2, workers={"maxConcurrent": 20}, cache={"maxBytes": 1_000_000})
     await until(lambda: agent.metric("agent_inflight_requests") >= 15, "waiting runs start")
@@ -63,10 +63,10 @@ async def test_worker_changes_apply_at_once_and_lose_no_request(agent: Agent, ca
 
 
 @pytest.mark.parametrize("agent", [LONG_RUNS], indirect=True, ids=["long_runs"])
-async def test_runs_allocate_and_release_real_memory(agent: Agent, caller: Caller) -> None:
+async def test_runs_allocate_and_release_real_memory(agent: Agent, http_client: RunClient) -> None:
     idle = agent.resident_megabytes()
     assert idle <= 60
-    runs = caller.start(8, memory_factor=4)  # 8 runs x 4 x 0.05 x 210 MB
+    runs = http_client.start(8, memory_factor=4)  # 8 runs x 4 x 0.05 x 210 MB
 
     def is_taken() -> bool:
         reported = agent.metric("process_resident_memory_bytes") / 1e6
@@ -77,18 +77,20 @@ async def test_runs_allocate_and_release_real_memory(agent: Agent, caller: Calle
     await until(lambda: agent.resident_megabytes() < idle + 30, "memory is released")
 
 
-async def test_the_cache_holds_bytes_and_saves_upstream_calls(agent: Agent, caller: Caller, upstream: Upstream) -> None:
+async def test_the_cache_holds_bytes_and_saves_upstream_calls(
+    agent: Agent, http_client: RunClient, upstream: Upstream
+) -> None:
     agent.tune(1, workers={"maxConcurrent": 30}, cache={"maxBytes": 100_000_000})
     await until(lambda: agent.metric("agent_tuning_applied_generation") == 1, "a large cache")
     before = agent.resident_megabytes()
-    (status, _, first), *_ = await asyncio.gather(*caller.start(1, key="the same"))
+    (status, _, first), *_ = await asyncio.gather(*http_client.start(1, key="the same"))
     assert (status, agent.metric("agent_cache_misses_total")) == (200, 1)
     calls_of_a_miss = upstream.stats()["calls"]
-    assert await caller.statuses(20, key="the same") == [200] * 20
+    assert await http_client.statuses(20, key="the same") == [200] * 20
     assert agent.metric("agent_cache_hits_total") == 20
     assert upstream.stats()["calls"] - calls_of_a_miss >= 20, "a cache hit still makes the final provider call"
     assert agent.metric("agent_cache_bytes") >= first["context_bytes"]
-    await asyncio.gather(*(caller.run(key=f"other {number}") for number in range(250)))
+    await asyncio.gather(*(http_client.run(key=f"other {number}") for number in range(250)))
     held = agent.metric("agent_cache_bytes") / 1e6
     assert held > 10
     assert agent.resident_megabytes() - before > 0.8 * held
@@ -98,16 +100,16 @@ async def test_the_cache_holds_bytes_and_saves_upstream_calls(agent: Agent, call
 
 
 async def test_outage_opens_the_breaker_until_the_provider_recovers(
-    agent: Agent, caller: Caller, upstream: Upstream
+    agent: Agent, http_client: RunClient, upstream: Upstream
 ) -> None:
     agent.tune(1, circuitBreaker={"minimumNumberOfCalls": 5, "waitDurationInOpenStateSeconds": 300})
     await until(lambda: agent.metric("agent_tuning_applied_generation") == 1, "the breaker is tuned")
     upstream.mode(mode="outage")
-    assert set(await caller.statuses(16)) <= {502, 503}
+    assert set(await http_client.statuses(16)) <= {502, 503}
     assert agent.metric("agent_breaker_state") == 2
     assert agent.metric("agent_upstream_errors_total", kind="5xx") >= 5
     calls = upstream.stats()["calls"]
-    for status, headers, body in await asyncio.gather(*caller.start(30)):
+    for status, headers, body in await asyncio.gather(*http_client.start(30)):
         assert (status, body) == (503, {"rejected": "breaker"})
         assert 0 < int(headers["Retry-After"]) <= 300
     assert upstream.stats()["calls"] == calls, "an open breaker let a call through"
@@ -116,23 +118,23 @@ async def test_outage_opens_the_breaker_until_the_provider_recovers(
     upstream.mode(mode="healthy")
     agent.tune(2, circuitBreaker={"minimumNumberOfCalls": 5, "waitDurationInOpenStateSeconds": 1})
     await until(lambda: agent.metric("agent_breaker_state") == 1, "the wait is over")
-    trials = await caller.statuses(10)
+    trials = await http_client.statuses(10)
     assert 200 in trials
     await until(lambda: agent.metric("agent_breaker_state") == 0, "the breaker is closed")
-    assert await caller.statuses(10) == [200] * 10
+    assert await http_client.statuses(10) == [200] * 10
 
 
 @pytest.mark.parametrize("agent", [HASTY], indirect=True, ids=["hasty"])
-async def test_provider_errors_are_counted_by_kind(agent: Agent, caller: Caller, upstream: Upstream) -> None:
+async def test_provider_errors_are_counted_by_kind(agent: Agent, http_client: RunClient, upstream: Upstream) -> None:
     agent.tune(1, circuitBreaker={"minimumNumberOfCalls": 10_000}, workers={"maxConcurrent": 40})
     await until(lambda: agent.metric("agent_tuning_applied_generation") == 1, "a breaker that stays closed")
     upstream.mode(mode="rate_limited", requests_per_second=0.01)
-    statuses = await caller.statuses(20)
+    statuses = await http_client.statuses(20)
     assert statuses.count(502) >= 18
     assert agent.metric("agent_upstream_errors_total", kind="429") >= 18
     assert agent.metric("agent_upstream_errors_total", kind="5xx") == 0
     upstream.mode(mode="failing")
-    assert await caller.statuses(30) == [502] * 30
+    assert await http_client.statuses(30) == [502] * 30
     assert agent.metric("agent_upstream_errors_total", kind="5xx") >= 5
     assert agent.metric("agent_upstream_errors_total", kind="timeout") >= 5
     await until(lambda: upstream.stats()["in_flight"] == 0, "abandoned calls end")
@@ -143,16 +145,16 @@ async def test_provider_errors_are_counted_by_kind(agent: Agent, caller: Caller,
 
 
 @pytest.mark.parametrize("agent", [LONG_RUNS], indirect=True, ids=["long_runs"])
-async def test_client_disconnect_frees_the_worker(agent: Agent, caller: Caller) -> None:
-    await checks.frees_workers_on_disconnect(agent, caller)
+async def test_client_disconnect_frees_the_worker(agent: Agent, http_client: RunClient) -> None:
+    await checks.frees_workers_on_disconnect(agent, http_client)
     assert agent.metric("agent_upstream_errors_total", kind="timeout") == 0
 
 
 @pytest.mark.parametrize("agent", [LONG_RUNS], indirect=True, ids=["long_runs"])
-async def test_sigterm_drains_and_exits(agent: Agent, caller: Caller) -> None:
+async def test_sigterm_drains_and_exits(agent: Agent, http_client: RunClient) -> None:
     agent.tune(1, workers={"maxConcurrent": 4})
     await until(lambda: agent.metric("agent_tuning_applied_generation") == 1, "four workers")
-    await checks.drains(agent, caller, busy=4, waiting=3)
+    await checks.drains(agent, http_client, busy=4, waiting=3)
 
 
 def test_invalid_request_bodies_are_rejected(agent: Agent) -> None:

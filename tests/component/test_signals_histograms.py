@@ -16,7 +16,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.frameworks.preset import Metric, MetricKind
 from agentscaler.signals.request import Override, SignalRequest
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request
 
@@ -28,7 +28,7 @@ Condition = Callable[[Observation], bool]
 
 async def observed(signals_url: str, wanted: SignalRequest, condition: Condition, interval: int = 1) -> Observation:
     """Collect once a second until the condition holds."""
-    end = time.monotonic() + PATIENCE_SECONDS
+    end = time.monotonic() + WAIT_TIMEOUT_SECONDS
     while True:
         # A new collector each time, so that nothing is cached.
         signals = collector(signals_url, scrape_interval_seconds=interval)
@@ -247,7 +247,7 @@ async def test_exponential_native_histograms_are_read(prometheus: Prometheus) ->
     overrides = (Override("duration", metric), Override("in_flight", gauge), Override("queue_wait", metric))
     wanted = request(queue_wait_quantile=0.9, latency_quantile=None, window_seconds=60, overrides=overrides)
     signals = collector(prometheus.url, scrape_interval_seconds=1)
-    end = time.monotonic() + PATIENCE_SECONDS
+    end = time.monotonic() + WAIT_TIMEOUT_SECONDS
     name, selector = metric.name, '{handler="/api/v1/query",namespace="agents"}'
     while True:
         now = time.time()

@@ -12,7 +12,7 @@ from aiohttp import web
 from agentscaler.api.conditions import Reason
 from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.signals.collector import Collector
-from e2e.harness.process import PATIENCE_SECONDS
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS
 from e2e.harness.prometheus import Prometheus
 from tests.component.signals_stage import collector, request
 
@@ -69,7 +69,7 @@ async def agents() -> AsyncIterator[Agents]:
 
 async def reaches(signals: Collector, state: Callable[[Observation], bool]) -> Observation:
     """Collect until the state is reached. Every trusted value on the way must match the responding pods."""
-    end = time.monotonic() + PATIENCE_SECONDS
+    end = time.monotonic() + WAIT_TIMEOUT_SECONDS
     while True:
         observation = (await signals.collect([request(required=frozenset({SignalName.IN_FLIGHT}))], time.time()))[UID]
         assert observation.value(SignalName.IN_FLIGHT) in {None, BUSY_RUNS, 2 * BUSY_RUNS}

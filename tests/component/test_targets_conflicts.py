@@ -12,7 +12,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.kube.manifests.owned_objects import SCALE_MANAGER
 from agentscaler.kube.read.conflicts import ScaleTarget
 from agentscaler.kube.read.live_state import LiveState
-from e2e.harness.process import PATIENCE_SECONDS, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.targets_stage import TEMPLATE, World, eventually
 
 
@@ -75,7 +75,7 @@ async def test_keda_scaled_object_on_the_target_is_a_conflict(world: World, monk
     crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/scaledobjects.keda.sh"
     path = f"/apis/keda.sh/v1alpha1/namespaces/{world.namespace}/scaledobjects"
     try:
-        wait_until(lambda: world.cluster.request("GET", path).ok, PATIENCE_SECONDS, "the kind")
+        wait_until(lambda: world.cluster.request("GET", path).ok, WAIT_TIMEOUT_SECONDS, "the kind")
         world.agent("one")
         await world.make("one")
         body = {
@@ -101,7 +101,9 @@ async def test_keda_scaled_object_on_the_target_is_a_conflict(world: World, monk
     finally:
         world.cluster.request("DELETE", crd)
         wait_until(
-            lambda: world.cluster.request("GET", path).status_code == 404, PATIENCE_SECONDS, "the removal of the kind"
+            lambda: world.cluster.request("GET", path).status_code == 404,
+            WAIT_TIMEOUT_SECONDS,
+            "the removal of the kind",
         )
 
 
@@ -165,7 +167,7 @@ async def test_writes_of_the_operator_are_not_foreign(world: World) -> None:
 async def test_newer_object_on_a_shared_target_has_the_conflict(world: World) -> None:
     world.agent("old")
     record = await world.make("old")
-    wait_until(lambda: time.time() > int(record.created_at) + 2, PATIENCE_SECONDS, "a later creation time")
+    wait_until(lambda: time.time() > int(record.created_at) + 2, WAIT_TIMEOUT_SECONDS, "a later creation time")
     world.agent("new", scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "old"})
     records = await world.records()
     lives = await world.targets.list([records["new"]], now=time.time(), among=records.values())

@@ -26,7 +26,7 @@ from agentscaler.kube.watch.kopf_watch import Watch
 from agentscaler.kube.watch.resync import Resync
 from agentscaler.kube.watch.store import Store
 from e2e.harness.cluster import ControlPlane
-from e2e.harness.process import PATIENCE_SECONDS, free_port
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, free_port
 
 TEMPLATE = {"spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
 
@@ -102,7 +102,7 @@ def names(store: Store) -> set[str]:
     return {record.name for record in store.snapshot()}
 
 
-async def until(condition: Callable[[], bool], what: str, seconds: float = PATIENCE_SECONDS) -> None:
+async def until(condition: Callable[[], bool], what: str, seconds: float = WAIT_TIMEOUT_SECONDS) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline, f"never saw {what}"

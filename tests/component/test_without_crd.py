@@ -18,7 +18,7 @@ REMEDY = "agentscaler crds | kubectl apply"
 def test_operator_exits_without_the_crd(bare: ControlPlane, tmp_path: Path) -> None:
     with running(tmp_path, bare.kubeconfig) as operator:
         assert operator.exit_code() == 1
-        assert REMEDY in operator.said("cannot start")["error"]
+        assert REMEDY in operator.logged("cannot start")["error"]
 
 
 def test_cli_prints_a_working_install_command(bare: ControlPlane) -> None:
@@ -37,6 +37,6 @@ def test_operator_exits_when_the_crd_is_deleted(bare: ControlPlane, tmp_path: Pa
         wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "readiness")
         bare.request("DELETE", CRD).raise_for_status()
         assert operator.exit_code() == 1
-        error = operator.said("exiting after a fatal error")["error"]
+        error = operator.logged("exiting after a fatal error")["error"]
     assert REMEDY in error
     assert "deleted while the operator was running" in error

@@ -25,9 +25,9 @@ def test_valid_spec_parses(case: Case) -> None:
 @pytest.mark.parametrize("case", [case for case in CASES if case.refused is not None], ids=lambda case: case.name)
 def test_invalid_spec_error_names_the_field_and_the_fix(case: Case) -> None:
     assert case.refused is not None
-    with pytest.raises(SpecError) as refusal:
+    with pytest.raises(SpecError) as rejection:
         parse_spec(case.spec)
-    assert case.refused in str(refusal.value)
+    assert case.refused in str(rejection.value)
 
 
 def test_names_of_corpus_cases_are_unique() -> None:
@@ -35,9 +35,9 @@ def test_names_of_corpus_cases_are_unique() -> None:
 
 
 def test_all_errors_are_reported_together() -> None:
-    with pytest.raises(SpecError) as refusal:
+    with pytest.raises(SpecError) as rejection:
         parse_spec(owned(replicas=-1, tuning={"workers": {"min": 0}}, paws=True))
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         "spec.replicas: Input should be greater than or equal to 0; "
         "spec.tuning.workers.min: Input should be greater than or equal to 1; "
         "spec.paws: Extra inputs are not permitted: remove it or correct its name"

@@ -31,11 +31,11 @@ class ApiServer(HTTPServer):
     status = 503
 
     def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), Answer)
+        super().__init__(("127.0.0.1", 0), Handler)
         self.asked: list[str] = []
 
 
-class Answer(BaseHTTPRequestHandler):
+class Handler(BaseHTTPRequestHandler):
     server: ApiServer
 
     def do_GET(self) -> None:
@@ -166,8 +166,8 @@ class FirewalledCluster:
         name = request.match_info["name"]
         self.forwarded.append(f"{name} {asked.split()[1].decode()}")
         body, status = (json.dumps({"records": [RECORD]}), 200) if name == "leader" else ('{"error": "by"}', 503)
-        answer = f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n{body}"
-        await socket.send_bytes(b"\0" + answer.encode())
+        response = f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n{body}"
+        await socket.send_bytes(b"\0" + response.encode())
         async for _ in socket:
             pass  # until the client disconnects
         return socket

@@ -55,14 +55,14 @@ def test_ipv6_listener_shows_clients_of_both_families() -> None:
 def test_the_table_of_this_kernel_is_read() -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as agent,
-        socket.create_connection(agent.getsockname(), source_address=("127.0.0.2", 0)) as caller,
+        socket.create_connection(agent.getsockname(), source_address=("127.0.0.2", 0)) as client,
     ):
         port = agent.getsockname()[1]
         text = TABLES[0].read_text()
         assert list(foreign(text.splitlines(), port)) == []
         here, elsewhere = (f"{int.from_bytes(socket.inet_aton(host), sys.byteorder):08X}" for host in HOSTS)
         ((_, remote),) = foreign(text.replace(here, elsewhere).splitlines(), port)
-        assert remote == f"{elsewhere}:{caller.getsockname()[1]:04X}"
+        assert remote == f"{elsewhere}:{client.getsockname()[1]:04X}"
 
 
 async def test_short_direct_request_is_reported_at_the_next_scrape(monkeypatch: pytest.MonkeyPatch) -> None:

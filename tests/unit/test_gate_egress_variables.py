@@ -16,12 +16,12 @@ SECRET = {"valueFrom": {"secretKeyRef": {"name": "litellm", "key": "url"}}}
 def routed(providers: list[str], *env: dict[str, Any], **agent: Any) -> tuple[dict[str, Any], Egress]:
     """Return the agent's variables by name, and the gate's configuration."""
     container = {"name": "agent", "env": list(env), **copy.deepcopy(agent)}
-    line = route_through_gate(container, providers)
-    return {each["name"]: each.get("value", each.get("valueFrom")) for each in container["env"]}, line
+    egress = route_through_gate(container, providers)
+    return {each["name"]: each.get("value", each.get("valueFrom")) for each in container["env"]}, egress
 
 
 def test_base_urls_point_to_the_egress_proxy() -> None:
-    env, line = routed(["openai", "anthropic", "google"], {"name": "A", "value": "b"})
+    env, egress = routed(["openai", "anthropic", "google"], {"name": "A", "value": "b"})
     assert env == {
         "A": "b",
         "OPENAI_BASE_URL": f"{HERE}/openai/v1",
@@ -29,42 +29,42 @@ def test_base_urls_point_to_the_egress_proxy() -> None:
         "ANTHROPIC_BASE_URL": f"{HERE}/anthropic",
         "GOOGLE_GEMINI_BASE_URL": f"{HERE}/google",
     }
-    assert line.args == [
+    assert egress.args == [
         "--line=127.0.0.1:15081",
         "--provider=openai=https://api.openai.com",
         "--provider=anthropic=https://api.anthropic.com",
         "--provider=google=https://generativelanguage.googleapis.com",
     ]
-    assert (line.env, line.mounts) == ([], [])
+    assert (egress.env, egress.mounts) == ([], [])
 
 
 @pytest.mark.parametrize("address", [{"value": "http://litellm:4000/v1"}, SECRET])
 @pytest.mark.parametrize("variable", ["OPENAI_BASE_URL", "OPENAI_API_BASE"])
 def test_custom_base_url_becomes_the_upstream(variable: str, address: dict[str, Any]) -> None:
-    env, line = routed(["openai"], {"name": variable, **address})
+    env, egress = routed(["openai"], {"name": variable, **address})
     assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": f"{HERE}/openai"}
-    assert line.args[1:] == [f"--provider=openai=$({variable})"]
-    assert line.env == [{"name": variable, **address}]
+    assert egress.args[1:] == [f"--provider=openai=$({variable})"]
+    assert egress.env == [{"name": variable, **address}]
 
 
 def test_custom_provider_is_selected_by_variable_name() -> None:
     azure = {"name": "AZURE_OPENAI_ENDPOINT", "value": "https://mine.openai.azure.com"}
-    env, line = routed(["AZURE_OPENAI_ENDPOINT"], azure)
+    env, egress = routed(["AZURE_OPENAI_ENDPOINT"], azure)
     assert env == {"AZURE_OPENAI_ENDPOINT": f"{HERE}/azure_openai_endpoint"}
-    assert line.args[1:] == ["--provider=azure_openai_endpoint=$(AZURE_OPENAI_ENDPOINT)"]
+    assert egress.args[1:] == ["--provider=azure_openai_endpoint=$(AZURE_OPENAI_ENDPOINT)"]
     with pytest.raises(EgressError, match="does not set AZURE_OPENAI_ENDPOINT"):
         routed(["AZURE_OPENAI_ENDPOINT"])
 
 
 def test_variable_references_are_copied_and_keep_their_order() -> None:
-    env, line = routed(
+    env, egress = routed(
         ["openai"],
         {"name": "ZONE", "value": "eu"},
         {"name": "HOST", "value": "litellm.$(ZONE)"},
         {"name": "OPENAI_BASE_URL", "value": "http://$(HOST)/v1"},
         {"name": "BATCHES", "value": "$(OPENAI_BASE_URL)/batches"},
     )
-    assert [each["name"] for each in line.env] == ["ZONE", "HOST", "OPENAI_BASE_URL"]
+    assert [each["name"] for each in egress.env] == ["ZONE", "HOST", "OPENAI_BASE_URL"]
     assert list(env)[2:4] == ["OPENAI_BASE_URL", "BATCHES"]
 
 
@@ -72,8 +72,8 @@ def test_env_from_requires_an_explicit_base_url() -> None:
     hidden = [{"secretRef": {"name": "keys"}}]
     with pytest.raises(EgressError, match=r"envFrom.*OPENAI_BASE_URL: https://api\.openai\.com/v1$"):
         routed(["openai"], envFrom=hidden)
-    _, line = routed(["openai"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}, envFrom=hidden)
-    assert line.args[1:] == ["--provider=openai=$(OPENAI_BASE_URL)"]
+    _, egress = routed(["openai"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}, envFrom=hidden)
+    assert egress.args[1:] == ["--provider=openai=$(OPENAI_BASE_URL)"]
 
 
 def test_optional_base_url_is_rejected() -> None:
@@ -84,15 +84,15 @@ def test_optional_base_url_is_rejected() -> None:
         routed(["openai"], {"name": "OPENAI_BASE_URL", "valueFrom": optional})
     with pytest.raises(EgressError, match="envFrom"):
         routed(["openai"], host, envFrom=hidden)
-    _, line = routed(["openai"], host)  # for example a Service variable, which every container has
-    assert line.env == [host]
+    _, egress = routed(["openai"], host)  # for example a Service variable, which every container has
+    assert egress.env == [host]
 
 
 def test_http_proxy_is_used_by_the_gate_and_bypassed_for_localhost() -> None:
     proxy = {"name": "HTTPS_PROXY", "value": "http://proxy:3128"}
-    env, line = routed(["openai"], proxy, {"name": "NO_PROXY", "value": ".svc"})
+    env, egress = routed(["openai"], proxy, {"name": "NO_PROXY", "value": ".svc"})
     assert (env["NO_PROXY"], env["no_proxy"]) == (".svc,127.0.0.1,localhost",) * 2
-    assert line.env == [proxy, {"name": "NO_PROXY", "value": ".svc"}]
+    assert egress.env == [proxy, {"name": "NO_PROXY", "value": ".svc"}]
     env, _ = routed(["openai"], proxy)
     assert (env["NO_PROXY"], env["no_proxy"]) == ("127.0.0.1,localhost",) * 2
     env, _ = routed(["openai"], proxy, {"name": "no_proxy", **SECRET})
@@ -112,13 +112,13 @@ def test_second_variable_with_another_url_is_not_redirected() -> None:
 
 
 def test_only_unset_urls_are_assumed() -> None:
-    _, line = routed(["openai", "anthropic"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com"})
-    assert assumed_variables(line.args) == ("ANTHROPIC_BASE_URL",)
+    _, egress = routed(["openai", "anthropic"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com"})
+    assert assumed_variables(egress.args) == ("ANTHROPIC_BASE_URL",)
 
 
 @pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"])
 def test_ca_certificates_are_copied_to_the_gate(variable: str) -> None:
     authority = {"name": variable, "value": "/etc/company/ca.pem"}
     mounts = [{"name": "company", "mountPath": "/etc/company/"}, {"name": "data", "mountPath": "/data"}]
-    _, line = routed(["openai"], authority, volumeMounts=mounts)
-    assert (line.env, line.mounts) == ([authority], mounts[:1])
+    _, egress = routed(["openai"], authority, volumeMounts=mounts)
+    assert (egress.env, egress.mounts) == ([authority], mounts[:1])

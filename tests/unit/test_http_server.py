@@ -67,9 +67,9 @@ async def test_endpoints_respond(path: str, status: int, text: str) -> None:
     telemetry = Telemetry()
     app = application(telemetry, probes(telemetry, unready="not synced"), FakeRecords())
     async with TestClient(TestServer(app)) as client:
-        answer = await client.get(path)
-        assert answer.status == status
-        assert text in await answer.text()
+        response = await client.get(path)
+        assert response.status == status
+        assert text in await response.text()
 
 
 @pytest.mark.parametrize(
@@ -84,9 +84,9 @@ async def test_a_standby_is_ready_and_has_no_records(path: str, status: int, tex
     telemetry = Telemetry()
     app = application(telemetry, probes(telemetry, standing_by=True), FakeRecords())
     async with TestClient(TestServer(app)) as client:
-        answer = await client.get(path)
-        assert answer.status == status
-        assert text in await answer.text()
+        response = await client.get(path)
+        assert response.status == status
+        assert text in await response.text()
 
 
 def test_standby_exports_no_object_metrics_and_stays_live() -> None:
@@ -110,9 +110,9 @@ def test_standby_exports_no_object_metrics_and_stays_live() -> None:
 async def test_metrics_can_be_scraped() -> None:
     telemetry = Telemetry()
     async with TestClient(TestServer(application(telemetry, probes(telemetry), FakeRecords()))) as client:
-        answer = await client.get("/metrics")
-        assert answer.headers["Content-Type"].startswith("text/plain; version=0.0.4")
-        assert "agentscaler_build_info" in await answer.text()
+        response = await client.get("/metrics")
+        assert response.headers["Content-Type"].startswith("text/plain; version=0.0.4")
+        assert "agentscaler_build_info" in await response.text()
 
 
 def test_api_request_counters_are_read_at_scrape_time() -> None:

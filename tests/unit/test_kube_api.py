@@ -32,14 +32,14 @@ from agentscaler.kube.client.errors import (
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, access
 from agentscaler.kube.client.token_bucket import TokenBucket
 
-Answer = Callable[[web.Request], web.StreamResponse]
+Responder = Callable[[web.Request], web.StreamResponse]
 
 
 @dataclass
 class Server:
     """A fake API server that returns scripted responses and records the requests."""
 
-    answer: Answer = lambda _: web.json_response({})
+    answer: Responder = lambda _: web.json_response({})
     asked: list[tuple[str, str, dict[str, str], str, Any]] = field(default_factory=list)
     delay_seconds: float = 0.0
 
@@ -70,7 +70,7 @@ async def serving(**limits: Any) -> AsyncIterator[tuple[Server, KubeApi]]:
         await runner.cleanup()
 
 
-def status(code: int, message: str = "no", reason: str = "", headers: Any = None, **details: Any) -> Answer:
+def status(code: int, message: str = "no", reason: str = "", headers: Any = None, **details: Any) -> Responder:
     body = {"kind": "Status", "status": "Failure", "message": message, "reason": reason, "details": details}
     return lambda _: web.json_response(body, status=code, headers=headers)
 
@@ -103,7 +103,7 @@ async def test_each_status_is_an_error_of_its_own(code: int, kind: type[KubeErro
         assert api.failures == {kind.__name__: asked}
 
 
-def failing(*answers: Answer) -> Answer:
+def failing(*answers: Responder) -> Responder:
     """Return a handler that sends these responses in order, and then succeeds."""
     left = iter(answers)
 
@@ -264,11 +264,11 @@ async def test_malformed_response_is_unavailable(text: str) -> None:
 
 async def test_throttled_writes_are_retried() -> None:
     async with serving() as (server, api):
-        answers = iter((status(429, headers={"Retry-After": "0"}), status(503)))
+        responses = iter((status(429, headers={"Retry-After": "0"}), status(503)))
 
         def improving(request: web.Request) -> web.StreamResponse:
-            answer = next(answers, None)
-            return answer(request) if answer else web.json_response({"ok": True})
+            response = next(responses, None)
+            return response(request) if response else web.json_response({"ok": True})
 
         server.answer = improving
         assert await api.patch(CONFIG_MAPS.path("a", "b"), {"x": 1}, field_manager="m") == {"ok": True}

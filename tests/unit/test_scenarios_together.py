@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from e2e.kind import artefacts
+from e2e.kind import artifacts
 from e2e.scenarios import together
 from e2e.scenarios.together import AT_ONCE, Together, side_by_side
 
@@ -43,7 +43,7 @@ def collected(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     def collect(_: Any, name: str, __: list[str]) -> None:
         names.append(name)
 
-    monkeypatch.setattr(artefacts, "collect", collect)
+    monkeypatch.setattr(artifacts, "collect", collect)
     return names
 
 

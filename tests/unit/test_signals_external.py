@@ -96,9 +96,9 @@ def test_missing_template_names_the_setting() -> None:
     ],
 )
 def test_a_server_with_a_wrong_template_is_refused(name: str, promql: str, message: str) -> None:
-    with pytest.raises(ValueError, match="server main: demand template") as refusal:
+    with pytest.raises(ValueError, match="server main: demand template") as rejection:
         Server("main", "http://host", demand_templates=((name, promql),))
-    assert message in str(refusal.value)
+    assert message in str(rejection.value)
 
 
 def test_a_template_costs_one_query_whatever_the_number_of_objects() -> None:

@@ -7,7 +7,7 @@ import pytest
 from agentscaler.core.observation import SignalName
 from agentscaler.signals.history import Past
 from agentscaler.signals.plan import plan
-from agentscaler.signals.prometheus import Answer
+from agentscaler.signals.prometheus import QueryResponse
 from agentscaler.signals.promql import OBJECT, SIGNAL
 from tests.unit.test_signals_plan import GENERIC, SERVER, asked
 
@@ -21,7 +21,7 @@ def history(start: float, times: list[float]) -> list[tuple[float, float | None]
     past = Past(plan(SERVER, GENERIC, [request]), [request], start=start, end=start + 60, step_seconds=15)
     labels = {"namespace": request.namespace, OBJECT: request.workload, SIGNAL: SignalName.IN_FLIGHT.value}
     values = [(at, str(position)) for position, at in enumerate(times)]
-    past.take(past.queries[0], Answer([{"metric": labels, "values": values}]))
+    past.take(past.queries[0], QueryResponse([{"metric": labels, "values": values}]))
     return [(round(each.evaluated_at, 2), each.value(SignalName.IN_FLIGHT)) for each in past[request.uid]]
 
 

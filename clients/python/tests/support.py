@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, settings
 from agentscaler_runtime import Metrics
 
 # Hypothesis settings that do not fail on a busy machine.
-PATIENCE_SECONDS = 60.0
+WAIT_TIMEOUT_SECONDS = 60.0
 """The timeout of waits. Only a failing test takes this long."""
 unhurried = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
@@ -31,7 +31,7 @@ def sample(metrics: Metrics, name: str, **labels: str) -> float:
     return value
 
 
-async def until(condition: Callable[[], object], what: str, timeout_seconds: float = PATIENCE_SECONDS) -> None:
+async def until(condition: Callable[[], object], what: str, timeout_seconds: float = WAIT_TIMEOUT_SECONDS) -> None:
     deadline = time.monotonic() + timeout_seconds
     while not condition():
         assert time.monotonic() < deadline, f"not within {timeout_seconds} s: {what}"

@@ -285,8 +285,8 @@ def test_breaker_always_recovers_and_rejects_only_while_open(actions: list[tuple
                 breaker.retune(settings)
             else:
                 before = state_of(breaker)
-                answer = await try_call(breaker, functions[action])
-                assert (answer == "CircuitOpenError") is (before is BreakerState.OPEN)
+                response = await try_call(breaker, functions[action])
+                assert (response == "CircuitOpenError") is (before is BreakerState.OPEN)
         # From any state, successful calls close it.
         for _ in range(10):
             clock.now += 30

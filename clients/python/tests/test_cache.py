@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from agentscaler_runtime import Cache, CacheSettings, Metrics
 from agentscaler_runtime.cache import ENTRY_OVERHEAD_BYTES
-from clients.python.tests.support import PATIENCE_SECONDS, Clock, sample, settle, unhurried
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, Clock, sample, settle, unhurried
 
 ENTRY = 1000 + sys.getsizeof("a") + ENTRY_OVERHEAD_BYTES
 
@@ -141,22 +141,22 @@ async def test_key_size_counts_toward_the_limit(cache: Cache, key: Hashable) -> 
 
 async def test_concurrent_lookups_of_one_key_share_a_load(cache: Cache, metrics: Metrics) -> None:
     loader = Loader(gate=asyncio.Event())
-    callers = [asyncio.create_task(get(cache, "a", loader)) for _ in range(5)]
+    clients = [asyncio.create_task(get(cache, "a", loader)) for _ in range(5)]
     await settle()
     assert loader.gate
     loader.gate.set()
-    assert await asyncio.gather(*callers) == ["load 1"] * 5
+    assert await asyncio.gather(*clients) == ["load 1"] * 5
     assert sample(metrics, "agent_cache_misses_total") == 1
     assert sample(metrics, "agent_cache_hits_total") == 4
 
 
 async def test_load_error_reaches_every_waiter_and_is_not_cached(cache: Cache) -> None:
     failing = Loader(gate=asyncio.Event(), error=ConnectionError("gone"))
-    callers = [asyncio.create_task(get(cache, "a", failing)) for _ in range(2)]
+    clients = [asyncio.create_task(get(cache, "a", failing)) for _ in range(2)]
     await settle()
     assert failing.gate
     failing.gate.set()
-    for result in await asyncio.gather(*callers, return_exceptions=True):
+    for result in await asyncio.gather(*clients, return_exceptions=True):
         assert isinstance(result, ConnectionError)
     assert await get(cache, "a") == "load 1"
 
@@ -176,12 +176,12 @@ async def test_load_continues_when_its_first_waiter_is_cancelled(cache: Cache) -
 
 async def test_load_without_waiters_is_cancelled(cache: Cache) -> None:
     stuck = Loader(gate=asyncio.Event())
-    callers = [asyncio.create_task(get(cache, "a", stuck)) for _ in range(2)]
+    clients = [asyncio.create_task(get(cache, "a", stuck)) for _ in range(2)]
     await settle()
-    for caller in callers:
-        caller.cancel()
+    for client in clients:
+        client.cancel()
     next_caller = asyncio.create_task(get(cache, "a"))
-    assert await asyncio.wait_for(next_caller, PATIENCE_SECONDS) == "load 1"
+    assert await asyncio.wait_for(next_caller, WAIT_TIMEOUT_SECONDS) == "load 1"
     assert stuck.loads == 1
 
 

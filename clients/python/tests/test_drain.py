@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agentscaler_runtime import RejectedError, Runtime, Settings, WorkerSettings
-from clients.python.tests.support import PATIENCE_SECONDS, sample, settle
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, sample, settle
 
 ONE_WORKER = Settings(workers=WorkerSettings(max_concurrent=1))
 
@@ -29,12 +29,12 @@ async def test_drain_finishes_running_runs_and_rejects_the_rest(tmp_path: Path) 
         with pytest.raises(RejectedError, match="draining"):
             await waiting
         with pytest.raises(RejectedError, match="draining"):
-            await asyncio.wait_for(work(), PATIENCE_SECONDS)
+            await asyncio.wait_for(work(), WAIT_TIMEOUT_SECONDS)
         drained = asyncio.create_task(runtime.wait_drained())
         await settle()
         assert not drained.done()
         finish.set()
-        await asyncio.wait_for(drained, PATIENCE_SECONDS)
+        await asyncio.wait_for(drained, WAIT_TIMEOUT_SECONDS)
         assert running.result() == "finished"
         assert sample(runtime.metrics, "agent_rejected_total", reason="draining") == 2
 
@@ -45,7 +45,7 @@ async def test_runs_are_served_during_the_drain_delay(tmp_path: Path) -> None:
         assert not runtime.ready
         async with runtime.run():
             drained = asyncio.create_task(runtime.wait_drained())
-        await asyncio.wait_for(drained, PATIENCE_SECONDS)
+        await asyncio.wait_for(drained, WAIT_TIMEOUT_SECONDS)
         with pytest.raises(RejectedError, match="draining"):
             async with runtime.run():
                 pass
@@ -67,7 +67,7 @@ async def test_drain_with_serve_while_draining_waits_for_queued_runs(tmp_path: P
             await settle()
             assert not drained.done()
             each.set()
-        await asyncio.wait_for(drained, PATIENCE_SECONDS)
+        await asyncio.wait_for(drained, WAIT_TIMEOUT_SECONDS)
         assert all(run.done() for run in runs)
 
 
@@ -88,7 +88,7 @@ async def test_drain_can_be_cancelled(tmp_path: Path) -> None:
         async with runtime.run():
             assert not drained.done()
         runtime.drain()
-        await asyncio.wait_for(drained, PATIENCE_SECONDS)
+        await asyncio.wait_for(drained, WAIT_TIMEOUT_SECONDS)
 
 
 DRAINING_PROGRAM = """

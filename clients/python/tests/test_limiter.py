@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from agentscaler_runtime import Metrics, RejectedError, RejectReason
 from agentscaler_runtime.limiter import Admission, HandedOverError, WorkerLimiter
-from clients.python.tests.support import PATIENCE_SECONDS, Clock, sample, settle, unhurried
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, Clock, sample, settle, unhurried
 
 
 @pytest.fixture
@@ -130,7 +130,7 @@ async def test_run_cancelled_at_its_turn_passes_the_worker_on(metrics: Metrics, 
     else:
         quitter.cancel()
         limiter.release()
-    await asyncio.wait_for(patient, PATIENCE_SECONDS)
+    await asyncio.wait_for(patient, WAIT_TIMEOUT_SECONDS)
     assert quitter.cancelled()
     assert (limiter.running, limiter.waiting) == (1, 0)
 

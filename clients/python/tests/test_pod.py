@@ -16,7 +16,7 @@ from aiohttp import ClientSession, TCPConnector, web
 from prometheus_client.parser import text_string_to_metric_families
 
 from agentscaler_runtime import Runtime
-from clients.python.tests.support import PATIENCE_SECONDS, until
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, until
 
 ROOT = Path(__file__).parents[3]
 MEBIBYTE = 2**20
@@ -58,8 +58,8 @@ class Pod:
 
     async def scrape(self) -> dict[str, float]:
         """Scrape one of the processes. The kernel chooses which."""
-        async with self._session.get(f"http://127.0.0.1:{self.port}/metrics") as answer:
-            text = await answer.text()
+        async with self._session.get(f"http://127.0.0.1:{self.port}/metrics") as response:
+            text = await response.text()
         return {
             sample.name + "".join(f":{value}" for value in sample.labels.values()): sample.value
             for family in text_string_to_metric_families(text)
@@ -68,16 +68,16 @@ class Pod:
 
     async def until(self, **expected: float) -> dict[str, float]:
         """Wait until several consecutive scrapes, each on a new connection, have the expected values."""
-        for _ in range(int(PATIENCE_SECONDS * 10)):
+        for _ in range(int(WAIT_TIMEOUT_SECONDS * 10)):
             scraped = [await self.scrape() for _ in range(8)]
             if all(each.get(name) == value for each in scraped for name, value in expected.items()):
                 return scraped[-1]
             await asyncio.sleep(0.1)
-        pytest.fail(f"not within {PATIENCE_SECONDS} s: {expected}; the last scrape: {scraped[-1]}")
+        pytest.fail(f"not within {WAIT_TIMEOUT_SECONDS} s: {expected}; the last scrape: {scraped[-1]}")
 
     async def run(self) -> int:
-        async with self._session.get(f"http://127.0.0.1:{self.port}/run") as answer:
-            return answer.status
+        async with self._session.get(f"http://127.0.0.1:{self.port}/run") as response:
+            return response.status
 
 
 @asynccontextmanager
@@ -124,7 +124,7 @@ async def pod(directory: Path, processes: int, **settings: dict[str, int]) -> As
 
 
 async def _listening(port: int) -> None:
-    for _ in range(int(PATIENCE_SECONDS * 20)):
+    for _ in range(int(WAIT_TIMEOUT_SECONDS * 20)):
         try:
             _, writer = await asyncio.open_connection("127.0.0.1", port)
         except OSError:
@@ -226,14 +226,14 @@ async def test_memory_of_all_processes_counts_against_the_limit(tmp_path: Path) 
         assert process.stdout is not None
         return process, await process.stdout.readline()
 
-    alone, answer = await begin("1.6")
-    assert answer == b"ran\n"
+    alone, response = await begin("1.6")
+    assert response == b"ran\n"
     await alone.wait()
     other, _ = await begin("1.6", "stays")
-    second, answer = await begin("1.6")
+    second, response = await begin("1.6")
     other.kill()
     await asyncio.gather(other.wait(), second.wait())
-    assert answer == b"memory\n"
+    assert response == b"memory\n"
 
 
 async def test_processes_without_a_shared_directory_log_the_remedy(

@@ -71,19 +71,19 @@ async def test_slow_trial_call_delays_the_others_only_briefly(tmp_path: Path, mo
         provider = runtime.provider("one")
         await fail(runtime, "one")
         begun: list[int] = []
-        answers = [asyncio.Event(), asyncio.Event()]
+        responses = [asyncio.Event(), asyncio.Event()]
 
         async def work(number: int) -> None:
             async with provider.call(hold_seconds=30) as call:
                 begun.append(number)
-                await answers[number].wait()
+                await responses[number].wait()
                 call.answered(200)
 
         calls = [asyncio.create_task(work(number)) for number in range(2)]
         await until(lambda: begun == [0, 1], "another trial starts during the slow one")
-        answers[1].set()
+        responses[1].set()
         await until(lambda: provider.state is BreakerState.CLOSED, "its answer closes the breaker")
-        answers[0].set()
+        responses[0].set()
         await calls[0]
 
 

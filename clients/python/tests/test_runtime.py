@@ -15,7 +15,7 @@ from agentscaler_runtime import (
     WorkerSettings,
 )
 from agentscaler_runtime.memory import MemoryBudget, resident_bytes
-from clients.python.tests.support import PATIENCE_SECONDS, held_block, sample, settle, until
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, held_block, sample, settle, until
 
 ONE_WORKER = Settings(workers=WorkerSettings(max_concurrent=1))
 QUICK_BREAKER = Settings(
@@ -68,7 +68,7 @@ async def test_defaults_apply_without_a_file(tmp_path: Path) -> None:
 
 async def test_retuning_all_parts_under_load_loses_no_run(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path, defaults=ONE_WORKER, queue_size=1000) as runtime:
-        answers = []
+        responses = []
 
         async def load() -> str:
             return "x" * 1000
@@ -77,7 +77,7 @@ async def test_retuning_all_parts_under_load_loses_no_run(tmp_path: Path) -> Non
             async with runtime.run():
                 await runtime.cache.get_or_load(number % 7, load)
                 await runtime.breaker.call(lambda: asyncio.sleep(0.005))
-                answers.append(number)
+                responses.append(number)
 
         tasks = [asyncio.create_task(work(number)) for number in range(300)]
         for generation, workers in enumerate((20, 2, 1, 50), start=1):
@@ -91,7 +91,7 @@ async def test_retuning_all_parts_under_load_loses_no_run(tmp_path: Path) -> Non
             await applied(runtime, generation)
             assert sample(runtime.metrics, "agent_worker_limit") == workers
         await asyncio.gather(*tasks)
-        assert sorted(answers) == list(range(300))
+        assert sorted(responses) == list(range(300))
         assert sample(runtime.metrics, "agent_requests_total", status="success") == 300
         assert sample(runtime.metrics, "agent_request_duration_seconds_count", status="success") == 300
         assert sample(runtime.metrics, "agent_requests_total", status="error") == 0
@@ -166,7 +166,7 @@ async def test_open_breaker_rejects_at_once_while_all_workers_are_busy(tmp_path:
             with pytest.raises(ConnectionError):
                 await runtime.breaker.call(fail)
         with pytest.raises(RejectedError, match="breaker"):
-            await asyncio.wait_for(work(), PATIENCE_SECONDS)
+            await asyncio.wait_for(work(), WAIT_TIMEOUT_SECONDS)
         finish.set()
         await asyncio.gather(*busy)
 
@@ -223,7 +223,7 @@ async def test_runs_wait_above_the_high_water_mark_until_memory_falls(tmp_path: 
         await settle()
         assert not waiting.done()
         block.close()
-        await asyncio.wait_for(waiting, PATIENCE_SECONDS)
+        await asyncio.wait_for(waiting, WAIT_TIMEOUT_SECONDS)
 
 
 async def test_run_waiting_too_long_for_memory_is_rejected_and_the_cache_is_cleared(tmp_path: Path) -> None:

@@ -65,8 +65,8 @@ async def test_calls_wait_while_their_provider_is_failing(library: ModuleType) -
 async def test_a_call_lasts_as_long_as_its_stream(library: ModuleType) -> None:
     async with ready() as (provider, url, runtime), library.AsyncClient(transport=Transport(runtime)) as client:
         provider.go.clear()
-        async with client.stream("POST", url) as answer:
-            pieces = answer.aiter_text()
+        async with client.stream("POST", url) as response:
+            pieces = response.aiter_text()
             assert await anext(pieces) == "one "
             assert sample(runtime.metrics, "agent_upstream_calls_total", outcome="success") == 0
             provider.go.set()
@@ -83,8 +83,8 @@ async def test_aiohttp_distinguishes_an_exhausted_quota_from_a_rate_limit() -> N
         for ending, state in (("insufficient_quota", BreakerState.CLOSED), ("rate_limit", BreakerState.OPEN)):
             provider.ending = ending.encode()
             for _ in range(2):
-                async with client.post(url) as answer:
-                    assert await answer.text() == f"one {ending}"
+                async with client.post(url) as response:
+                    assert await response.text() == f"one {ending}"
             assert runtime.provider("127.0.0.1").state is state
 
 
@@ -94,8 +94,8 @@ async def test_aiohttp_handles_an_unreachable_provider() -> None:
             connector=aiohttp.TCPConnector(family=socket.AF_INET),
             middlewares=[aiohttp_middleware(runtime, hold_seconds=30)],
         ) as client:
-            async with client.post(url) as answer:
-                assert await answer.text() == "one two"
+            async with client.post(url) as response:
+                assert await response.text() == "one two"
             assert provider.calls == 1
             with socket.socket() as refusing:
                 refusing.bind(("127.0.0.1", 0))

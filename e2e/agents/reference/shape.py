@@ -102,12 +102,12 @@ class Shape:
         peak_bytes = _peak_bytes(min(self._random.random(), self._tail_quantile))
         held_bytes = min(peak_bytes, MEMORY_MEDIAN_BYTES * self._random.lognormvariate(0, MEMORY_SIGMA))
         memory = self._memory_scale * memory_factor
-        answers = 2 if self._random.random() < 0.3 else 1
+        responses = 2 if self._random.random() < 0.3 else 1
         return Job(
             key=key,
             context_seconds=seconds * CACHEABLE_SHARE,
             result_bytes=int(_result_bytes(key) * self._memory_scale),
-            answer_seconds=(seconds * (1 - CACHEABLE_SHARE) / answers,) * answers,
+            answer_seconds=(seconds * (1 - CACHEABLE_SHARE) / responses,) * responses,
             held_bytes=int(held_bytes * memory),
             excursion_bytes=int((peak_bytes - held_bytes) * memory),
             pool_size=pool_size,

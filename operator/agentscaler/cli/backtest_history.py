@@ -18,7 +18,7 @@ from agentscaler.signals import capabilities, distribution
 from agentscaler.signals.errors import QueryError
 from agentscaler.signals.history import Past
 from agentscaler.signals.plan import Plan, plan
-from agentscaler.signals.prometheus import Answer, PrometheusClient
+from agentscaler.signals.prometheus import PrometheusClient, QueryResponse
 from agentscaler.signals.promql import tagged
 from agentscaler.signals.request import SignalRequest
 from agentscaler.signals.servers import Server
@@ -132,9 +132,9 @@ class Archive:
         arrays = {name: np.full(when.steps, nan) for name in _SIGNALS}
         for past in self._pasts(when):
             for query in past.queries:
-                answer = past.call(query)(client, self._server.timeout_seconds)
-                self._remark(answer)
-                past.take(query, answer)
+                response = past.call(query)(client, self._server.timeout_seconds)
+                self._remark(response)
+                past.take(query, response)
                 advance()
             for observation in past[self._request.uid]:
                 self._fill(arrays, observation, when)
@@ -171,11 +171,11 @@ class Archive:
             if metric is not None:
                 classic, native = self._plan.dialect.buckets(metric, length)
                 text = tagged(distribution.ROW, self._plan.dialect.either(classic, native))
-                answer = client.instant(
+                response = client.instant(
                     self._plan.dialect.narrowed(text, [self._request.namespace]), end, self._server.timeout_seconds
                 )
-                self._remark(answer)
-                shares = distribution.parse(answer.result, self._server.namespace_label)
+                self._remark(response)
+                shares = distribution.parse(response.result, self._server.namespace_label)
                 key = (self._request.namespace, self._request.workload)
                 found += [shares[key]] if key in shares else []
             advance()
@@ -186,6 +186,6 @@ class Archive:
         means = np.mean([[share for _, share in each] for each in alike], axis=0)
         return tuple((bound * metric.scale, float(share)) for bound, share in zip(bounds, means, strict=True))
 
-    def _remark(self, answer: Answer) -> None:
+    def _remark(self, answer: QueryResponse) -> None:
         if answer.partial:
             self.remarks[answer.partial] = None

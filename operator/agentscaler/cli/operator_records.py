@@ -69,9 +69,9 @@ def records(cluster: Cluster, namespace: str, name: str, *, url: str | None, ser
         except (Unavailable, NotFound) as error:  # NotFound also means that the Service has no endpoints
             if error.status == 503 and not error.reason:
                 continue  # a standby's 503; the API server's own 503 has a reason
-            answer, why = _forwarded(cluster, match["namespace"], match["name"], match["port"], params)
-            if answer is not None:
-                return _found(answer)
+            response, why = _forwarded(cluster, match["namespace"], match["name"], match["port"], params)
+            if response is not None:
+                return _found(response)
             break
         except KubeError as error:
             why = str(error)
@@ -101,14 +101,14 @@ def _forwarded(
         if (pod.get("status") or {}).get("phase") != "Running":
             continue
         try:
-            status, answer = cluster.forward(
+            status, response = cluster.forward(
                 namespace, pod["metadata"]["name"], _number(pod, target), f"/records?{urlencode(params)}"
             )
         except NotForwardedError as error:
             why = str(error)
             continue
         if status == 200:
-            return answer, ""
+            return response, ""
         why = "only standby operator pods responded"
     return None, why
 

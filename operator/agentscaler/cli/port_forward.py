@@ -53,10 +53,10 @@ def get(connected: client.ApiClient, namespace: str, pod: str, port: int, path: 
 
 def _why(error: Exception) -> str:
     """Extract the API server's message, which the official client buries among the response headers."""
-    refusal = error.__context__
-    if isinstance(refusal, websocket.WebSocketBadStatusException):
+    rejection = error.__context__
+    if isinstance(rejection, websocket.WebSocketBadStatusException):
         try:
-            return str(json.loads(refusal.resp_body or b"")["message"])
+            return str(json.loads(rejection.resp_body or b"")["message"])
         except (ValueError, KeyError, TypeError):
-            return f"HTTP {refusal.status_code}"
+            return f"HTTP {rejection.status_code}"
     return str(getattr(error, "reason", None) or error)

@@ -37,12 +37,12 @@ class Admin:
     """
 
     def __init__(
-        self, runtime: Runtime, agent: Agent, door: Port, work: Work, introduced: Callable[[], bool] = lambda: True
+        self, runtime: Runtime, agent: Agent, listener: Port, work: Work, introduced: Callable[[], bool] = lambda: True
     ) -> None:
         self._introduced = introduced
         self._runtime = runtime
         self._agent = agent
-        self._door = door
+        self._listener = listener
         self._work = work
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -74,7 +74,7 @@ class Admin:
             self._runtime.drain()
         else:
             self._runtime.resume()
-            await self._door.open()
+            await self._listener.open()
         return web.Response(text="draining\n" if begins else "serving\n")
 
     def _ready(self) -> web.Response:
@@ -104,8 +104,8 @@ class Admin:
         await self._runtime.wait_drained()
         # Later requests are waited for once the listener is closed, or overlapping polls could keep it open forever.
         await self._wait_for_work(opened_before=self._work.clock())
-        while self._door.is_open:  # repeat if the drain was canceled in the meantime
-            await self._door.shut()
+        while self._listener.is_open:  # repeat if the drain was canceled in the meantime
+            await self._listener.shut()
             await self._wait_for_work()
         self._work.close_idle()
 

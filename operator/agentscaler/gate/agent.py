@@ -23,7 +23,7 @@ from agentscaler.gate.upstream_protocol import on_interim
 KEPT_SECONDS: Final = 1.0
 """Maximum idle time of a reused connection. Servers close idle connections after 2 s (gunicorn) or 5 s (uvicorn, Node),
 and a run must not be sent on a connection that is being closed."""
-PATIENCE_SECONDS: Final = 60.0
+CONNECT_WAIT_SECONDS: Final = 60.0
 """How long runs wait for an agent that is not listening, for example during a container restart."""
 _LOOK_EVERY_SECONDS: Final = 0.25
 _CONNECT_SECONDS: Final = 5.0
@@ -43,7 +43,7 @@ class Agent:
         # A server that listens on `::` may accept no IPv4, as is the case with uvicorn.
         self._candidates = (url, url.with_host("::1")) if url.host == "127.0.0.1" else (url,)
         self._listens = False
-        self._patience_seconds = PATIENCE_SECONDS
+        self._connect_wait_seconds = CONNECT_WAIT_SECONDS
         self._away_since = time.monotonic()
         self._lookout: asyncio.Task[None] | None = None
 
@@ -54,12 +54,12 @@ class Agent:
 
     @property
     def worth_waiting(self) -> bool:
-        """Whether the agent is not listening and runs should wait for it. This ends after `PATIENCE_SECONDS`."""
-        return not self.listens and time.monotonic() < self._away_since + self._patience_seconds
+        """Whether the agent is not listening and runs should wait for it. This ends after `CONNECT_WAIT_SECONDS`."""
+        return not self.listens and time.monotonic() < self._away_since + self._connect_wait_seconds
 
     def give_up(self) -> None:
         """Stop making runs wait for the agent to listen."""
-        self._patience_seconds = 0.0
+        self._connect_wait_seconds = 0.0
 
     async def __aenter__(self) -> Self:
         local = self._url.host in ("127.0.0.1", "::1", "localhost")

@@ -53,13 +53,13 @@ async def watched(agent: URL, registry: CollectorRegistry) -> AsyncIterator[None
 
 
 async def _watch(port: int, gauge: Gauge) -> None:
-    callers: deque[int] = deque(maxlen=_LOOKS)
+    clients: deque[int] = deque(maxlen=_LOOKS)
     before = _now(port)
     while True:
         await asyncio.sleep(LOOKS_APART_SECONDS)
         now = _now(port)
-        callers.append(len(before & now))
-        gauge.set(max(callers))
+        clients.append(len(before & now))
+        gauge.set(max(clients))
         before = now
 
 

@@ -35,7 +35,7 @@ def gate(words: Sequence[str]) -> None:
         print_patch(given.patch, given.namespace)
         return
     logging.basicConfig(level=logging.INFO, stream=sys.stderr, format="%(asctime)s %(levelname)s %(name)s %(message)s")
-    door, admin = _address("--listen", given.listen), _address("--admin", given.admin)
+    listen, admin = _address("--listen", given.listen), _address("--admin", given.admin)
     if given.drain:
         if wrong := begin(admin.port):
             _fail(wrong)
@@ -51,12 +51,14 @@ def gate(words: Sequence[str]) -> None:
     if url.scheme != "http" or not url.host or url.path != "/":
         _fail(f"--agent: {given.agent!r} is not a valid agent URL. Use http://HOST:PORT, without a path.")
     runs = Runs(tuple(each.upper() for each in given.run_method or ["POST"]), tuple(given.run_path or ["/*"]))
-    options = Options(url, door, admin, given.settings_dir, given.workers, given.queue_size, given.drain_seconds, runs)
+    options = Options(
+        url, listen, admin, given.settings_dir, given.workers, given.queue_size, given.drain_seconds, runs
+    )
     options = _with_peers(options, given)
     if given.memory_limit is not None:
         options = replace(options, memory_limit_bytes=given.memory_limit * 2**20)
     if given.egress_listen is not None or given.provider:
-        options = _with_line(options, given.egress_listen, given.provider)
+        options = _with_egress(options, given.egress_listen, given.provider)
     options = _with_cache(options, given)
     try:
         asyncio.run(serve(options))
@@ -201,13 +203,13 @@ def _read(words: Sequence[str]) -> Namespace:
     return given
 
 
-def _with_line(options: Options, line: str | None, provider: list[str] | None) -> Options:
-    from agentscaler.gate.line import parse_providers  # noqa: PLC0415 (see the module)
+def _with_egress(options: Options, address: str | None, provider: list[str] | None) -> Options:
+    from agentscaler.gate.egress import parse_providers  # noqa: PLC0415 (see the module)
     from agentscaler.gate.upstream import forward_proxy  # noqa: PLC0415
 
-    if line is None:
+    if address is None:
         _fail("--provider requires the egress proxy. Enable it, for example with --egress-listen=127.0.0.1:15081.")
-    options = replace(options, line=_address("--egress-listen", line))
+    options = replace(options, egress_listen=_address("--egress-listen", address))
     try:
         options = replace(options, providers=parse_providers(provider)) if provider else options
     except ValueError as error:
@@ -225,7 +227,7 @@ def _with_cache(options: Options, given: Namespace) -> Options:
 
     if not given.cache:
         return options
-    if options.line is None:
+    if options.egress_listen is None:
         _fail("--cache requires the egress proxy. Enable it, for example with --egress-listen=127.0.0.1:15081.")
     return replace(options, cache=Scope(given.cache_calls or Scope.DETERMINISTIC))
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import socket
 
-_PATIENCE_SECONDS = 30.0
+_TIMEOUT_SECONDS = 30.0
 
 
 def begin(port: int) -> str:
@@ -21,12 +21,12 @@ def begin(port: int) -> str:
         An error message, or an empty string if the drain has started.
     """
     try:
-        with socket.create_connection(("127.0.0.1", port), _PATIENCE_SECONDS) as connection:
+        with socket.create_connection(("127.0.0.1", port), _TIMEOUT_SECONDS) as connection:
             connection.sendall(b"POST /drain HTTP/1.1\r\nHost: gate\r\nConnection: close\r\n\r\n")
-            answer = connection.recv(64).decode("latin-1").split(" ", 2)
+            response = connection.recv(64).decode("latin-1").split(" ", 2)
     except OSError as error:
         return f"Cannot reach a gate at 127.0.0.1:{port}: {error}. Check that it is running with this --admin port."
-    if answer[1:2] != ["200"]:
-        status = f"status {answer[1]}" if answer[1:] else "no status"
+    if response[1:2] != ["200"]:
+        status = f"status {response[1]}" if response[1:] else "no status"
         return f"The server at 127.0.0.1:{port} is not a gate's admin port: it returned {status}. Check --admin."
     return ""

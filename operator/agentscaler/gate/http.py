@@ -138,7 +138,7 @@ def refusal(
     )
 
 
-class Answer(web.StreamResponse):
+class ProxiedResponse(web.StreamResponse):
     """A response that is streamed to the client."""
 
     async def _prepare_headers(self) -> None:
@@ -166,14 +166,17 @@ class Written(web.StreamResponse):
 
 def delimiting_close(theirs: ClientResponse) -> asyncio.Future[None] | None:
     """Return the connection's close future if only the close delimits the body. Only then is a reset an error."""
-    told = "Content-Length" in theirs.headers or "Transfer-Encoding" in theirs.headers
-    if told or theirs.connection is None or theirs.connection.protocol is None:
+    has_length = "Content-Length" in theirs.headers or "Transfer-Encoding" in theirs.headers
+    if has_length or theirs.connection is None or theirs.connection.protocol is None:
         return None
     return theirs.connection.protocol.closed
 
 
 async def pass_on(
-    request: web.BaseRequest, theirs: ClientResponse, answer: Answer, read: Callable[[bytes], None] = lambda _: None
+    request: web.BaseRequest,
+    theirs: ClientResponse,
+    answer: ProxiedResponse,
+    read: Callable[[bytes], None] = lambda _: None,
 ) -> None:
     """Stream a response to the client, and pass each chunk to `read`.
 

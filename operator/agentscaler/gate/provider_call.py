@@ -23,9 +23,9 @@ from yarl import URL
 
 from agentscaler.gate.body import Body
 from agentscaler.gate.call_timeout import MAX_HOLD_HEADER, CallTimeout
+from agentscaler.gate.egress_metrics import EgressMetrics
 from agentscaler.gate.follow_up import FollowUps
-from agentscaler.gate.http import Answer, Written, end_to_end, reason, refusal
-from agentscaler.gate.line_metrics import LineMetrics
+from agentscaler.gate.http import ProxiedResponse, Written, end_to_end, reason, refusal
 from agentscaler.gate.provider_error import ResponseStart
 from agentscaler.gate.recipient import Recipient
 from agentscaler.gate.token_usage import TokenUsage
@@ -75,14 +75,14 @@ class ProviderCall:
         target: Target,
         *,
         timeout: CallTimeout,
-        metrics: LineMetrics,
+        metrics: EgressMetrics,
     ) -> None:
         self._request = request
         self._body = body
         self._provider = provider
         self._target = target
         self._metrics = metrics
-        self._caller_timeout = timeout
+        self._client_timeout = timeout
         self._history = CallHistory(counted=client_retries(request.headers) > 0, release_at=timeout.release_at)
         self._failed = 0
         self._may_repeat_work = request.method in ("GET", "HEAD") or target.operation is not Operation.OTHER
@@ -107,7 +107,7 @@ class ProviderCall:
         seconds = _RETRY_SPACING_SECONDS * min(client_retries(self._request.headers), 2)
         if seconds and self._provider.last_status(self._target) in (502, 504):
             with self._metrics.pausing(self._provider.name):
-                await asyncio.sleep(min(seconds, self._caller_timeout.left_seconds, self._hold_limit_seconds()))
+                await asyncio.sleep(min(seconds, self._client_timeout.left_seconds, self._hold_limit_seconds()))
 
     async def _attempt(self, destination: Destination, recipient: Recipient) -> web.StreamResponse | float:
         """Send the call once.
@@ -118,14 +118,14 @@ class ProviderCall:
         call: Call | None = None
         try:
             async with self._provider.call(
-                hold_seconds=self._caller_timeout.left_seconds, target=self._target, history=self._history
+                hold_seconds=self._client_timeout.left_seconds, target=self._target, history=self._history
             ) as call:
                 try:
                     return await self._send(call, destination, recipient)
                 except (asyncio.CancelledError, ConnectionError) as error:
                     if not recipient.gone:
                         raise
-                    raise (_TimedOutError if self._caller_timeout.exhausted else _HungUpError) from error
+                    raise (_TimedOutError if self._client_timeout.exhausted else _HungUpError) from error
                 except ClientError as error:
                     call.refused = _never_connected(error)
                     raise
@@ -174,14 +174,14 @@ class ProviderCall:
             if pause_seconds is not None:
                 return pause_seconds
             self._body.release()  # a stream can last minutes, and other calls need the space
-            answer = Answer()
-            answer.set_status(theirs.status, theirs.reason)
-            answer.headers.extend(end_to_end(theirs.headers))
-            destination.follow_ups.rewrite(answer.headers, upstream, url, request.host)
+            response = ProxiedResponse()
+            response.set_status(theirs.status, theirs.reason)
+            response.headers.extend(end_to_end(theirs.headers))
+            destination.follow_ups.rewrite(response.headers, upstream, url, request.host)
             if self._held_in_full and "Retry-After" not in theirs.headers:
-                answer.headers.update(_NOT_AGAIN)
-            await self._forward(call, theirs, start, answer, recipient)
-            return answer
+                response.headers.update(_NOT_AGAIN)
+            await self._forward(call, theirs, start, response, recipient)
+            return response
 
     async def _read_start(self, theirs: ClientResponse, start: ResponseStart) -> None:
         with suppress(TimeoutError):
@@ -190,12 +190,12 @@ class ProviderCall:
                     start.read(await theirs.content.readany())
 
     async def _forward(
-        self, call: Call, theirs: ClientResponse, start: ResponseStart, answer: Answer, recipient: Recipient
+        self, call: Call, theirs: ClientResponse, start: ResponseStart, answer: ProxiedResponse, recipient: Recipient
     ) -> None:
         tokens = TokenUsage()
 
         def read(piece: bytes) -> None:
-            self._caller_timeout.restart()
+            self._client_timeout.restart()
             tokens.read(piece)
             start.read(piece)
             if start.status != call.status:  # the first event came too late for a retry, but it is still a failure
@@ -203,7 +203,7 @@ class ProviderCall:
 
         try:
             if start.data:
-                self._caller_timeout.restart()
+                self._client_timeout.restart()
                 tokens.read(start.data)
             await recipient.deliver(answer, start.data, theirs, read)
         finally:
@@ -230,7 +230,7 @@ class ProviderCall:
         can_resend = self._body.whole or (status is None and self._body.can_be_sent)
         if seconds is None or not can_resend or seconds > self._hold_limit_seconds():
             return None
-        if seconds > self._caller_timeout.left_seconds:
+        if seconds > self._client_timeout.left_seconds:
             self._held_in_full = self._failed > 0
             return None
         if status is not None and status not in NOT_PROCESSED:

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from aiohttp import ClientResponse, web
 
-from agentscaler.gate.http import Answer, pass_on
+from agentscaler.gate.http import ProxiedResponse, pass_on
 
 
 class Recipient(Protocol):
@@ -21,7 +21,9 @@ class Recipient(Protocol):
     def begun(self) -> bool:
         """Whether the response has begun, so that no other attempt can replace it."""
 
-    async def deliver(self, head: Answer, first: bytes, rest: ClientResponse, read: Callable[[bytes], None]) -> None:
+    async def deliver(
+        self, head: ProxiedResponse, first: bytes, rest: ClientResponse, read: Callable[[bytes], None]
+    ) -> None:
         """Stream a response.
 
         Args:
@@ -50,7 +52,9 @@ class Client:
         """Whether the client has disconnected."""
         return self._request.transport is None or self._request.transport.is_closing()
 
-    async def deliver(self, head: Answer, first: bytes, rest: ClientResponse, read: Callable[[bytes], None]) -> None:
+    async def deliver(
+        self, head: ProxiedResponse, first: bytes, rest: ClientResponse, read: Callable[[bytes], None]
+    ) -> None:
         """Write the response to the client's connection."""
         self.begun = True
         if first:

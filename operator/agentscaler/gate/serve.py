@@ -19,9 +19,9 @@ from agentscaler.gate.address import Address
 from agentscaler.gate.admin import Admin
 from agentscaler.gate.agent import Agent
 from agentscaler.gate.cache.request import Scope
-from agentscaler.gate.door import Door
+from agentscaler.gate.egress import PROVIDERS, EgressProxy
 from agentscaler.gate.http import head
-from agentscaler.gate.line import PROVIDERS, Line
+from agentscaler.gate.inbound import InboundProxy
 from agentscaler.gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_budgets
 from agentscaler.gate.peers.drain import SESSION_DRAIN_SECONDS
 from agentscaler.gate.peers.group import Group
@@ -38,7 +38,7 @@ class Options:
     """The configuration of a gate."""
 
     agent: URL
-    door: Address
+    listen: Address
     admin: Address
     settings_dir: Path | None = None
     workers: int = 8
@@ -47,7 +47,7 @@ class Options:
     drain_seconds: float = 3.0
     """Minimum duration of a drain. A terminating pod still receives new connections for about this long."""
     runs: Runs = field(default_factory=Runs)
-    line: Address | None = None
+    egress_listen: Address | None = None
     """Address of the egress proxy, or None to disable it."""
     providers: Mapping[str, URL] = field(default_factory=lambda: PROVIDERS)
     memory_limit_bytes: int | None = None
@@ -81,9 +81,9 @@ async def serve(options: Options) -> None:
         may_start=lambda: not agent.worth_waiting,
     )
     work = Work(runtime.metrics.registry, lambda: runtime.running)
-    told = asyncio.Event()
+    terminating = asyncio.Event()
     for each in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(each, told.set)
+        asyncio.get_running_loop().add_signal_handler(each, terminating.set)
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(agent)
         await stack.enter_async_context(runtime)
@@ -98,7 +98,7 @@ async def serve(options: Options) -> None:
         if options.peers:
             group = Group(
                 options.peers,
-                options.door.port,
+                options.listen.port,
                 runtime,
                 agent,
                 sessions,
@@ -106,19 +106,21 @@ async def serve(options: Options) -> None:
             )
             await stack.enter_async_context(group)  # before the listener, so that it outlives the last request
             stack.enter_context(work.tracking(group.obligations))
-        inbound = Door(runtime, agent, options.runs, work, sessions, group=group)
-        door = await stack.enter_async_context(Port(inbound.handle, options.door, budget, INBOUND))
+        inbound = InboundProxy(runtime, agent, options.runs, work, sessions, group=group)
+        listener = await stack.enter_async_context(Port(inbound.handle, options.listen, budget, INBOUND))
         if group is not None:
             group.start()
-        admin = Admin(runtime, agent, door, work, lambda: group is None or group.discovery.introduced)
+        admin = Admin(runtime, agent, listener, work, lambda: group is None or group.discovery.introduced)
         await stack.enter_async_context(Port(admin.handle, options.admin, admin_budget, ADMIN))
-        if options.line is not None:
-            line = await stack.enter_async_context(Line(runtime, options.providers, options.cache))
-            budget.include(lambda: line.buffered_bytes)
-            await stack.enter_async_context(Port(work.counting_calls(line.handle), options.line, budget, EGRESS))
-            log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.line)
-        log.info("Listening on %s and forwarding to %s.", options.door, options.agent)
-        await told.wait()
+        if options.egress_listen is not None:
+            egress = await stack.enter_async_context(EgressProxy(runtime, options.providers, options.cache))
+            budget.include(lambda: egress.buffered_bytes)
+            await stack.enter_async_context(
+                Port(work.counting_calls(egress.handle), options.egress_listen, budget, EGRESS)
+            )
+            log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.egress_listen)
+        log.info("Listening on %s and forwarding to %s.", options.listen, options.agent)
+        await terminating.wait()
         agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM
         runtime.drain()
         await (group or runtime).wait_drained()

@@ -44,18 +44,18 @@ async def tunnel(
         on_client_data: Called with the bytes that the client sends.
         on_agent_data: Called with the bytes that the agent sends.
     """
-    caller: Any = request.protocol
+    client: Any = request.protocol
     assert theirs.connection is not None
     agent: Any = theirs.connection.protocol
-    if caller.transport is None or agent is None or agent.transport is None:
+    if client.transport is None or agent is None or agent.transport is None:
         return
-    caller.transport.write(head(f"HTTP/1.1 101 {theirs.reason}", theirs.headers))
-    from_caller, from_agent = _Bytes(caller), _Bytes(agent)
-    caller.set_parser(from_caller)
+    client.transport.write(head(f"HTTP/1.1 101 {theirs.reason}", theirs.headers))
+    from_client, from_agent = _Bytes(client), _Bytes(agent)
+    client.set_parser(from_client)
     agent.set_parser(from_agent, from_agent.stream)
     pumps = [
-        asyncio.create_task(_pump(from_caller.stream, agent, on_client_data)),
-        asyncio.create_task(_pump(from_agent.stream, caller, on_agent_data)),
+        asyncio.create_task(_pump(from_client.stream, agent, on_client_data)),
+        asyncio.create_task(_pump(from_agent.stream, client, on_agent_data)),
     ]
     try:
         await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
@@ -63,7 +63,7 @@ async def tunnel(
         for pump in pumps:
             pump.cancel()
         await asyncio.gather(*pumps, return_exceptions=True)
-        for protocol in (agent, caller):
+        for protocol in (agent, client):
             if protocol.transport is not None:
                 protocol.transport.close()  # buffered data is still sent
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from agentscaler.signals.errors import Refused
 
 if TYPE_CHECKING:
-    from agentscaler.signals.prometheus import Answer, PrometheusClient
+    from agentscaler.signals.prometheus import PrometheusClient, QueryResponse
 
 LONG_BYTES: Final = 16_000
 """A query length that every server accepts. VictoriaMetrics rejects more than 16,384 bytes by default."""
@@ -53,10 +53,10 @@ def detect(client: PrometheusClient, at: float, timeout_seconds: float) -> Capab
     deadline = time.monotonic() + timeout_seconds
     client.exact_time = True
 
-    def ask(promql: str) -> Answer:
+    def ask(promql: str) -> QueryResponse:
         return client.instant(promql, at, max(deadline - time.monotonic(), 0.05))
 
-    def accepted(promql: str) -> Answer | None:
+    def accepted(promql: str) -> QueryResponse | None:
         try:
             return ask(promql)
         except Refused as error:
@@ -64,8 +64,8 @@ def detect(client: PrometheusClient, at: float, timeout_seconds: float) -> Capab
                 raise
             return None
 
-    answer = accepted(_EVERYTHING)
-    if answer is not None and _has_exact_time(answer, at):
+    response = accepted(_EVERYTHING)
+    if response is not None and _has_exact_time(response, at):
         return ALL
     exact_time = _has_exact_time(ask(_TIME), at)  # If even this fails, the cause is not a missing capability.
     histograms, quoted, long = (accepted(promql) is not None for promql in (_HISTOGRAM, _QUOTED, _LONG))
@@ -75,7 +75,7 @@ def detect(client: PrometheusClient, at: float, timeout_seconds: float) -> Capab
     return Capabilities(histograms, quoted, long, exact_time)
 
 
-def _has_exact_time(answer: Answer, at: float) -> bool:
+def _has_exact_time(answer: QueryResponse, at: float) -> bool:
     """Return whether the server evaluated `time()` at the requested time."""
     try:
         return all(abs(float(row["value"][1]) - at) < 1 for row in answer.result if row["metric"] == {})

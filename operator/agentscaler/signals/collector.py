@@ -163,9 +163,9 @@ class Collector:
             deadline = self._clock() + endpoint.server.timeout_seconds * HISTORY_TIMEOUT_FACTOR
             for query in past.queries:  # Sequentially, because the responses are large.
                 left = deadline - self._clock()
-                (answer,) = await endpoint.ask([(query.promql, past.call(query))], left)
-                if not isinstance(answer, QueryError):
-                    await asyncio.to_thread(past.take, query, answer)
+                (response,) = await endpoint.ask([(query.promql, past.call(query))], left)
+                if not isinstance(response, QueryError):
+                    await asyncio.to_thread(past.take, query, response)
         return ChainMap(*(dict(parts[0]), *parts[1:]))  # type: ignore[arg-type]  # it is read only
 
     async def pods_in_flight(  # noqa: PLR0917 (the order that callers use)
@@ -205,13 +205,13 @@ class Collector:
         metrics = own.metrics if own else made.preset
         rows = templates.work_by_pod(metrics, made.dialect)
         text = made.dialect.narrowed(union([item.tagged for item in rows]), [namespace])
-        (answer,) = await endpoint.ask([(text, instant(text, now))])
-        if isinstance(answer, QueryError) or answer.partial:
+        (response,) = await endpoint.ask([(text, instant(text, now))])
+        if isinstance(response, QueryError) or response.partial:
             return {}
         pod = endpoint.server.pod_label
         found: dict[str, dict[str, float]] = {item.row: {} for item in rows}
         try:
-            for row in answer.result:
+            for row in response.result:
                 if row["metric"].get(OBJECT) == workload and pod in row["metric"]:
                     found[row["metric"][SIGNAL]][row["metric"][pod]] = float(row["value"][1])
         except MALFORMED:
@@ -230,11 +230,11 @@ class Collector:
         if endpoint is None:
             return None
         text = Dialect(endpoint.server, capabilities=endpoint.capabilities).names(request.namespace, request.workload)
-        (answer,) = await endpoint.ask([(text, instant(text, now))])
-        if isinstance(answer, QueryError):
+        (response,) = await endpoint.ask([(text, instant(text, now))])
+        if isinstance(response, QueryError):
             return None
         try:
-            return frozenset(str(row["metric"]["__name__"]) for row in answer.result)
+            return frozenset(str(row["metric"]["__name__"]) for row in response.result)
         except MALFORMED:
             return None
 
@@ -339,7 +339,7 @@ class Collector:
         others += [(query, everywhere) for query in demands]
         queries = [probe, *due, *others]  # Slow queries start early, so that none runs alone at the end.
         # Backoff identifies a query by its text without namespaces, which change between passes.
-        answers = await endpoint.ask(
+        responses = await endpoint.ask(
             [
                 (query.name or query.promql, instant(made.dialect.narrowed(query.promql, only), now))
                 for query, only in queries
@@ -347,9 +347,9 @@ class Collector:
             endpoint.server.timeout_seconds - spent,
         )
         tick = Tick(made, requests)
-        for (query, only), answer in zip(queries, answers, strict=True):
+        for (query, only), response in zip(queries, responses, strict=True):
             if query not in made.slow:
-                tick.take(query, answer)
-            elif not isinstance(answer, QueryError):
-                slow.take(query, only, tick.parse_slow(answer, clock))
+                tick.take(query, response)
+            elif not isinstance(response, QueryError):
+                slow.take(query, only, tick.parse_slow(response, clock))
         return tick

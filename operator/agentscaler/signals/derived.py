@@ -77,5 +77,5 @@ def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict
         return known  # A pod that lacks a gauge that other pods have is unknown, not idle.
     # Without a gauge, a first run is visible only after it has ended, so these pods are removed last.
     first = 0.0 if gauge else inf
-    silent = {pod: first for pod, answers in found.get(ANSWERING, {}).items() if answers and known}
+    silent = {pod: first for pod, responses in found.get(ANSWERING, {}).items() if responses and known}
     return {**silent, **known}

@@ -13,7 +13,7 @@ from typing import Final
 from agentscaler.signals import capabilities
 from agentscaler.signals.credentials import lacking
 from agentscaler.signals.errors import NotConfigured, QueryError, TimedOut
-from agentscaler.signals.prometheus import Answer, PrometheusClient
+from agentscaler.signals.prometheus import PrometheusClient, QueryResponse
 from agentscaler.signals.promql import NEEDS_QUOTES, is_classic
 from agentscaler.signals.servers import Server
 
@@ -27,7 +27,7 @@ MIN_TIMEOUT_SECONDS: Final = 0.05
 LEARN_SECONDS: Final = 60.0
 """Time between two capability detections. The server behind an address may be replaced."""
 
-Call = Callable[[PrometheusClient, float], Answer]
+Call = Callable[[PrometheusClient, float], QueryResponse]
 """Sends one query with a timeout in seconds."""
 
 _logger = logging.getLogger(__name__)
@@ -117,7 +117,7 @@ class Endpoint:
 
     async def ask(
         self, calls: Sequence[tuple[str, Call]], timeout_seconds: float | None = None
-    ) -> list[Answer | QueryError]:
+    ) -> list[QueryResponse | QueryError]:
         """Send a batch of queries and return the results in the same order.
 
         Args:
@@ -139,10 +139,10 @@ class Endpoint:
             return [probe, *await self._batch(calls[1:], deadline)]
         return await self._batch(calls, deadline)
 
-    async def _batch(self, calls: Sequence[tuple[str, Call]], deadline: float) -> list[Answer | QueryError]:
+    async def _batch(self, calls: Sequence[tuple[str, Call]], deadline: float) -> list[QueryResponse | QueryError]:
         now = self._clock()
         sent = [self._failing[text].error if self._pausing(text, now) else None for text, _ in calls]
-        answers = await asyncio.gather(
+        responses = await asyncio.gather(
             *(
                 self._send(call, deadline) if paused is None else _already(paused)
                 for (_, call), paused in zip(calls, sent, strict=True)
@@ -150,34 +150,36 @@ class Endpoint:
         )
         now = self._clock()
         asked = [
-            (text, answer) for (text, _), answer, paused in zip(calls, answers, sent, strict=True) if paused is None
+            (text, response)
+            for (text, _), response, paused in zip(calls, responses, sent, strict=True)
+            if paused is None
         ]
-        if not any(isinstance(answer, Answer) for _, answer in asked):
-            errors = [answer for _, answer in asked if isinstance(answer, QueryError)]
+        if not any(isinstance(response, QueryResponse) for _, response in asked):
+            errors = [response for _, response in asked if isinstance(response, QueryError)]
             of_server = next((error for error in errors if error.of_server), None)
             if of_server is None and len(errors) > 1 and all(not _is_refusal(error) for error in errors):
                 of_server = errors[0]
             if of_server is not None:
                 self._went_down(of_server, now)
                 return [of_server] * len(calls)  # The same error for all, so that it is reported once.
-        for text, answer in asked:
-            if isinstance(answer, Answer):
+        for text, response in asked:
+            if isinstance(response, QueryResponse):
                 self._failing.pop(text, None)
             elif text in self._failing:
-                self._failing[text].failed_again(answer, now)
+                self._failing[text].failed_again(response, now)
             else:
-                self._failing[text] = Backoff(answer, now + FIRST_PAUSE_SECONDS)
+                self._failing[text] = Backoff(response, now + FIRST_PAUSE_SECONDS)
         self._forget(now)
-        return list(answers)
+        return list(responses)
 
-    async def _send(self, call: Call, deadline: float) -> Answer | QueryError:
+    async def _send(self, call: Call, deadline: float) -> QueryResponse | QueryError:
         loop = asyncio.get_running_loop()
         try:
             return await loop.run_in_executor(self._threads, self._in_thread, call, deadline)
         except QueryError as error:
             return error
 
-    def _in_thread(self, call: Call, deadline: float) -> Answer:
+    def _in_thread(self, call: Call, deadline: float) -> QueryResponse:
         began = self._clock()
         left = deadline - began
         if left < MIN_TIMEOUT_SECONDS:

@@ -15,7 +15,7 @@ from agentscaler.signals.derived import running_work
 from agentscaler.signals.endpoint import Call
 from agentscaler.signals.item import Item, along
 from agentscaler.signals.plan import Plan, Query
-from agentscaler.signals.prometheus import Answer
+from agentscaler.signals.prometheus import QueryResponse
 from agentscaler.signals.promql import OBJECT, SIGNAL, Dialect, union
 from agentscaler.signals.request import SignalRequest
 from agentscaler.signals.slow import Key
@@ -59,7 +59,7 @@ class Past(Mapping[str, tuple[Observation, ...]]):
         text = self._plan.dialect.narrowed(query.promql, {namespace for namespace, _ in self._keys})
         return lambda client, timeout_seconds: client.range(text, self._start, self._end, self._step, timeout_seconds)
 
-    def take(self, query: Query, answer: Answer) -> None:
+    def take(self, query: Query, answer: QueryResponse) -> None:
         """Store the samples of one response. A partial response is ignored, so its signals stay unknown."""
         if answer.partial:
             return

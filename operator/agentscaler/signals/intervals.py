@@ -186,14 +186,14 @@ class ScrapeIntervals:
         server = self._endpoint.server
         text = self._dialect().narrowed(promql, {request.namespace for request in requests})
         # Each query is a batch of its own: if a whole batch times out, the endpoint considers the server down.
-        (answer,) = await self._endpoint.ask([(promql, instant(text, at))], timeout_seconds)
-        if isinstance(answer, QueryError):
-            _logger.debug("Cannot detect scrape intervals on Prometheus server %s: %s", server.name, answer)
+        (response,) = await self._endpoint.ask([(promql, instant(text, at))], timeout_seconds)
+        if isinstance(response, QueryError):
+            _logger.debug("Cannot detect scrape intervals on Prometheus server %s: %s", server.name, response)
             return {}
         try:
             found = {
                 (row["metric"].get(server.namespace_label, ""), row["metric"].get(OBJECT, "")): float(row["value"][1])
-                for row in ([] if answer.partial else answer.result)
+                for row in ([] if response.partial else response.result)
             }
         except MALFORMED:
             return {}

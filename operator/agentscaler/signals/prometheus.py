@@ -39,7 +39,7 @@ _SERIES_ANNOTATIONS = ("PromQL warning", "PromQL info")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class QueryResponse:
     """A successful response, with its warnings."""
 
     result: list[Any]
@@ -84,7 +84,7 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
         self._server = server
         self._tls_version: Version = ()
 
-    def instant(self, promql: str, at: float, timeout_seconds: float | None = None) -> Answer:
+    def instant(self, promql: str, at: float, timeout_seconds: float | None = None) -> QueryResponse:
         """Evaluate a query at one time.
 
         Args:
@@ -99,12 +99,14 @@ class PrometheusClient(PrometheusConnect):  # type: ignore[misc]  # the library 
 
     def range(
         self, promql: str, start: float, end: float, step_seconds: int, timeout_seconds: float | None = None
-    ) -> Answer:
+    ) -> QueryResponse:
         """Evaluate a query from `start` to `end`, both inclusive and in Unix seconds. See `instant`."""
         form = {"query": promql, "start": f"{start:.3f}", "end": f"{end:.3f}", "step": str(step_seconds)}
         return self._ask("query_range", form, timeout_seconds, "matrix")
 
-    def _ask(self, path: str, form: Mapping[str, str], timeout_seconds: float | None, result_type: str) -> Answer:
+    def _ask(
+        self, path: str, form: Mapping[str, str], timeout_seconds: float | None, result_type: str
+    ) -> QueryResponse:
         limit_seconds = self._server.timeout_seconds if timeout_seconds is None else timeout_seconds
         deadline = time.monotonic() + limit_seconds
         own = {} if self.exact_time else LATE
@@ -190,7 +192,7 @@ def _seconds(text: str | None) -> float | None:
     return float(text) if text is not None and text.isdecimal() else None
 
 
-def _answer(body: bytes, result_type: str) -> Answer:
+def _answer(body: bytes, result_type: str) -> QueryResponse:
     try:
         envelope = json.loads(body)
     except (ValueError, RecursionError) as error:
@@ -200,7 +202,7 @@ def _answer(body: bytes, result_type: str) -> Answer:
         raise InvalidResponse("the response is not a Prometheus API response; check the server's url")
     if data.get("resultType") != result_type or not isinstance(data.get("result"), list):
         raise InvalidResponse(f"the response does not contain a {result_type}")
-    return Answer(
+    return QueryResponse(
         data["result"],
         _texts(envelope.get("warnings")),
         _texts(envelope.get("infos")),

@@ -11,7 +11,7 @@ from agentscaler.signals import containers, distribution, health
 from agentscaler.signals.departures import NO_DEPARTURES, Departures
 from agentscaler.signals.errors import InvalidResponse, QueryError
 from agentscaler.signals.plan import Plan, Query
-from agentscaler.signals.prometheus import Answer
+from agentscaler.signals.prometheus import QueryResponse
 from agentscaler.signals.promql import OBJECT, SIGNAL
 from agentscaler.signals.readings import Reading, readings_of
 from agentscaler.signals.request import SignalRequest
@@ -43,7 +43,7 @@ class Tick:
         self.failed: dict[tuple[int, str], QueryError] = {}
         self.partial: dict[tuple[int, str], str] = {}
 
-    def take(self, query: Query, answer: Answer | QueryError) -> None:
+    def take(self, query: Query, answer: QueryResponse | QueryError) -> None:
         """Assign the rows of one response to their objects."""
         if isinstance(answer, QueryError):
             self.failed.update(dict.fromkeys(((query.scope, row) for row in query.rows), answer))
@@ -73,14 +73,14 @@ class Tick:
             garbage = InvalidResponse("the response contains malformed results")
             self.failed.update(dict.fromkeys(((query.scope, row) for row in query.rows), garbage))
 
-    def parse_slow(self, answer: Answer, at: float) -> Slow:
+    def parse_slow(self, answer: QueryResponse, at: float) -> Slow:
         """Parse buckets and saturation. The result is empty if the rows are malformed."""
         try:
             return self._parse_slow(answer, at)
         except MALFORMED:
             return Slow(at)
 
-    def _parse_slow(self, answer: Answer, at: float) -> Slow:
+    def _parse_slow(self, answer: QueryResponse, at: float) -> Slow:
         namespace = self.plan.dialect.server.namespace_label
         result = Slow(at)
         result.buckets = distribution.parse(answer.result, namespace)

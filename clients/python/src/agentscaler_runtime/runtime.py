@@ -327,9 +327,9 @@ class Runtime:
         self._drain_began_at = time.monotonic()
         logger.info("Draining. Runs in flight: %s.", self._limiter.running)
         if self._drain_delay_seconds > 0:
-            self._shutting = asyncio.get_running_loop().call_later(self._drain_delay_seconds, self._shut_door)
+            self._shutting = asyncio.get_running_loop().call_later(self._drain_delay_seconds, self._stop_accepting)
         else:
-            self._shut_door()
+            self._stop_accepting()
 
     def resume(self) -> None:
         """Cancel a drain, become ready and admit runs again. Runs that were rejected stay rejected."""
@@ -340,7 +340,7 @@ class Runtime:
             self._shut.clear()
             logger.info("The drain was canceled.")
 
-    def _shut_door(self) -> None:
+    def _stop_accepting(self) -> None:
         self._shut.set()
         if not self._serve_while_draining:
             self._refuse_waiting(RejectReason.DRAINING, _RETRY_DRAINING_SECONDS, since=0.0)

@@ -60,17 +60,17 @@ class Transport:
             except CircuitOpenError as error:
                 headers = {"retry-after": str(math.ceil(error.retry_after_seconds)), "x-should-retry": "false"}
                 return library.Response(503, headers=headers, json={"error": {"message": str(error)}})
-            answer = await self._inner.handle_async_request(request)
+            response = await self._inner.handle_async_request(request)
             received = bytearray()
-            if answer.status_code == 429:  # only the body distinguishes a rate limit from an exhausted quota
+            if response.status_code == 429:  # only the body distinguishes a rate limit from an exhausted quota
                 call.status = 429
-                stack.callback(_report_429, call, library, answer.headers, received)
+                stack.callback(_report_429, call, library, response.headers, received)
             else:
-                call.answered(answer.status_code)
-            answer.stream = _body_class(library)(
-                answer.stream, stack.pop_all(), received if answer.status_code == 429 else None
+                call.answered(response.status_code)
+            response.stream = _body_class(library)(
+                response.stream, stack.pop_all(), received if response.status_code == 429 else None
             )
-            return answer
+            return response
 
     async def aclose(self) -> None:
         """Close the connections."""
@@ -141,9 +141,9 @@ def aiohttp_middleware(
             target=Target.of(request.method, request.url.raw_path_qs, request.headers, body),
             history=CallHistory(counted=client_retries(request.headers) > 0),
         ) as call:
-            answer = await send(request)
+            response = await send(request)
             # Only the body distinguishes a rate limit from an exhausted quota.
-            call.answered(answer.status, await answer.read() if answer.status == 429 else b"")
-            return answer
+            call.answered(response.status, await response.read() if response.status == 429 else b"")
+            return response
 
     return handle

@@ -18,7 +18,7 @@ from agentscaler.gate.body import Body, BufferPool
 from agentscaler.gate.cache.completeness import is_complete
 from agentscaler.gate.cache.request import Directives, Scope, is_cacheable
 from agentscaler.gate.cache.shared import SharedResponse
-from agentscaler.gate.http import PIECE_BYTES, Answer, Written, reason, refusal
+from agentscaler.gate.http import PIECE_BYTES, ProxiedResponse, Written, reason, refusal
 from agentscaler.gate.recipient import Client, Recipient
 from agentscaler_runtime import Runtime
 from agentscaler_runtime.target import Operation
@@ -110,9 +110,9 @@ class ResponseCache:
             body.release()
             self._runtime.metrics.cache_hits.inc()
             self._count_saved(provider, entry.tokens)
-            answer = _hit(entry.headers, age_seconds)
-            answer.content_length = sum(map(len, entry.body))
-            return await _stream(request, answer, entry.pieces(), lambda: True)
+            response = _hit(entry.headers, age_seconds)
+            response.content_length = sum(map(len, entry.body))
+            return await _stream(request, response, entry.pieces(), lambda: True)
         flight = self._flights.get(key)
         if flight is not None and flight.response.joinable and max_age_seconds > 0:
             shared = await self._follow(request, provider, body, flight)
@@ -134,8 +134,8 @@ class ResponseCache:
                 body.release()
                 self._runtime.metrics.cache_hits.inc()
                 try:
-                    answer = _hit(_replayed(head), 0.0)
-                    return await _stream(request, answer, response.pieces(reader), lambda: response.ended)
+                    reply = _hit(_replayed(head), 0.0)
+                    return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
                 finally:
                     self._count_saved(provider, response.tokens.counted())
         finally:
@@ -148,9 +148,9 @@ class ResponseCache:
                 head = await response.wait_for_head()
                 if head is None:
                     return refusal(502, "The call to the provider failed inside the gate. See the gate's log.", 1)
-                answer = Answer(status=head.status, reason=head.reason, headers=head.headers)
-                answer.headers[RESULT_HEADER] = "miss"
-                return await _stream(request, answer, response.pieces(reader), lambda: response.ended)
+                reply = ProxiedResponse(status=head.status, reason=head.reason, headers=head.headers)
+                reply.headers[RESULT_HEADER] = "miss"
+                return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
         finally:
             self._left(flight)
 
@@ -209,15 +209,15 @@ def _replayed(head: web.StreamResponse) -> Headers:
     return tuple((str(name), value) for name, value in head.headers.items() if not _OF_ONE_CALL.fullmatch(name))
 
 
-def _hit(headers: Headers, age_seconds: float) -> Answer:
-    answer = Answer()
-    answer.headers.extend(headers)
-    answer.headers.update({RESULT_HEADER: "hit", "Age": str(int(age_seconds))})
-    return answer
+def _hit(headers: Headers, age_seconds: float) -> ProxiedResponse:
+    response = ProxiedResponse()
+    response.headers.extend(headers)
+    response.headers.update({RESULT_HEADER: "hit", "Age": str(int(age_seconds))})
+    return response
 
 
 async def _stream(
-    request: web.BaseRequest, answer: Answer, pieces: AsyncIterator[bytes], ended: Callable[[], bool]
+    request: web.BaseRequest, answer: ProxiedResponse, pieces: AsyncIterator[bytes], ended: Callable[[], bool]
 ) -> web.StreamResponse:
     """Send a response to one client. If the provider broke it off, break it off too."""
     try:

@@ -11,7 +11,7 @@ from typing import Final
 from aiohttp import ClientResponse, web
 
 from agentscaler.gate.body import BufferPool
-from agentscaler.gate.http import PIECE_BYTES, Answer, delimiting_close
+from agentscaler.gate.http import PIECE_BYTES, ProxiedResponse, delimiting_close
 from agentscaler.gate.token_usage import TokenUsage
 
 MAX_RESPONSE_BYTES: Final = 4 * 2**20
@@ -67,7 +67,9 @@ class SharedResponse:
         """Whether the status and headers have arrived."""
         return self.head is not None
 
-    async def deliver(self, head: Answer, first: bytes, rest: ClientResponse, read: Callable[[bytes], None]) -> None:
+    async def deliver(
+        self, head: ProxiedResponse, first: bytes, rest: ClientResponse, read: Callable[[bytes], None]
+    ) -> None:
         """Publish the provider's response."""
         closed = delimiting_close(rest)
         self.head = head

@@ -46,10 +46,10 @@ class Endpoint:
         if call is Call.HELLO:
             return _response(Reply(own_id, knows_sender=self._discovery.greeted(subject, request.remote or "")))
         if key is None or self._members.with_id(protocol.digest(key)) is None:
-            refusal = _response(Reply(own_id, knows_sender=False))
-            refusal.set_status(403)
-            refusal.headers[protocol.REFUSED] = own_id
-            return refusal
+            rejection = _response(Reply(own_id, knows_sender=False))
+            rejection.set_status(403)
+            rejection.headers[protocol.REFUSED] = own_id
+            return rejection
         return None if call is None else _response(self._reply(call, subject))
 
     def _reply(self, call: Call, subject: str) -> Reply:

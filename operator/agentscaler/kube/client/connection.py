@@ -145,15 +145,15 @@ class Connection:
         if status >= 400:
             raise from_response(request.access, status, data, headers)
         try:
-            answer = json.loads(data)
+            response = json.loads(data)
         except ValueError as error:
             raise Unavailable(f"cannot {request.access}: the response is not JSON", access=request.access) from error
-        if not isinstance(answer, dict):
+        if not isinstance(response, dict):
             raise Unavailable(f"cannot {request.access}: the response is not an object", access=request.access)
         if request.keep is not None:
-            kept = map(request.keep, answer.get("items") or ())
-            answer["items"] = [item for item in kept if item is not None]
-        return answer
+            kept = map(request.keep, response.get("items") or ())
+            response["items"] = [item for item in kept if item is not None]
+        return response
 
     @property
     def client(self) -> client.ApiClient:

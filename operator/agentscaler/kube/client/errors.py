@@ -183,10 +183,10 @@ def from_response(access: Access, status: int, body: bytes, headers: Mapping[str
         body: The response body, usually a `Status` object.
         headers: The response headers, for `Retry-After`.
     """
-    answer = _decode(body)
-    text = str(answer.get("message") or body[:200].decode(errors="replace") or f"HTTP {status}")
-    reason = str(answer.get("reason") or "")
-    details = answer.get("details")
+    response = _decode(body)
+    text = str(response.get("message") or body[:200].decode(errors="replace") or f"HTTP {status}")
+    reason = str(response.get("reason") or "")
+    details = response.get("details")
     message = f"cannot {access}: {text}"
     context: dict[str, Any] = {"access": access, "status": status, "reason": reason}
     if status == 403 and reason == "Forbidden" and not _of_rbac(text):
@@ -213,10 +213,10 @@ def _of_rbac(text: str) -> bool:
 
 def _decode(body: bytes) -> dict[str, Any]:
     try:
-        answer = json.loads(body)
+        response = json.loads(body)
     except ValueError:
         return {}
-    return answer if isinstance(answer, dict) else {}
+    return response if isinstance(response, dict) else {}
 
 
 def _causes(details: Any) -> tuple[tuple[str, str], ...]:

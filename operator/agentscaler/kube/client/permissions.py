@@ -164,5 +164,5 @@ async def _is_allowed(api: KubeApi, access: Access) -> bool:
         "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": attributes},
     }
-    answer = await api.ask(_REVIEWS, review)
-    return bool((answer.get("status") or {}).get("allowed"))
+    response = await api.ask(_REVIEWS, review)
+    return bool((response.get("status") or {}).get("allowed"))

@@ -105,8 +105,8 @@ class Pods:
             return by_deployment
 
         ordered = sorted(scopes)
-        answers = await asyncio.gather(*(read(*scope) for scope in ordered))
-        return {scope: answer for scope, answer in zip(ordered, answers, strict=True) if answer is not None}
+        responses = await asyncio.gather(*(read(*scope) for scope in ordered))
+        return {scope: response for scope, response in zip(ordered, responses, strict=True) if response is not None}
 
 
 async def pods_of(api: KubeApi, deployment: DeploymentFacts) -> tuple[PodFacts, ...]:

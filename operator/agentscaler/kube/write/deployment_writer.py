@@ -145,7 +145,7 @@ class DeploymentWriter:
         record = inputs.record
         body = deployment(record, replicas=replicas, restart_generation=generation, gate_image=self._gate_image)
         try:
-            answer = await self._api.create(
+            response = await self._api.create(
                 DEPLOYMENTS.path(record.namespace), body, field_manager=MANAGER, strict=True
             )
         except Conflict:
@@ -159,8 +159,8 @@ class DeploymentWriter:
             body["metadata"]["uid"] = found["metadata"]["uid"]
             await self._write(body, progress, inputs.now, template=differs)
             return DeploymentResult(applied=True)
-        progress.wrote_deployment(answer, inputs.now)
-        progress.fingerprint = fingerprint(answer["spec"]["template"])
+        progress.wrote_deployment(response, inputs.now)
+        progress.fingerprint = fingerprint(response["spec"]["template"])
         return DeploymentResult(created=True)
 
     async def _write(self, body: Body, progress: WriteProgress, now: float, *, template: bool) -> None:
@@ -176,15 +176,15 @@ class DeploymentWriter:
         for attempt in range(1, _ATTEMPTS + 1):
             live = await self._api.get(DEPLOYMENTS.path(metadata["namespace"], metadata["name"]))
             try:
-                answer = await self._change(live, body, progress, now, template=template)
+                response = await self._change(live, body, progress, now, template=template)
             except Conflict:
                 # Usually only the Deployment's status has changed.
                 if attempt == _ATTEMPTS or live["metadata"]["uid"] != metadata["uid"]:
                     raise
             else:
-                progress.wrote_deployment(answer, now)
+                progress.wrote_deployment(response, now)
                 if template:
-                    progress.fingerprint = fingerprint(answer["spec"]["template"])
+                    progress.fingerprint = fingerprint(response["spec"]["template"])
                 return
 
     async def _change(self, live: Body, body: Body, progress: WriteProgress, now: float, *, template: bool) -> Body:
@@ -195,7 +195,7 @@ class DeploymentWriter:
         while True:
             changes = _changes(live, body, template=template, others=others, own=own)
             try:
-                answer = await self._api.patch(path, changes, content_type=JSON, field_manager=MANAGER, strict=True)
+                response = await self._api.patch(path, changes, content_type=JSON, field_manager=MANAGER, strict=True)
             except Refused:
                 if not own:
                     raise
@@ -206,7 +206,7 @@ class DeploymentWriter:
                 others = False  # fields that others added may be incompatible with the new template
             else:
                 progress.owner_refused_at = now if refused else progress.owner_refused_at
-                return answer
+                return response
 
 
 def _changes(live: Body, body: Body, *, template: bool, others: bool, own: bool) -> list[Body]:

@@ -125,7 +125,7 @@ class Scaler:
         for _ in range(_ATTEMPTS):
             body = {"metadata": {"resourceVersion": version, "uid": facts.uid}, "spec": {"replicas": wanted}}
             try:
-                answer = await self._api.patch(path, body, content_type=MERGE, field_manager=SCALE_MANAGER)
+                response = await self._api.patch(path, body, content_type=MERGE, field_manager=SCALE_MANAGER)
             except NotFound:
                 return False
             except Conflict:
@@ -138,7 +138,7 @@ class Scaler:
                     return False
                 version = live["metadata"]["resourceVersion"]
             else:
-                progress.wrote_deployment(answer, now)
+                progress.wrote_deployment(response, now)
                 return True
         return False
 

@@ -165,18 +165,18 @@ class SettingsDelivery:
         owner = self._owner(inputs)
         try:
             if facts is None:
-                answer = await self._api.create(
+                response = await self._api.create(
                     CONFIG_MAPS.path(record.namespace), config_map(record, owner, data), field_manager=MANAGER
                 )
             else:
-                answer = await self._patch(inputs, facts, {"data": {**data, **made.stale(facts)}}, progress)
+                response = await self._patch(inputs, facts, {"data": {**data, **made.stale(facts)}}, progress)
         except Conflict as error:
             if not error.exists:
                 return replace(self._delivery_state(inputs, progress), missed=True)
             return await self._resolve_name_conflict(inputs, owner, data, made, progress)
         except KubeError as error:
             return replace(self._delivery_state(inputs, progress), problem=problem_of(error))
-        self._note(answer, data, made, inputs, progress)
+        self._note(response, data, made, inputs, progress)
         return replace(self._delivery_state(inputs, progress), written=True, restored=restored)
 
     async def _resolve_name_conflict(
@@ -193,8 +193,8 @@ class SettingsDelivery:
             if owner["uid"] in owners:
                 body = config_map(inputs.record, owner, data)
                 body["metadata"] |= {key: found["metadata"][key] for key in ("uid", "resourceVersion")}
-                answer = await self._api.patch(path, body, content_type=MERGE, field_manager=MANAGER)
-                self._note(answer, data, made, inputs, progress)
+                response = await self._api.patch(path, body, content_type=MERGE, field_manager=MANAGER)
+                self._note(response, data, made, inputs, progress)
                 return replace(self._delivery_state(inputs, progress), written=True)
         except (Conflict, NotFound):
             return replace(self._delivery_state(inputs, progress), missed=True)
@@ -226,12 +226,12 @@ class SettingsDelivery:
         if facts.owner == self._owner(inputs)["uid"] or progress.is_owner_refused(inputs.now):
             return self._delivery_state(inputs, progress)
         try:
-            answer = await self._patch(inputs, facts, {}, progress)
+            response = await self._patch(inputs, facts, {}, progress)
         except Conflict:
             return replace(self._delivery_state(inputs, progress), missed=True)
         except KubeError as error:
             return replace(self._delivery_state(inputs, progress), problem=problem_of(error))
-        progress.wrote_config_map(answer, inputs.now)
+        progress.wrote_config_map(response, inputs.now)
         return replace(self._delivery_state(inputs, progress), written=True)
 
     async def _patch(self, inputs: Inputs, facts: ConfigMapFacts, body: Body, progress: WriteProgress) -> Body:
@@ -243,9 +243,9 @@ class SettingsDelivery:
             try:
                 return await write({**body, "metadata": {**metadata, "ownerReferences": [owner]}})
             except Refused:
-                answer = await write({**body, "metadata": metadata})
+                response = await write({**body, "metadata": metadata})
                 progress.owner_refused_at = inputs.now
-                return answer
+                return response
         return await write({**body, "metadata": metadata})
 
     def _owner(self, inputs: Inputs) -> Body:

@@ -77,12 +77,12 @@ class StatusWriter:
             {"op": "add", "path": "/status", "value": new},
         ]
         try:
-            answer = await self._api.patch(path, body, content_type=JSON, field_manager=STATUS_MANAGER)
+            response = await self._api.patch(path, body, content_type=JSON, field_manager=STATUS_MANAGER)
         except (Conflict, NotFound):
             return False, None, ()
         except KubeError as error:
             return False, problem_of(error), ()
-        self._store.patched(record.uid, answer)
+        self._store.patched(record.uid, response)
         return True, None, tuple(_transitions(new, old))
 
 

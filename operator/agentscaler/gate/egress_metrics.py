@@ -16,7 +16,7 @@ from agentscaler_runtime import Provider
 OUTCOMES: Final = ("success", "429", "5xx", "timeout")
 
 
-class LineMetrics:
+class EgressMetrics:
     """The metrics of the egress proxy. All series exist from the start."""
 
     def __init__(self, registry: CollectorRegistry, providers: Sequence[Provider]) -> None:

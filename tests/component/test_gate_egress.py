@@ -18,9 +18,9 @@ import pytest
 from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, WSMsgType, web
 from yarl import URL
 
-from agentscaler.gate.line import parse_providers
+from agentscaler.gate.egress import parse_providers
 from e2e.harness.environments import ensure
-from e2e.harness.process import PATIENCE_SECONDS, Process, free_port, wait_until
+from e2e.harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import ROOT, Gate, Server, metric, metrics, until
 
@@ -31,7 +31,7 @@ logging.basicConfig(level=logging.DEBUG, stream=sys.stderr)
 from agentscaler.__main__ import main
 main()
 """
-Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
+Responder = Callable[[web.Request], Awaitable[web.StreamResponse]]
 CHAT = {"choices": [{"message": {"content": 'I wrote "prompt_tokens": 9'}}], "usage": {"prompt_tokens": 5}}
 
 
@@ -41,7 +41,7 @@ class Provider:
     def __init__(self) -> None:
         self.port = free_port()
         self.seen: list[tuple[web.Request, bytes]] = []
-        self.answers: list[Answer] = []
+        self.answers: list[Responder] = []
         self.running = self.most = 0
         self.go_on = asyncio.Event()
         self._runner: web.AppRunner | None = None
@@ -75,7 +75,7 @@ async def well(_: web.Request) -> web.StreamResponse:
     return web.json_response(CHAT)
 
 
-def status(code: int, **headers: str) -> Answer:
+def status(code: int, **headers: str) -> Responder:
     async def answer(_: web.Request) -> web.StreamResponse:
         return web.Response(
             status=code, text=f"says {code}", headers={k.replace("_", "-"): v for k, v in headers.items()}
@@ -84,7 +84,7 @@ def status(code: int, **headers: str) -> Answer:
     return answer
 
 
-class Line(Gate):
+class EgressGate(Gate):
     """A gate whose egress proxy serves one provider under three names."""
 
     def __init__(self, directory: Path, provider_port: int, *more: str) -> None:
@@ -92,7 +92,7 @@ class Line(Gate):
         names = [f"--provider={name}=http://127.0.0.1:{provider_port}" for name in ("openai", "anthropic")]
         names.append(f"--provider=own=http://127.0.0.1:{provider_port}/api/v1/")
         super().__init__(directory, f"--egress-listen=127.0.0.1:{self.port}", *names, *more)
-        self.line = f"http://127.0.0.1:{self.port}"
+        self.egress_url = f"http://127.0.0.1:{self.port}"
 
 
 @pytest.fixture
@@ -105,10 +105,10 @@ async def provider() -> AsyncIterator[Provider]:
 
 
 @pytest.fixture
-def gate(tmp_path: Path, provider: Provider) -> Iterator[Line]:
+def gate(tmp_path: Path, provider: Provider) -> Iterator[EgressGate]:
     breaker = {"minimumNumberOfCalls": 4, "waitDurationInOpenStateSeconds": 1, "permittedCallsInHalfOpenState": 1}
     (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": breaker}))
-    one = Line(tmp_path, provider.port)
+    one = EgressGate(tmp_path, provider.port)
     one.process.start()
     try:
         yield one
@@ -117,18 +117,20 @@ def gate(tmp_path: Path, provider: Provider) -> Iterator[Line]:
 
 
 @pytest.fixture
-async def caller(gate: Line) -> AsyncIterator[ClientSession]:
+async def http_client(gate: EgressGate) -> AsyncIterator[ClientSession]:
     async with ClientSession(connector=TCPConnector(limit=0), auto_decompress=False) as session:
         await until(session, f"{gate.admin_url}/livez", 200)
         yield session
 
 
-async def test_calls_pass_unchanged_and_are_counted(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_calls_pass_unchanged_and_are_counted(
+    gate: EgressGate, provider: Provider, http_client: ClientSession
+) -> None:
     headers = {"Authorization": "Bearer key", "x-own": "1", "Accept-Encoding": "gzip, br", "User-Agent": "own"}
-    async with caller.post(
-        URL(f"{gate.line}/openai/v1/chat?a=%2F", encoded=True), data=b'{"a":1}', headers=headers
-    ) as answer:
-        assert json.loads(await answer.read()) == CHAT
+    async with http_client.post(
+        URL(f"{gate.egress_url}/openai/v1/chat?a=%2F", encoded=True), data=b'{"a":1}', headers=headers
+    ) as response:
+        assert json.loads(await response.read()) == CHAT
     seen, body = provider.seen[-1]
     assert (seen.method, seen.raw_path, body) == ("POST", "/v1/chat?a=%2F", b'{"a":1}')
     assert dict(seen.headers) == {
@@ -145,17 +147,17 @@ async def test_calls_pass_unchanged_and_are_counted(gate: Line, provider: Provid
         "own/v1/models": "/api/v1/models",
         "own/models": "/api/v1/models",
     }.items():
-        async with caller.get(URL(f"{gate.line}/{asked}", encoded=True)) as answer:
-            assert answer.status == 200
+        async with http_client.get(URL(f"{gate.egress_url}/{asked}", encoded=True)) as response:
+            assert response.status == 200
         assert (provider.seen[-1][0].raw_path, provider.seen[-1][1]) == (came, b"")
-    async with caller.get(f"{gate.line}/other/v1") as answer:
-        assert (answer.status, "/openai, /anthropic, /own" in await answer.text()) == (404, True)
+    async with http_client.get(f"{gate.egress_url}/other/v1") as response:
+        assert (response.status, "/openai, /anthropic, /own" in await response.text()) == (404, True)
     provider.answers += [status(429, Retry_After="7"), status(400), status(500)]
     for code in (429, 400, 500):
-        async with caller.post(f"{gate.line}/openai/v1/chat") as answer:
-            assert (answer.status, await answer.text()) == (code, f"says {code}")
-            assert answer.headers.get("Retry-After") == ("7" if code == 429 else None)
-    scraped = await metrics(caller, gate)
+        async with http_client.post(f"{gate.egress_url}/openai/v1/chat") as response:
+            assert (response.status, await response.text()) == (code, f"says {code}")
+            assert response.headers.get("Retry-After") == ("7" if code == 429 else None)
+    scraped = await metrics(http_client, gate)
     assert scraped['agent_provider_calls_total{outcome="success",provider="openai"}'] == 4
     assert scraped['agent_provider_calls_total{outcome="429",provider="openai"}'] == 1
     assert scraped['agent_provider_calls_total{outcome="5xx",provider="openai"}'] == 1
@@ -167,29 +169,29 @@ async def test_calls_pass_unchanged_and_are_counted(gate: Line, provider: Provid
 
 
 async def test_stream_is_not_buffered_and_its_tokens_are_counted(
-    gate: Line, provider: Provider, caller: ClientSession
+    gate: EgressGate, provider: Provider, http_client: ClientSession
 ) -> None:
     async def streams(request: web.Request) -> web.StreamResponse:
-        answer = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
-        await answer.prepare(request)
-        await answer.write(b'data: {"message":{"usage":{"input_tokens":25,"output_tokens":1}}}\n\n')
+        response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        await response.prepare(request)
+        await response.write(b'data: {"message":{"usage":{"input_tokens":25,"output_tokens":1}}}\n\n')
         for _ in range(200):
-            await answer.write(b'data: {"delta":{"text":"' + b"x" * 100 + b'"}}\n\n')
+            await response.write(b'data: {"delta":{"text":"' + b"x" * 100 + b'"}}\n\n')
         await provider.go_on.wait()
-        await answer.write(b'data: {"usage":{"output_tokens":15}}\n\n')
-        return answer
+        await response.write(b'data: {"usage":{"output_tokens":15}}\n\n')
+        return response
 
     provider.answers.append(streams)
-    async with caller.post(f"{gate.line}/anthropic/v1/messages") as answer:
+    async with http_client.post(f"{gate.egress_url}/anthropic/v1/messages") as response:
         for _ in range(201):
-            await asyncio.wait_for(answer.content.readuntil(b"\n\n"), PATIENCE_SECONDS)
+            await asyncio.wait_for(response.content.readuntil(b"\n\n"), WAIT_TIMEOUT_SECONDS)
         provider.go_on.set()
-        assert b"15" in await answer.read()
-    await metric(caller, gate, 'agent_provider_tokens_total{direction="in",provider="anthropic"}', 25)
-    await metric(caller, gate, 'agent_provider_tokens_total{direction="out",provider="anthropic"}', 15)
+        assert b"15" in await response.read()
+    await metric(http_client, gate, 'agent_provider_tokens_total{direction="in",provider="anthropic"}', 25)
+    await metric(http_client, gate, 'agent_provider_tokens_total{direction="out",provider="anthropic"}', 15)
 
 
-async def test_web_sockets(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_web_sockets(gate: EgressGate, provider: Provider, http_client: ClientSession) -> None:
     async def chat(request: web.Request) -> web.StreamResponse:
         socket = web.WebSocketResponse()
         await socket.prepare(request)
@@ -199,44 +201,45 @@ async def test_web_sockets(gate: Line, provider: Provider, caller: ClientSession
         return socket
 
     provider.answers.append(chat)
-    async with caller.ws_connect(f"{gate.line}/openai/v1/realtime") as socket:
+    async with http_client.ws_connect(f"{gate.egress_url}/openai/v1/realtime") as socket:
         await socket.send_str("hello")
-        assert await socket.receive_str(timeout=PATIENCE_SECONDS) == "olleh"
-    await metric(caller, gate, 'agent_provider_calls_total{outcome="success",provider="openai"}', 1)
+        assert await socket.receive_str(timeout=WAIT_TIMEOUT_SECONDS) == "olleh"
+    await metric(http_client, gate, 'agent_provider_calls_total{outcome="success",provider="openai"}', 1)
 
 
 async def test_calls_wait_while_a_provider_is_unavailable(
-    gate: Line, provider: Provider, caller: ClientSession
+    gate: EgressGate, provider: Provider, http_client: ClientSession
 ) -> None:
     """The client gets one successful response, whether the provider refuses calls or connections."""
 
     async def call() -> tuple[int, bytes]:
-        async with caller.post(f"{gate.line}/openai/v1/chat", data=b"question") as answer:
-            return answer.status, await answer.read()
+        async with http_client.post(f"{gate.egress_url}/openai/v1/chat", data=b"question") as response:
+            return response.status, await response.read()
 
     provider.answers += [status(503), status(529)]
     assert await call() == (200, json.dumps(CHAT).encode())
     assert [body for _, body in provider.seen] == [b"question"] * 3
     await provider.stop()
     calls = [asyncio.create_task(call()) for _ in range(6)]
-    await metric(caller, gate, 'agent_provider_breaker_state{provider="openai"}', 2)
-    await metric(caller, gate, 'agent_provider_held_calls{provider="openai"}', 6)
-    assert (await metrics(caller, gate))["agent_breaker_state"] == 2
-    assert (await metrics(caller, gate))['agent_provider_breaker_state{provider="own"}'] == 0
+    await metric(http_client, gate, 'agent_provider_breaker_state{provider="openai"}', 2)
+    await metric(http_client, gate, 'agent_provider_held_calls{provider="openai"}', 6)
+    assert (await metrics(http_client, gate))["agent_breaker_state"] == 2
+    assert (await metrics(http_client, gate))['agent_provider_breaker_state{provider="own"}'] == 0
     # A failed trial call is retried too, although a 500 outside an outage would go to the client.
     provider.answers += [status(500)]
     await provider.start()
     assert await asyncio.gather(*calls) == [(200, json.dumps(CHAT).encode())] * 6
-    assert (await metrics(caller, gate))['agent_provider_held_calls{provider="openai"}'] == 0
+    assert (await metrics(http_client, gate))['agent_provider_held_calls{provider="openai"}'] == 0
 
 
-async def test_runs_on_the_openai_sdk_survive_an_outage(gate: Line, provider: Provider, caller: ClientSession) -> None:  # noqa: ARG001 (it waits for the gate)
+@pytest.mark.usefixtures("http_client")  # it waits for the gate
+async def test_runs_on_the_openai_sdk_survive_an_outage(gate: EgressGate, provider: Provider) -> None:
     """The SDK alone gives up after three attempts within three seconds."""
     provider.answers += [status(503)] * 8
     program = ROOT / "benchmarks/gate/runs.py"
     client = await asyncio.create_subprocess_exec(
         await asyncio.to_thread(ensure, "openai", program.with_name("openai.lock")),
-        *(program, f"{gate.line}/openai/v1", "2", "2", "1"),
+        *(program, f"{gate.egress_url}/openai/v1", "2", "2", "1"),
         stdout=subprocess.PIPE,
     )
     output, _ = await client.communicate()
@@ -244,25 +247,29 @@ async def test_runs_on_the_openai_sdk_survive_an_outage(gate: Line, provider: Pr
     assert len(provider.seen) == 8 + 2 * 2
 
 
-async def test_call_is_held_for_half_of_its_timeout(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_call_is_held_for_half_of_its_timeout(
+    gate: EgressGate, provider: Provider, http_client: ClientSession
+) -> None:
     await provider.stop()
     for header in ("x-stainless-read-timeout", "x-stainless-timeout"):
         began = time.monotonic()
-        async with caller.post(f"{gate.line}/openai/v1/chat", data=b"x", headers={header: "4"}) as answer:
-            assert answer.status in (502, 503)  # from the last attempt, or from the breaker
-            assert int(answer.headers["Retry-After"]) >= 1
-            assert answer.headers["x-should-retry"] == "false"
+        async with http_client.post(f"{gate.egress_url}/openai/v1/chat", data=b"x", headers={header: "4"}) as response:
+            assert response.status in (502, 503)  # from the last attempt, or from the breaker
+            assert int(response.headers["Retry-After"]) >= 1
+            assert response.headers["x-should-retry"] == "false"
         assert time.monotonic() - began >= 0.9
     # An invalid timeout is treated as absent.
-    waits = asyncio.create_task(caller.post(f"{gate.line}/openai/v1/chat", headers={"x-stainless-timeout": "nan"}))
-    await metric(caller, gate, 'agent_provider_held_calls{provider="openai"}', 1)
+    waits = asyncio.create_task(
+        http_client.post(f"{gate.egress_url}/openai/v1/chat", headers={"x-stainless-timeout": "nan"})
+    )
+    await metric(http_client, gate, 'agent_provider_held_calls{provider="openai"}', 1)
     await provider.start()
-    async with await waits as answer:
-        assert answer.status == 200
+    async with await waits as response:
+        assert response.status == 200
 
 
 async def test_disconnect_at_the_client_timeout_counts_as_a_provider_timeout(
-    gate: Line, provider: Provider, caller: ClientSession
+    gate: EgressGate, provider: Provider, http_client: ClientSession
 ) -> None:
     provider.answers += [provider.waits] * 3
     for headers, outcome in (
@@ -271,26 +278,30 @@ async def test_disconnect_at_the_client_timeout_counts_as_a_provider_timeout(
         ({"x-stainless-read-timeout": "0.5"}, 1),
     ):
         with pytest.raises(TimeoutError):
-            await caller.post(f"{gate.line}/openai/v1/chat", headers=headers, timeout=ClientTimeout(total=0.6))
+            await http_client.post(
+                f"{gate.egress_url}/openai/v1/chat", headers=headers, timeout=ClientTimeout(total=0.6)
+            )
         await until_true(lambda: provider.running == 0, "the cancellation in the provider")
-        await metric(caller, gate, 'agent_provider_calls_total{outcome="timeout",provider="openai"}', outcome)
-    assert (await metrics(caller, gate))['agent_upstream_errors_total{kind="timeout"}'] == 1
+        await metric(http_client, gate, 'agent_provider_calls_total{outcome="timeout",provider="openai"}', outcome)
+    assert (await metrics(http_client, gate))['agent_upstream_errors_total{kind="timeout"}'] == 1
 
 
-async def test_large_bodies_stream_through(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_large_bodies_stream_through(gate: EgressGate, provider: Provider, http_client: ClientSession) -> None:
     async def body() -> AsyncIterator[bytes]:
         for _ in range(20):
             yield bytes(1 << 20)
 
     provider.answers.append(status(503))
-    async with caller.post(f"{gate.line}/openai/v1/files", data=body()) as answer:
-        assert answer.status == 503  # it cannot be sent again
-    async with caller.post(f"{gate.line}/openai/v1/files", data=body()) as answer:
-        assert answer.status == 200
+    async with http_client.post(f"{gate.egress_url}/openai/v1/files", data=body()) as response:
+        assert response.status == 503  # it cannot be sent again
+    async with http_client.post(f"{gate.egress_url}/openai/v1/files", data=body()) as response:
+        assert response.status == 200
     assert [len(body) for _, body in provider.seen] == [20 << 20] * 2
 
 
-async def test_aborted_uploads_release_their_buffers(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_aborted_uploads_release_their_buffers(
+    gate: EgressGate, provider: Provider, http_client: ClientSession
+) -> None:
     for _ in range(8):
         reader, writer = await asyncio.open_connection("127.0.0.1", gate.port)
         writer.write(b"POST /openai/v1/chat HTTP/1.1\r\nHost: x\r\nContent-Length: 7000000\r\n\r\n" + bytes(6_000_000))
@@ -299,45 +310,47 @@ async def test_aborted_uploads_release_their_buffers(gate: Line, provider: Provi
         writer.close()
         assert await reader.read() == b""
     provider.answers.append(status(503))
-    async with caller.post(f"{gate.line}/openai/v1/chat", data=BytesIO(bytes(7_000_000))) as answer:
-        assert answer.status == 200  # the body fit into the buffer, so it was retried
+    async with http_client.post(f"{gate.egress_url}/openai/v1/chat", data=BytesIO(bytes(7_000_000))) as response:
+        assert response.status == 200  # the body fit into the buffer, so it was retried
 
 
 async def test_truncated_provider_response_is_truncated_for_the_client(
-    gate: Line, provider: Provider, caller: ClientSession
+    gate: EgressGate, provider: Provider, http_client: ClientSession
 ) -> None:
     async def cut(request: web.Request) -> web.StreamResponse:
-        answer = web.StreamResponse()
-        await answer.prepare(request)
-        await answer.write(b"half of")
+        response = web.StreamResponse()
+        await response.prepare(request)
+        await response.write(b"half of")
         await asyncio.sleep(0.1)
         assert request.transport is not None
         request.transport.abort()
-        return answer
+        return response
 
     provider.answers.append(cut)
-    async with caller.post(f"{gate.line}/openai/v1/chat") as answer:
+    async with http_client.post(f"{gate.egress_url}/openai/v1/chat") as response:
         with pytest.raises(ClientError):
-            await answer.read()
-    await metric(caller, gate, 'agent_provider_calls_total{outcome="5xx",provider="openai"}', 1)
+            await response.read()
+    await metric(http_client, gate, 'agent_provider_calls_total{outcome="5xx",provider="openai"}', 1)
 
 
-async def test_call_limit_of_the_pod_is_enforced(gate: Line, provider: Provider, caller: ClientSession) -> None:
+async def test_call_limit_of_the_pod_is_enforced(
+    gate: EgressGate, provider: Provider, http_client: ClientSession
+) -> None:
     (gate.directory / "tuning.json").write_text('{"generation": 2, "providers": {"maxConcurrentCalls": 2}}')
-    await metric(caller, gate, "agent_tuning_applied_generation", 2)
+    await metric(http_client, gate, "agent_tuning_applied_generation", 2)
     provider.answers += [provider.waits] * 6
-    calls = [asyncio.create_task(caller.post(f"{gate.line}/{name}/v1/x")) for name in ("openai", "own") * 3]
+    calls = [asyncio.create_task(http_client.post(f"{gate.egress_url}/{name}/v1/x")) for name in ("openai", "own") * 3]
     await until_true(lambda: provider.running == 2, "two are sent")
     held = [f'agent_provider_held_calls{{provider="{name}"}}' for name in ("openai", "own")]
-    await until_metrics(caller, gate, lambda scraped: sum(scraped[each] for each in held) == 4)
+    await until_metrics(http_client, gate, lambda scraped: sum(scraped[each] for each in held) == 4)
     provider.go_on.set()
     assert [(await (await each).read(), each.result().status)[1] for each in calls] == [200] * 6
     assert provider.most == 2
 
 
-async def until_metrics(caller: ClientSession, gate: Gate, condition: Callable[[dict[str, float]], bool]) -> None:
-    async with asyncio.timeout(PATIENCE_SECONDS):
-        while not condition(await metrics(caller, gate)):  # noqa: ASYNC110 (the gate is another process)
+async def until_metrics(http_client: ClientSession, gate: Gate, condition: Callable[[dict[str, float]], bool]) -> None:
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while not condition(await metrics(http_client, gate)):  # noqa: ASYNC110 (the gate is another process)
             await asyncio.sleep(0.05)
 
 
@@ -345,14 +358,14 @@ async def send(port: int, text: str) -> bytes:
     """Send a raw, possibly malformed request."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(text.encode("latin-1"))
-    answer = await reader.read()
+    response = await reader.read()
     writer.close()
-    return answer
+    return response
 
 
 async def test_keys_and_bodies_are_never_logged_or_exported(tmp_path: Path, provider: Provider) -> None:
     """Keys and bodies appear neither in the debug log nor in the metrics, whether calls succeed or fail."""
-    gate = Line(tmp_path, provider.port)
+    gate = EgressGate(tmp_path, provider.port)
     gate.process.argv[1:3] = ["-X", "dev", "-c", DEBUG_LOGGING]
     agent = await asyncio.start_server(odd, "127.0.0.1", gate.agent_port)
     gate.process.start()
@@ -364,34 +377,36 @@ async def test_keys_and_bodies_are_never_logged_or_exported(tmp_path: Path, prov
         return web.Response()
 
     async def cuts(request: web.Request) -> web.StreamResponse:
-        answer = web.StreamResponse(headers={"x-request": KEY})
-        await answer.prepare(request)
-        await answer.write(KEY.encode())
+        response = web.StreamResponse(headers={"x-request": KEY})
+        await response.prepare(request)
+        await response.write(KEY.encode())
         assert request.transport is not None
         request.transport.abort()
-        return answer
+        return response
 
     headers = {"Authorization": f"Bearer {KEY}", "x-stainless-read-timeout": "1"}
     try:
-        async with ClientSession() as caller:
-            await until(caller, f"{gate.admin_url}/readyz", 200)
-            for answer in (well, status(401), status(503), status(429), malformed, cuts, provider.waits):
-                provider.answers = [answer]
-                for url in (f"{gate.line}/openai/v1/chat?key={KEY}", f"{gate.url}/{answer.__name__}?key={KEY}"):
+        async with ClientSession() as http_client:
+            await until(http_client, f"{gate.admin_url}/readyz", 200)
+            for response in (well, status(401), status(503), status(429), malformed, cuts, provider.waits):
+                provider.answers = [response]
+                for url in (f"{gate.egress_url}/openai/v1/chat?key={KEY}", f"{gate.url}/{response.__name__}?key={KEY}"):
                     with suppress(ClientError, TimeoutError):
-                        async with caller.post(
+                        async with http_client.post(
                             url, timeout=ClientTimeout(total=1), headers=headers, data=KEY
-                        ) as answered:
-                            await answered.read()
+                        ) as responded:
+                            await responded.read()
             await provider.stop()
-            async with caller.post(f"{gate.line}/openai/v1/chat?key={KEY}", headers=headers, data=KEY) as answered:
-                assert answered.status in (502, 503)
-            for port in (gate.port, gate.door):
+            async with http_client.post(
+                f"{gate.egress_url}/openai/v1/chat?key={KEY}", headers=headers, data=KEY
+            ) as responded:
+                assert responded.status in (502, 503)
+            for port in (gate.port, gate.listen_port):
                 assert b" 400 " in await send(port, f"POST / HTTP/1.1\r\nAuthorization: {KEY}\x01\r\n\r\n")
                 assert b" 400 " in await send(port, f"{KEY}\r\n\r\n")
                 assert b" 431 " in await send(port, f"POST / HTTP/1.1\r\nHost: a\r\nx: {KEY * 3500}\r\n\r\n")
-            async with caller.get(f"{gate.admin_url}/metrics") as answered:
-                scraped = await answered.text()
+            async with http_client.get(f"{gate.admin_url}/metrics") as responded:
+                scraped = await responded.text()
     finally:
         gate.process.stop()
         agent.close()
@@ -445,15 +460,15 @@ async def test_forward_proxy_and_ca_certificates(tmp_path: Path, proxy_variable:
 
     server = await asyncio.start_server(proxy, "127.0.0.1", 0)
     address = f"user:secret@127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    gate = Line(tmp_path, 1, "--provider=far=https://provider.example")
+    gate = EgressGate(tmp_path, 1, "--provider=far=https://provider.example")
     proxies = {"HTTPS_PROXY": "", proxy_variable: f"http://{address}", "NO_PROXY": "127.0.0.1"}
     gate.process.env = {**proxies, **{name.lower(): value for name, value in proxies.items()}, ca_variable: str(cert)}
     gate.process.start()
     try:
-        async with ClientSession() as caller:
-            await until(caller, f"{gate.admin_url}/livez", 200)
-            async with caller.get(f"{gate.line}/far/v1/models") as answer:
-                assert await answer.text() == "hi"
+        async with ClientSession() as http_client:
+            await until(http_client, f"{gate.admin_url}/livez", 200)
+            async with http_client.get(f"{gate.egress_url}/far/v1/models") as response:
+                assert await response.text() == "hi"
     finally:
         gate.process.stop()
         server.close()
@@ -488,41 +503,41 @@ def test_invalid_provider_is_rejected_with_a_remedy(texts: list[str], expected: 
 def test_invalid_provider_option_exits_2_with_a_remedy(tmp_path: Path, options: list[str], expected: str) -> None:
     process = Process([sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT)
     process.start()
-    wait_until(lambda: not process.alive, PATIENCE_SECONDS, "it ends")
+    wait_until(lambda: not process.alive, WAIT_TIMEOUT_SECONDS, "it ends")
     assert process.returncode == 2
     assert expected in (tmp_path / "gate.log").read_text()
 
 
 async def test_new_runs_are_rejected_while_calls_of_running_ones_wait(
-    gate: Line, provider: Provider, caller: ClientSession
+    gate: EgressGate, provider: Provider, http_client: ClientSession
 ) -> None:
     agent = Server()
     await agent.start(gate.agent_port)
     try:
-        await until(caller, f"{gate.admin_url}/readyz", 200)
-        run = asyncio.create_task(caller.post(f"{gate.url}/waits"))
-        await metric(caller, gate, "agent_inflight_requests", 1)
+        await until(http_client, f"{gate.admin_url}/readyz", 200)
+        run = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
+        await metric(http_client, gate, "agent_inflight_requests", 1)
         provider.answers += [status(503)] * 50
-        calls = [asyncio.create_task(caller.post(f"{gate.line}/openai/v1/chat")) for _ in range(3)]
-        await metric(caller, gate, 'agent_provider_breaker_state{provider="openai"}', 2)
-        async with caller.post(f"{gate.url}/plain") as refused:
+        calls = [asyncio.create_task(http_client.post(f"{gate.egress_url}/openai/v1/chat")) for _ in range(3)]
+        await metric(http_client, gate, 'agent_provider_breaker_state{provider="openai"}', 2)
+        async with http_client.post(f"{gate.url}/plain") as refused:
             assert (refused.status, "breaker" in await refused.text()) == (503, True)
         provider.answers.clear()
         agent.go_on.set()
         for each in (run, *calls):
-            async with await each as answer:
-                assert answer.status == 200
-        assert (await metrics(caller, gate))["agent_calls_outside_runs_total"] == 0
+            async with await each as response:
+                assert response.status == 200
+        assert (await metrics(http_client, gate))["agent_calls_outside_runs_total"] == 0
     finally:
         await agent.stop()
 
 
-async def test_drain_can_be_cancelled(gate: Line, caller: ClientSession) -> None:
+async def test_drain_can_be_cancelled(gate: EgressGate, http_client: ClientSession) -> None:
     server = Server()
     await server.start(gate.agent_port)
     try:
         for path, ready in (("drain", 503), ("resume", 200)):
-            assert (await caller.post(f"{gate.admin_url}/{path}")).status == 200
-            await until(caller, f"{gate.admin_url}/readyz", ready)
+            assert (await http_client.post(f"{gate.admin_url}/{path}")).status == 200
+            await until(http_client, f"{gate.admin_url}/readyz", ready)
     finally:
         await server.stop()

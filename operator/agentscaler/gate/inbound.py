@@ -12,7 +12,7 @@ from typing import Final, cast
 from aiohttp import ClientError, ClientResponse, web
 
 from agentscaler.gate.agent import Agent, AgentAwayError
-from agentscaler.gate.http import Answer, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.group import Group
 from agentscaler.gate.peers.link import NotSentError, RefusedError
@@ -48,7 +48,7 @@ class _Exchange:
     socket: bool
     progress: Progress = field(init=False)
     activity: SocketActivity | None = None
-    answer: Answer = field(default_factory=Answer)
+    answer: ProxiedResponse = field(default_factory=ProxiedResponse)
     is_run: bool = False
     session: Session | None = None
     from_peer: Forwarded | None = None
@@ -77,7 +77,7 @@ class _Exchange:
         transport.close()
 
 
-class Door:
+class InboundProxy:
     """Handles client requests. Paths are never logged, because they can contain tokens or names."""
 
     def __init__(
@@ -121,10 +121,10 @@ class Door:
                 progress.ended()
 
     def _watching_probe(self, exchange: _Exchange) -> AbstractContextManager[None]:
-        request, answer = exchange.request, exchange.answer
+        request, response = exchange.request, exchange.answer
         if self._group is None or not is_probe(request.method, request.headers):
             return nullcontext()
-        return self._group.readiness.probe(lambda: answer.status if answer.prepared else None)
+        return self._group.readiness.probe(lambda: response.status if response.prepared else None)
 
     async def _route(
         self, exchange: _Exchange, group: Group, messages: tuple[json_rpc.Message, ...]
@@ -194,17 +194,17 @@ class Door:
         return self._last(given)
 
     async def _run(self, exchange: _Exchange, admission: Admission = ORDINARY) -> web.StreamResponse:
-        answer = exchange.answer
+        response = exchange.answer
         try:
             async with exchange.worker:
                 run = await self._wait_for_worker(exchange, admission)
-                answer.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
+                response.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
                 try:
                     given = await self._pass(exchange)
                 except asyncio.CancelledError:
-                    if answer.prepared and answer.status < 500:
+                    if response.prepared and response.status < 500:
                         # Not a failure: many clients close a stream at its last event, before the agent does.
-                        return Written(status=answer.status)
+                        return Written(status=response.status)
                     raise
                 if given.status >= 500:
                     run.fail()
@@ -256,21 +256,21 @@ class Door:
             return refusal(502, f"The {server} closed the connection without a response.", 1)
 
     async def _relay(self, exchange: _Exchange, theirs: ClientResponse) -> web.StreamResponse:
-        request, answer, progress = exchange.request, exchange.answer, exchange.progress
+        request, response, progress = exchange.request, exchange.answer, exchange.progress
         if exchange.to_peer is None or not exchange.is_run:  # the work of a forwarded run is the peer's
             progress.responded(theirs.status, theirs.headers, local=exchange.to_peer is None)
-        answer.set_status(theirs.status, theirs.reason)
-        answer.headers.extend(end_to_end(theirs.headers))
-        self._last(answer)
+        response.set_status(theirs.status, theirs.reason)
+        response.headers.extend(end_to_end(theirs.headers))
+        self._last(response)
         # Decided only here, before the headers are sent. A close that they did not announce would race with
         # the client's next request.
         if self._should_rebalance(exchange):
-            answer.force_close()
+            response.force_close()
         try:
-            await pass_on(request, theirs, answer, progress.read)
+            await pass_on(request, theirs, response, progress.read)
         except ConnectionError:  # the client disconnected; an agent's disconnect raises ClientError
             progress.client_left()
-            return Written(status=answer.status)
+            return Written(status=response.status)
         except ClientError as error:
             log.warning(
                 "The %s closed the connection in the middle of its response to a %s request: %s",
@@ -282,7 +282,7 @@ class Door:
                 request.transport.abort()  # otherwise the client would take the response for complete
             return Written(status=502)
         progress.completed()
-        return answer
+        return response
 
     def _open(self, exchange: _Exchange) -> AbstractAsyncContextManager[ClientResponse]:
         request, body, upgrade = exchange.request, exchange.body, "websocket" if exchange.socket else ""

@@ -14,9 +14,9 @@ from agentscaler.gate.body import ALL_BODIES_BYTES, Body, BufferPool
 from agentscaler.gate.cache.request import Scope, cache_key
 from agentscaler.gate.cache.response_cache import ResponseCache
 from agentscaler.gate.call_timeout import CallTimeout
+from agentscaler.gate.egress_metrics import EgressMetrics
 from agentscaler.gate.follow_up import FollowUps
 from agentscaler.gate.http import refusal, session
-from agentscaler.gate.line_metrics import LineMetrics
 from agentscaler.gate.provider_call import Destination, ProviderCall
 from agentscaler.gate.recipient import Client, Recipient
 from agentscaler.gate.upstream import Upstream, forward_proxy, trusted_certificates
@@ -65,7 +65,7 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
     return providers
 
 
-class Line:
+class EgressProxy:
     """Handles the agent's provider calls. Use it as an async context manager."""
 
     def __init__(self, runtime: Runtime, providers: Mapping[str, URL], cache: Scope | None = None) -> None:
@@ -79,7 +79,7 @@ class Line:
         self._runtime = runtime
         tls = trusted_certificates()
         self._upstreams = {name: Upstream(name, url, forward_proxy(name, url), tls) for name, url in providers.items()}
-        self._metrics = LineMetrics(runtime.metrics.registry, [runtime.provider(name) for name in providers])
+        self._metrics = EgressMetrics(runtime.metrics.registry, [runtime.provider(name) for name in providers])
         self._pool = BufferPool(ALL_BODIES_BYTES)
         self._follow_ups = FollowUps()
         self._cache = None if cache is None else ResponseCache(runtime, providers, cache)
