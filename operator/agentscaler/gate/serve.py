@@ -110,8 +110,6 @@ async def serve(options: Options) -> None:
         listener = await stack.enter_async_context(Port(inbound.handle, options.listen, budget, INBOUND))
         if group is not None:
             group.start()
-        admin = Admin(runtime, agent, listener, work, lambda: group is None or group.discovery.introduced)
-        await stack.enter_async_context(Port(admin.handle, options.admin, admin_budget, ADMIN))
         if options.egress_listen is not None:
             egress = await stack.enter_async_context(EgressProxy(runtime, options.providers, options.cache))
             budget.include(lambda: egress.buffered_bytes)
@@ -119,6 +117,9 @@ async def serve(options: Options) -> None:
                 Port(work.counting_calls(egress.handle), options.egress_listen, budget, EGRESS)
             )
             log.info("The egress proxy for %s is listening on %s.", ", ".join(options.providers), options.egress_listen)
+        # The admin port opens last, because the agent's container starts as soon as it does.
+        admin = Admin(runtime, agent, listener, work, lambda: group is None or group.discovery.introduced)
+        await stack.enter_async_context(Port(admin.handle, options.admin, admin_budget, ADMIN))
         log.info("Listening on %s and forwarding to %s.", options.listen, options.agent)
         await terminating.wait()
         agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM
