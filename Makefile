@@ -53,7 +53,7 @@ demo: linux setup ## Run the demo without a cluster (KEEP=1 leaves it running, O
 test: tools ## Run all tests except the kind scenarios
 	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder
 
-test-protocols: setup ## Run the MCP SDK, the A2A SDK and Gradio behind the gate (installs them once, in an environment of their own)
+test-protocols: setup ## Test the gate with the MCP and A2A SDKs, Gradio and provider SDKs for Node (installs them once)
 	$(BIN)/python -m pytest --verbose e2e/protocols
 
 search: setup ## Run the property tests of the core with new random examples (EFFORT=20 runs 20 times as many)

@@ -1,7 +1,7 @@
 """The shape of agent work: how long a run takes and how much memory it holds.
 
-All constants are measured values of real agent sessions, from ../shared/traces/README.md ("Model parameters") and the
-medians of agent_calls in that folder. Seconds and bytes here are those of the real thing; the scales are applied last.
+The constants were measured in the coding-agent sessions of callanjfox/kv-cache-tester (Apache-2.0). Durations and
+sizes are unscaled here. The time and memory scales are applied last.
 """
 
 from __future__ import annotations
