@@ -1,7 +1,7 @@
 """The shape of agent work: how long a run takes and how much memory it holds.
 
-The constants were measured in the coding-agent sessions of callanjfox/kv-cache-tester (Apache-2.0). Durations and
-sizes are unscaled here. The time and memory scales are applied last.
+The constants were measured in real agent sessions. Those for tokens and durations are from callanjfox/kv-cache-tester
+(Apache-2.0). Durations and sizes are unscaled here. The time and memory scales are applied last.
 """
 
 from __future__ import annotations
