@@ -64,7 +64,7 @@ async def test_a_connection_pool_limits_concurrent_calls(pool_size: int, concurr
     class CountingAgent(Agent):
         calls = peak = 0
 
-        async def _ask(self, seconds: float) -> None:
+        async def _call_provider(self, seconds: float) -> None:
             self.calls += 1
             self.peak = max(self.peak, self.calls)
             await asyncio.sleep(seconds)
