@@ -123,6 +123,18 @@ def test_durations_next_to_rates_apply_to_their_step(tmp_path: Path) -> None:
     assert list(trace.service_seconds) == [120, 120, 10, 10, 10]
 
 
+def test_token_columns_with_capitals_determine_durations(tmp_path: Path) -> None:
+    found = recording(tmp_path, "t_seconds,Input_Tokens,Output_Tokens\n0,900,4000\n7,900,100\n")
+    assert list(found.trace(seed=0).output_tokens) == [4000, 100]
+    assert found.summary().endswith("Its duration is estimated from its tokens.")
+
+
+@pytest.mark.parametrize(("given", "missing"), [("Output_Tokens", "input_tokens"), ("input_tokens", "output_tokens")])
+def test_a_single_token_column_is_reported_as_insufficient(tmp_path: Path, given: str, missing: str) -> None:
+    summary = recording(tmp_path, f"t_seconds,{given}\n0,4000\n7,100\n").summary()
+    assert f"because column {missing} is missing. Durations are drawn" in summary
+
+
 def test_k6_requests_begin_one_duration_before_their_timestamp(tmp_path: Path) -> None:
     rows = [("http_reqs", 5, 1), ("http_req_duration", 5, 2000), ("vus", 6, 9), ("http_req_duration", 7, 6500)]
     content = "metric_name,timestamp,metric_value,check\n" + "".join(f"{m},{UNIX + t},{x},\n" for m, t, x in rows)

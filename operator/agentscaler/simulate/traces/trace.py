@@ -33,6 +33,7 @@ JITTER_SECONDS = 3.0
 """Recordings with block ids have their times rounded to about this."""
 _CV = "rate_weighted_cv"
 _PERIODS = {Values.PER_SECOND: 1.0, Values.PER_MINUTE: 60.0, Values.PER_HOUR: 3600.0}
+_TOKENS = {"input_tokens", "output_tokens"}
 _OF_REQUESTS = ("input_tokens", "prefix_tokens", "output_tokens", "session_instance", "block_ranges")
 
 
@@ -120,8 +121,11 @@ def _requests(name: str, table: Table, times: Times, duration: LoadColumn | None
         service = _durations(table, duration)
         sentences.append(_meaning(table, duration))
         used.append(duration.key)
-    elif {"input_tokens", "output_tokens"} <= table.columns.keys():
+    elif table.columns.keys() >= _TOKENS:
         sentences.append("Its duration is estimated from its tokens.")
+    elif table.columns.keys() & _TOKENS:
+        [missing] = _TOKENS - table.columns.keys()
+        sentences.append(f"Durations cannot be estimated from tokens, because column {missing} is missing.")
     trace = Trace(
         name,
         times.seconds,
