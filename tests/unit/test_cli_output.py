@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 from rich.console import Console, RenderableType
 from typer.testing import CliRunner
@@ -20,7 +21,7 @@ from agentscaler.cli.status import row, signal_table, table
 from agentscaler.core.decide import decide
 from agentscaler.core.decision import Decision
 from agentscaler.core.footprint import MIN_RUN_BYTES
-from agentscaler.core.memory import ControllerState, Learned, PodLimit
+from agentscaler.core.memory import Capacity, ControllerState, Learned, PodLimit
 from agentscaler.core.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.policy import Policy
 from agentscaler.core.target import Target
@@ -179,6 +180,27 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
         assert "Memory per run: 2.5Mi Memory spike: up to 40Mi more" in text
         assert "Worker cap: 17 per pod, because pods were OOMKilled" in text
         assert "Pod startup: 12 s Conditions" in text
+
+
+@pytest.mark.parametrize(
+    ("capacity", "expected"),
+    [
+        (Capacity(baseline_seconds=5.0, ceiling=4), "4 runs per pod; more add latency but no throughput"),
+        (
+            Capacity(baseline_seconds=5.0, ceiling=4, retesting=True),
+            "4 runs per pod; more add latency but no throughput (being retested)",
+        ),
+        (Capacity(baseline_seconds=5.0, proven_concurrency=12.0), "none found up to 12.0 runs per pod"),
+    ],
+    ids=["found", "being retested", "not found"],
+)
+def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str) -> None:
+    state = ControllerState(capacity=capacity)
+    body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
+    record = a_record(replace(a_decision(), memory=state))
+    for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
+        text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
+        assert f"Concurrency ceiling: {expected} Usual run time: 5 s" in text
 
 
 def test_explain_does_not_present_defaults_as_learned() -> None:

@@ -18,6 +18,7 @@ from agentscaler.core.observation import Health, SignalName
 from agentscaler.core.policy import Behavior, Mode, ScalingRules, WorkerPolicy
 from agentscaler.core.target import Pod
 from agentscaler.stored.stored_memory import decode, encode
+from tests.closed_loop import Agent, Service
 from tests.flow import BASE_BYTES, RUN_BYTES, Flow
 from tests.worlds import (
     BUSY,
@@ -469,6 +470,15 @@ def test_cpu_limit_stops_worker_growth_but_never_lowers_workers() -> None:
     loop = Loop(WIDE, replace(TARGET, cpu_limit_cores=1.0), KNOWN)
     assert workers(steady(loop, 130, 2.0, cpu_cores=0.17)) == 10, "0.085 cores each, in 90 % of one"
     assert workers(steady(loop, 20, 2.0, cpu_cores=0.5)) == 10
+
+
+def test_a_pod_that_its_cpu_limit_saturates_gets_a_ceiling() -> None:
+    """Five runs fill the limit of one core."""
+    agent = Agent(cpu=0.2, cpu_limit=1, timeout=60)
+    service = Service(agent, {"tuning": {"replicas": {"max": 20}}}, rate=lambda _: 5, pods=7).run(1500)
+    assert service.memory.capacity.ceiling in {4, 5, 6}
+    assert service.figures().failed_percent == 0
+    assert service.figures(900).p95 <= 13, "it is 10 s with workers.max: 5"
 
 
 @pytest.mark.parametrize(("by_restart", "opened"), [(False, True), (True, False)])

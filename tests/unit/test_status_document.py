@@ -13,7 +13,7 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.api.status import AgentDeploymentStatus
 from agentscaler.controller.observe import blockers
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Change, ControllerState
+from agentscaler.core.memory import Capacity, Change, ControllerState
 from agentscaler.core.observation import Health, Observation, SignalName
 from agentscaler.core.settings import Breaker, Cache, Settings
 from agentscaler.kube.client.errors import Problem
@@ -132,6 +132,13 @@ def test_healthy_service_is_ready() -> None:
         },
     }
     assert built["effective"]["tuning"]["workers"]["max"] == 64
+
+
+def test_concurrency_ceiling_is_shown_only_once_it_is_found() -> None:
+    capacity = Capacity(baseline_seconds=5.0, ceiling=4, retest_at=START + 1800)
+    found = ControllerState(settings=SETTINGS, manual_replicas=1, capacity=capacity)
+    assert build(inputs(before=found))["capacity"] == {"concurrencyCeiling": 4}
+    assert not build(inputs()).get("capacity")
 
 
 OF_GATES = {
