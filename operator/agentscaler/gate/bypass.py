@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import os
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -18,6 +19,8 @@ from typing import Final
 from prometheus_client import CollectorRegistry, Gauge
 from yarl import URL
 
+from agentscaler.gate.socket_diag import State, TcpSocket, tcp_sockets
+
 TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LOOKS_APART_SECONDS: Final = 1.0
 """Time between two samples. A connection counts only if it is in both, which excludes the kubelet's probes."""
@@ -26,6 +29,8 @@ _LOOKS: Final = 15
 _ESTABLISHED: Final = "01"
 _ISTIO_PROXY: Final = ipaddress.ip_address("127.0.0.6")
 """The address from which Istio's proxy forwards the connections of other pods."""
+LINKERD_PORT: Final = 4143
+"""The default port on which Linkerd's proxy accepts the connections of other pods."""
 
 Connection = tuple[str, str]
 """The local and the remote address, in the kernel's notation."""
@@ -60,7 +65,7 @@ async def _watch(port: int, gauge: Gauge) -> None:
     while True:
         # The kernel walks the connections of the whole node, which would stall all requests for milliseconds.
         now = await asyncio.to_thread(_now, port)
-        clients.append(len(before & now))
+        clients.append(len(before & now) + await asyncio.to_thread(through_linkerd, port))
         gauge.set(max(clients))
         before = now
         await asyncio.sleep(LOOKS_APART_SECONDS)
@@ -92,6 +97,29 @@ def foreign(lines: Iterable[str], port: int) -> Iterator[Connection]:
             theirs, ours = _host(remote), _host(local)
             if theirs == _ISTIO_PROXY or (theirs != ours and not theirs.is_loopback):
                 yield local, remote
+
+
+def through_linkerd(port: int) -> int:
+    """Return the number of connections on which Linkerd's proxy has sent a long request to a local port.
+
+    The proxy connects from the pod's own address, so only its user ID distinguishes it from other containers. It also
+    forwards the kubelet's probes and keeps their connections open, so an open connection alone is no evidence.
+    """
+    proxy = {each.uid for each in tcp_sockets(State.LISTEN) if each.local_port == LINKERD_PORT}
+    proxy.discard(os.geteuid())  # the pod has no proxy, and an agent with the gate's user ID listens there
+    if not proxy:
+        return 0
+    return sum(
+        each.uid in proxy and each.within_pod and each.remote_port == port and is_long_request(each)
+        for each in tcp_sockets(State.ESTABLISHED)
+    )
+
+
+def is_long_request(client: TcpSocket) -> bool:
+    """Return whether a client's latest request has outlasted a probe, by waiting for or by receiving its response."""
+    sent, received = client.sent_seconds_ago, client.received_seconds_ago
+    lasted = sent if received is None or received > sent else sent - received
+    return lasted >= LOOKS_APART_SECONDS
 
 
 def _host(end: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
