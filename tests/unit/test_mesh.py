@@ -74,6 +74,19 @@ def test_linkerd_policy_that_rejects_the_kubelet_is_reported(policy: str, skippe
     assert injected(proxy("linkerd", None, **{POLICY: policy}), native=True, skipped=skipped).reason is reason
 
 
+@pytest.mark.parametrize(
+    ("ignored", "reason"),
+    [("4190,4191,4567,4568", Reason.MESH_BLOCKS_HOOK), ("4190,4191,15091", Reason.MESH_PROXY_WAITS)],
+)
+def test_ports_that_the_whole_mesh_skips_need_no_annotation(ignored: str, reason: Reason) -> None:
+    spec = gated(pod())
+    args = ["--inbound-ports-to-ignore", ignored, "--outbound-ports-to-ignore", "15091"]
+    spec["initContainers"][:0] = [{"name": "linkerd-init", "args": args}, proxy("linkerd", None, **{POLICY: "deny"})]
+    found = mesh_proxy({"metadata": {}, "spec": spec}, GRACE_SECONDS)
+    assert found is not None
+    assert DRAIN_AT_RISK[found].reason is reason
+
+
 def test_linkerd_policy_does_not_matter_to_a_worker_which_has_no_hook() -> None:
     spec = gated(pod(), inbound=False, providers=["openai"])
     spec["initContainers"].insert(0, proxy("linkerd", None, **{POLICY: "deny"}))

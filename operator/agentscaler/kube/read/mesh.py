@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from enum import IntEnum
+from itertools import pairwise
 from typing import Any, Final
 
 from agentscaler.kube.manifests.gate_peers import sidecar_of
@@ -53,11 +54,23 @@ def mesh_proxy(pod: Body, grace_seconds: float) -> MeshProxy | None:
             return _STOPS_FIRST[name]
     proxies = regular | native
     policy = _variable(proxies.get(_LINKERD, {}), "LINKERD2_PROXY_INBOUND_DEFAULT_POLICY")
-    skipped = (pod["metadata"].get("annotations") or {}).get(SKIPPED_PORTS, "")
     hooked = has_inbound(sidecar_of(spec).get("args") or ())
-    if hooked and policy in _POLICIES_WITHOUT_KUBELET and not _includes(skipped, ADMIN_PORT):
+    if hooked and policy in _POLICIES_WITHOUT_KUBELET and not _includes(_skipped_ports(pod), ADMIN_PORT):
         return MeshProxy.LINKERD_BLOCKS_HOOK
     return MeshProxy.WAITS if proxies else None
+
+
+def _skipped_ports(pod: Body) -> str:
+    """Return the inbound ports that bypass Linkerd's proxy.
+
+    A list for the whole mesh appears only in the arguments of `linkerd-init`. Pods that use Linkerd's CNI plugin have
+    no such container.
+    """
+    for container in pod["spec"].get("initContainers") or ():
+        for flag, value in pairwise(container.get("args") or ()):
+            if (container["name"], flag) == ("linkerd-init", "--inbound-ports-to-ignore"):
+                return str(value)
+    return str((pod["metadata"].get("annotations") or {}).get(SKIPPED_PORTS, ""))
 
 
 def _delays_exit(proxy: Body, seconds: float) -> bool:
