@@ -130,6 +130,24 @@ async def test_six_seconds_of_502_fail_no_call_of_the_sdk(stage: Stage) -> None:
     assert stage.sent()["a"] <= 3 * 8
 
 
+@pytest.mark.parametrize(
+    ("code", "error", "result"),
+    [
+        (504, "logical service 10.96.0.9:80: route default.http: Service.app.vllm:80: service in fail-fast", (200, 2)),
+        (502, "endpoint 10.244.0.58:8000: client error (Connect)", (200, 2)),
+        (502, "endpoint 10.244.0.58:8000: client error (SendRequest)", (502, 1)),
+    ],
+)
+async def test_call_is_retried_if_linkerd_reached_no_server(
+    stage: Stage, code: int, error: str, result: tuple[int, int]
+) -> None:
+    async def linkerd(_: web.Request) -> web.StreamResponse:
+        return web.Response(status=code, headers={"l5d-proxy-error": error})
+
+    stage.provider.answers = [linkerd, well]
+    assert (await stage.call("a"), stage.sent()["a"]) == result
+
+
 async def test_work_is_repeated_at_most_once_in_an_outage_and_a_batch_never(stage: Stage) -> None:
     (stage.gate.directory / "tuning.json").write_text(
         '{"generation": 2, "circuitBreaker": {"minimumNumberOfCalls": 1, "waitDurationInOpenStateSeconds": 1}}'

@@ -16,6 +16,8 @@ _STATUS_OF_ERROR: Final = (
     (re.compile(r"invalid|authentication|permission|not_found|billing|too_large|context_length|content_"), 400),
 )
 """Patterns for the `type`, `code` and `status` fields of OpenAI's, Anthropic's and Google's errors."""
+_NOT_SENT_BY_LINKERD: Final = ("service in fail-fast", "client error (Connect)")
+"""Endings of the header `l5d-proxy-error`, with which the pod's Linkerd proxy reports that it reached no server."""
 
 
 class ResponseStart:
@@ -24,7 +26,8 @@ class ResponseStart:
     Attributes:
         data: The bytes that have been read.
         complete: Whether more bytes cannot change the result.
-        status: The status that the response amounts to. It is 529 for any response that reports an overloaded model.
+        status: The status that the response amounts to. It is 529 for any response that reports an overloaded model,
+            and 503 if the service mesh could not connect to the provider.
     """
 
     def __init__(self, status: int, headers: Mapping[str, str]) -> None:
@@ -32,7 +35,8 @@ class ResponseStart:
         self._scanned = 0
         self.data = b""
         self.complete = not self._stream and status not in (429, 503)
-        self.status = status
+        not_sent = status in (502, 504) and headers.get("l5d-proxy-error", "").endswith(_NOT_SENT_BY_LINKERD)
+        self.status = 503 if not_sent else status
 
     def read(self, piece: bytes) -> None:
         """Process the next chunk. An empty chunk marks the end of the response."""
