@@ -1,16 +1,19 @@
 import asyncio
+import random
 from typing import Any
 
 import aiohttp
 import httpx
 import pytest
 from starlette.applications import Starlette
-from starlette.responses import PlainTextResponse
+from starlette.middleware.base import BaseHTTPMiddleware
+from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route, WebSocketRoute
 from starlette.testclient import TestClient
 
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.asgi import Middleware
+from agentscaler_runtime.queued_request import READ_AHEAD_BYTES
 from clients.python.tests.support import until
 from clients.python.tests.web import serving
 
@@ -69,6 +72,51 @@ async def test_runs_are_limited_queued_rejected_and_counted() -> None:
     assert 'agent_requests_total{status="success"} 3.0' in metrics
     assert 'agent_requests_total{status="error"} 1.0' in metrics
     assert 'agent_rejected_total{reason="queue_full"} 1.0' in metrics
+
+
+@pytest.mark.parametrize("wrapped", [False, True], ids=["outermost", "inside_other_middleware"])
+async def test_queued_clients_that_disconnect_leave_the_queue(caplog: pytest.LogCaptureFixture, wrapped: bool) -> None:
+    started: list[int] = []
+
+    async def echo(request: Any) -> Response:
+        started.append(int(request.headers["content-length"]))
+        return Response(await request.body())
+
+    runtime = Runtime(defaults=Settings(workers=WorkerSettings(max_concurrent=1)), memory_limit_bytes=2**40)
+    app = Starlette(routes=[Route("/", echo, methods=["POST"])])
+    app.add_middleware(Middleware, runtime=runtime)
+    if wrapped:
+        app.add_middleware(BaseHTTPMiddleware, dispatch=lambda request, call_next: call_next(request))
+    bodies = [random.Random(0).randbytes(size) for size in (0, 70_000, 8 * READ_AHEAD_BYTES)]
+    async with serving(app) as url, httpx.AsyncClient(base_url=url, timeout=30) as client:
+        async with runtime.run():
+            staying = [asyncio.create_task(client.post("/", content=each)) for each in bodies]
+            leaving = [asyncio.create_task(client.post("/", json="x" * size)) for size in (1, 200_000)]
+            await until(lambda: runtime.limiter.waiting == 5, "all runs are queued")
+            for each in leaving:
+                each.cancel()
+            await until(lambda: runtime.limiter.waiting == 3, "the runs without a client have left the queue")
+        assert [each.content for each in await asyncio.gather(*staying)] == bodies
+    assert (sorted(started), runtime.running) == ([len(each) for each in bodies], 0)
+    assert not [each for each in caplog.records if each.levelname == "ERROR"]
+
+
+async def test_a_queued_upload_is_read_only_up_to_a_limit() -> None:
+    chunks: list[bytes] = []
+
+    async def receive() -> Any:
+        chunks.append(bytes(READ_AHEAD_BYTES // 4))
+        return {"type": "http.request", "body": chunks[-1], "more_body": True}
+
+    async def app(*_: Any) -> None:
+        assert len(chunks) == 4
+
+    async with Runtime(defaults=Settings(workers=WorkerSettings(max_concurrent=1))) as runtime:
+        async with runtime.run():
+            scope = {"type": "http", "method": "POST", "path": "/"}
+            upload = asyncio.create_task(Middleware(app, runtime)(scope, receive, asyncio.Queue[Any]().put))
+            await until(lambda: bool(chunks), "the queued body is being read")
+        await upload
 
 
 async def test_connections_are_closed_only_while_there_is_a_queue() -> None:

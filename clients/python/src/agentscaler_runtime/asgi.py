@@ -5,12 +5,13 @@ import json
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, MutableMapping
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext, suppress
 from typing import Any, Final
 
 from agentscaler_runtime import json_rpc
 from agentscaler_runtime.errors import RejectedError
 from agentscaler_runtime.metrics import CONTENT_TYPE
+from agentscaler_runtime.queued_request import QueuedRequest
 from agentscaler_runtime.runs import Runs
 from agentscaler_runtime.runtime import Run, Runtime
 from agentscaler_runtime.socket_activity import HandlerActivity
@@ -22,6 +23,7 @@ Application = Callable[[Message, Receive, Send], Awaitable[None]]
 
 TRY_AGAIN_LATER: Final = 1013
 """WebSocket close code from the IANA registry for RFC 6455."""
+_CLIENT_CLOSED_REQUEST: Final = 499
 
 
 class Middleware:
@@ -66,16 +68,23 @@ class Middleware:
             await self._runtime.__aenter__()
 
     async def _run(self, scope: Message, receive: Receive, send: Send) -> None:
+        socket, request = scope["type"] == "websocket", QueuedRequest(receive)
         async with AsyncExitStack() as stack:
+            stack.callback(request.close)
             try:
-                run = await stack.enter_async_context(self._runtime.run())
+                async with nullcontext() if socket else request.watched():
+                    run = await stack.enter_async_context(self._runtime.run())
             except RejectedError as refusal:
                 await _refuse(scope, send, refusal)
                 return
-            if scope["type"] == "websocket":
+            except TimeoutError:
+                with suppress(OSError):  # the client is gone, but outer middleware expects a response
+                    await _answer(send, _CLIENT_CLOSED_REQUEST, b"")
+                return
+            if socket:
                 await self._socket(scope, receive, send, stack)
             else:
-                await self._app(scope, receive, self._wrap_send(scope, run, send))
+                await self._app(scope, request.receive, self._wrap_send(scope, run, send))
 
     async def _socket(self, scope: Message, receive: Receive, send: Send, worker: AsyncExitStack) -> None:
         activity = HandlerActivity()
