@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from itertools import pairwise
 from math import inf
@@ -11,11 +12,11 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.measurement import Measurement
-from agentscaler.core.memory import Capacity, Trial
+from agentscaler.core.memory import Capacity, ControllerState, Trial
 from agentscaler.core.trials import ceiling_of
 from agentscaler.stored import stored_memory
 from tests.closed_loop import Agent, Service
-from tests.worlds import condition
+from tests.worlds import POLICY, TARGET, Loop, condition
 
 POOL = Agent(pool=4, timeout=60)
 
@@ -297,3 +298,86 @@ def test_pods_added_during_a_measurement_do_not_lower_the_ceiling() -> None:
     both = full.extended(relieved, 90.0)
     assert ceiling_of(both, baseline_seconds=3.0, best_goodput=0.0) == 2
     assert ceiling_of(both, baseline_seconds=3.0, best_goodput=both.peak_pod_goodput) == 3
+
+
+def after_a_peak(load: Callable[[float], float], seed: int) -> Service:
+    """Return two pods that served a peak at full speed, and whose `load` now starts at time 0."""
+    service = Service(
+        Agent(),
+        spec(replicas={"min": 2, "max": 20}),
+        rate=lambda at: min(1 + at / 100, 8) if at < 1200 else load(at - 1200),
+        seed=seed,
+    )
+    assert service.run(1500).memory.capacity.proven_concurrency > 20
+    return service
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_ceiling_that_appears_below_the_proven_concurrency_is_found(seed: int) -> None:
+    """The pool shrinks without a new image, and the load rises so slowly that each slowdown is small."""
+    service = after_a_peak(lambda at: 1 + at / 1500, seed)
+    service.agent.pool = 4
+    assert service.run(2400).memory.capacity.ceiling in {4, 5}
+    assert service.figures(1500).p95 < 30, "it is 10 s without the pool"
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_provider_that_slows_down_in_steps_and_recovers_leaves_no_ceiling(seed: int) -> None:
+    service = after_a_peak(lambda _: 3, seed)
+    service.agent.seconds = 8
+    assert not any(each.trial for each in capacities(service.run(400), 1500)), "the pods have served this concurrency"
+    service.agent.seconds = 12
+    service.run(200).agent.seconds = 5
+    assert not any(each.ceiling for each in capacities(service.run(900)))
+
+
+def with_baseline(proven: float, pods: int) -> Loop:
+    """Return a fixed number of pods whose runs usually take 0.5 s."""
+    policy = replace(POLICY, replicas=replace(POLICY.replicas, min=pods, max=10 * pods))
+    capacity = Capacity(baseline_seconds=0.5, proven_concurrency=proven)
+    return Loop(policy, replace(TARGET, replicas=pods, ready_replicas=pods), ControllerState(capacity=capacity))
+
+
+@pytest.mark.parametrize(("ended_seconds", "has_trial"), [(0.5, False), (0.7, True)])
+def test_a_doubled_run_time_starts_a_trial_only_if_ended_runs_are_slow(ended_seconds: float, has_trial: bool) -> None:
+    loop = with_baseline(proven=10.0, pods=2)
+    capacity = loop.ticks(20, in_flight=6.0, request_rate_60=4.0, service_time=ended_seconds).memory.capacity
+    assert (capacity.trial is not None, capacity.baseline_seconds) == (has_trial, pytest.approx(0.5, rel=0.05))
+
+
+def test_a_moderate_slowdown_of_mostly_idle_pods_starts_no_trial() -> None:
+    loop = with_baseline(proven=0.2, pods=50)
+    capacity = loop.ticks(20, in_flight=20.0, request_rate_60=25.0, service_time=0.8).memory.capacity
+    assert (capacity.trial, capacity.baseline_seconds) == (None, pytest.approx(0.8))
+
+
+class LateDecisions(Service):
+    """A service whose operator is too busy to keep the interval of 15 s."""
+
+    def _decide(self) -> None:
+        super()._decide()
+        self._next_decision = self.now + 40
+
+
+def test_the_ceiling_is_found_although_decisions_are_late() -> None:
+    service = LateDecisions(replace(POOL), spec(), rate=lambda _: 4, pods=1)
+    assert service.run(1200).memory.capacity.ceiling in {3, 4, 5, 6}
+
+
+def test_the_minute_in_which_an_outage_ended_is_not_measured() -> None:
+    """Its rate includes the outage, but its runs in flight do not, so runs would seem to be three times slower."""
+    loop = Loop()
+    loop.ticks(30)
+    loop.ticks(12, in_flight=0.0, request_rate_60=1.0, upstream_5xx_rate=4.0)
+    for seconds in range(0, 65, 5):
+        loop.tick(in_flight=4.0, request_rate_60=max(8.0 * seconds / 60, 1.0))
+    loop.ticks(12, in_flight=4.0, request_rate_60=8.0)
+    assert max(each.memory.capacity.baseline_seconds for each in loop.decisions) < 0.55
+
+
+@pytest.mark.parametrize("interval", [5, 15, 120])
+def test_the_noise_of_a_measurement_follows_the_number_of_samples(interval: int) -> None:
+    loop = Loop(replace(POLICY, interval_seconds=interval))
+    decisions = [loop.tick(seconds=interval) for _ in range(20)]
+    first = next(each.memory.measurement for each in decisions if each.memory.measurement)
+    assert first.variance == pytest.approx(1 / (4 * 60) + 1 / (2 * 60 / interval))

@@ -14,11 +14,11 @@ from statistics import fmean
 
 from agentscaler.core import provider, trials
 from agentscaler.core.context import DecisionContext, Knowledge
-from agentscaler.core.measurement import Measurement
-from agentscaler.core.memory import RECENT_SECONDS, Capacity, ControllerState, Lateness
+from agentscaler.core.measurement import SCRAPES_PER_RATE, Measurement
+from agentscaler.core.memory import LASTING_SECONDS, RECENT_SECONDS, Capacity, ControllerState, Lateness
 from agentscaler.core.observation import RATE_SECONDS, SignalName
 from agentscaler.core.policy import Mode
-from agentscaler.core.trials import FIRST_RETEST_SECONDS, SLOW
+from agentscaler.core.trials import FIRST_RETEST_SECONDS, LARGE_TRIAL, SLOW
 from agentscaler.core.values import replace
 
 CONSOLIDATION_STEP = 1.3
@@ -99,7 +99,7 @@ def _sample(ctx: DecisionContext) -> Measurement | None:
     trusted = ctx.known_for_seconds >= ctx.observation.rate_seconds and not ctx.is_load_unknown
     # Means over all pods say nothing while some get no traffic.
     uneven = ctx.memory.routing.uneven and ctx.memory.capacity.trial is None
-    if not trusted or uneven or provider.is_failing(ctx):
+    if not trusted or uneven or provider.is_failing(ctx) or not _covers_rate_window(ctx):
         return None
     if ctx.knowledge is not Knowledge.KNOWN or throughput is None:
         return ctx.memory.measurement  # a pod that is starting or terminating is not scraped for a moment
@@ -122,7 +122,19 @@ def _sample(ctx: DecisionContext) -> Measurement | None:
         busiest=fmean(each.busiest for each in minute),
         rate_seconds=ctx.observation.rate_seconds,
         peak_pod_goodput=certain / max(*(each.pods for each in minute), 1.0),
+        sample_seconds=(work[-1].at - work[0].at) / (len(work) - 1) if len(work) > 1 else _expected_spacing(ctx),
     )
+
+
+def _covers_rate_window(ctx: DecisionContext) -> bool:
+    """Return whether the recorded load reaches as far back as the rates. The end of an outage discards it."""
+    work = ctx.memory.work
+    return bool(work) and work[-1].at - work[0].at + max(_expected_spacing(ctx), ctx.elapsed) >= RATE_SECONDS
+
+
+def _expected_spacing(ctx: DecisionContext) -> float:
+    """Return the longest usual time between two samples of the load. Each needs a new scrape and a decision."""
+    return max(ctx.policy.interval_seconds, ctx.observation.rate_seconds / SCRAPES_PER_RATE)
 
 
 def _first_impression(ctx: DecisionContext, capacity: Capacity, sample: Measurement | None) -> Capacity:
@@ -191,7 +203,7 @@ def _judge(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> C
 
 
 def _respond_to_slowdown(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity:
-    """Test for saturation, unless the pods have served this concurrency at full speed before."""
+    """Test for saturation, unless the slowdown is moderate and the pods have served this concurrency at full speed."""
     if capacity.retesting:
         ceiling = capacity.ceiling and max(
             capacity.ceiling, trials.ceiling_of(measured, capacity.baseline_seconds, 0.0)
@@ -199,10 +211,19 @@ def _respond_to_slowdown(ctx: DecisionContext, capacity: Capacity, measured: Mea
         return _end_retest(ctx, replace(capacity, ceiling=ceiling))
     # Pods that are full cannot show a higher concurrency: their excess is in the queue.
     backlog = trials.has_backlog(ctx, capacity, measured)
-    proven = capacity.proven_concurrency * (LIGHT_LOAD if backlog else 1.0)
-    if measured.concurrency <= proven or (capacity.bottleneck is not None and not backlog):
+    if capacity.bottleneck is not None and not backlog:
         return trials.accept(capacity, measured)
-    return (ctx.now >= capacity.trial_at and trials.begin(ctx, capacity, measured)) or capacity
+    proven = max(capacity.proven_concurrency, 1.0) * (LIGHT_LOAD if backlog else 1.0)
+    usual = capacity.usual_seconds or capacity.baseline_seconds
+    if measured.concurrency <= proven:
+        # The provider is the likely cause. But the agent may have changed, and a pod that saturates gradually must not
+        # raise the baseline without end.
+        if measured.run_seconds < LARGE_TRIAL * usual:
+            return trials.accept(replace(capacity, usual_seconds=usual), measured)
+        if ctx.amount(SignalName.SERVICE_TIME) < SLOW * usual:
+            return capacity  # bursts can distort a measurement, so the runs that have ended must be slow too
+    untested = replace(capacity, baseline_seconds=min(capacity.baseline_seconds, usual), usual_seconds=0.0)
+    return (ctx.now >= capacity.trial_at and trials.begin(ctx, untested, measured)) or capacity
 
 
 def _prove(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity:
@@ -214,10 +235,11 @@ def _prove(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> C
     faster = max(measured.run_seconds, ctx.value(SignalName.SERVICE_TIME) or baseline)
     baseline = faster if faster * sqrt(measured.noise(capacity.dispersion)) < baseline else baseline
     proven *= baseline / capacity.baseline_seconds  # what was proven is throughput: faster runs need fewer workers
-    ceiling, allowed = capacity.ceiling, capacity.latency_concurrency
+    ceiling, allowed, usual = capacity.ceiling, capacity.latency_concurrency, capacity.usual_seconds or baseline
     return replace(
         capacity,
         baseline_seconds=baseline,
+        usual_seconds=usual + (baseline - usual) * min(measured.seconds / LASTING_SECONDS, 1.0),
         proven_concurrency=max(proven, concurrency),
         verified_goodput=measured.pod_goodput,
         verified_at=measured.started_at,

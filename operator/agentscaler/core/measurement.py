@@ -13,7 +13,7 @@ from agentscaler.core.observation import NOISE_SIGMAS, RATE_SECONDS
 from agentscaler.core.values import replace
 
 SCRAPES_PER_RATE = 4
-"""The window of a rate holds about this many scrapes, each an independent sample of the runs in flight."""
+"""The window of a rate holds at least about this many scrapes."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +38,8 @@ class Measurement:
     peak_pod_goodput: float = 0.0
     """The most successful runs per second that a pod has certainly delivered in one sample. The mean is lower if the
     period includes a time with less load or more pods."""
+    sample_seconds: float = 0.0
+    """The time between two samples of the runs in flight, or 0 in state that was stored without it."""
 
     def extended(self, sample: Measurement, seconds: float) -> Measurement:
         """Return this measurement, extended by a sample that stands for the next `seconds`."""
@@ -87,7 +89,8 @@ class Measurement:
     @property
     def variance(self) -> float:
         """The relative variance of `run_seconds` that steady random arrivals cause."""
-        samples = self.running * self.seconds * SCRAPES_PER_RATE / max(self.rate_seconds, RATE_SECONDS)
+        spacing = self.sample_seconds or max(self.rate_seconds, RATE_SECONDS) / SCRAPES_PER_RATE
+        samples = self.running * self.seconds / spacing
         return 1.0 / max(self.completed, 1.0) + 1.0 / max(samples, 1.0)
 
     def noise(self, dispersion: float) -> float:

@@ -150,6 +150,8 @@ class Capacity:
     """The image of the agent that this was learned for."""
     baseline_seconds: float = 0.0
     """Mean time of a run that does not wait inside the agent."""
+    usual_seconds: float = 0.0
+    """The mean baseline of about the last hour, or since the last trial for slow runs."""
     dispersion: float = 1.0
     """The variance of measured run time, as a multiple of what steady random arrivals would cause."""
     doubtful: bool = False

@@ -322,7 +322,8 @@ def _is_unprovoked(ctx: DecisionContext, capacity: Capacity, before: Measurement
     if previous is not None:
         return previous.unprovoked and before.pod_goodput * MIN_TRIAL < previous.before.pod_goodput
     scaled_in = any(each.amount < 0 and each.at > before.started_at - 2 * RATE_SECONDS for each in ctx.memory.changes)
-    abrupt = ctx.amount(SignalName.IN_FLIGHT) >= LARGE_TRIAL * before.throughput * capacity.baseline_seconds
+    running = max(ctx.amount(SignalName.IN_FLIGHT), before.running)  # one scrape can be low by chance
+    abrupt = running >= LARGE_TRIAL * before.throughput * capacity.baseline_seconds
     return abrupt and not scaled_in and before.pod_goodput < MIN_TRIAL * capacity.verified_goodput
 
 
