@@ -37,6 +37,8 @@ from harness import tools
 STEP_SECONDS = 0.5
 LOAD_WINDOW_SECONDS = 15.0
 LAST_RESPONSES_SECONDS = 25.0
+CEILING_EFFECT_SECONDS = 30.0
+"""A phase that waits for a ceiling continues for this long afterwards, so that its effect on latency is measured."""
 
 
 def main() -> int:
@@ -121,10 +123,11 @@ def _run_phase(
     """Run one phase and perform its acts on schedule. `late_seconds` is the queue-wait target."""
     phase, began = phases[number], time.time()
     parts.load.set_rate(rate := phase.runs_per_second(0.0))
-    view.say(f"--- {phase.name}: {phase.load} for {phase.seconds:g} s")
+    longer = f", or up to {phase.max_seconds:g} s while no ceiling is found" if phase.max_seconds else ""
+    view.say(f"--- {phase.name}: {phase.load} for {phase.seconds:g} s{longer}")
     events = sorted(phase.events)
     total, left = (sum(each.seconds for each in some) for some in (phases, phases[number:]))
-    while (elapsed := time.time() - began) < phase.seconds or events:
+    while (elapsed := time.time() - began) < (seconds := _duration(phase, observed)) or events:
         # Set it only on a change, because an act may have set another rate.
         if (wanted := phase.runs_per_second(elapsed)) != rate:
             parts.load.set_rate(rate := wanted)
@@ -143,10 +146,17 @@ def _run_phase(
         progress.done_share = 1 - progress.left_seconds / total
         with suppress(requests.RequestException):
             progress.load = parts.load.stats(time.time() - LOAD_WINDOW_SECONDS, late_seconds=late_seconds)
-        time.sleep(min(STEP_SECONDS, max(0.0, began + phase.seconds - time.time()) + 0.01))
+        time.sleep(min(STEP_SECONDS, max(0.0, began + seconds - time.time()) + 0.01))
     if any(event is Event.PROMETHEUS_RESTARTS for _, event in phase.events):
         parts.prometheus.wait_ready()
     return Span(phase, began, time.time())
+
+
+def _duration(phase: Phase, observed: Observations) -> float:
+    """Return how long a phase lasts, which can depend on when the operator finds a concurrency ceiling."""
+    has_operator = bool(observed.objects)
+    searching = has_operator and observed.ceiling_at(time.time() - CEILING_EFFECT_SECONDS) is None
+    return max(phase.seconds, phase.max_seconds) if searching else phase.seconds
 
 
 def _await_last_responses(parts: Stage, view: View, ended: float) -> None:

@@ -174,7 +174,8 @@ def _saturation(observed: Observations, records: Sequence[Record], before: Span,
     def median_latency(since: float, until: float) -> float:
         return summarize(records, since=since, until=until).latency_seconds.p50 or 0.0
 
-    ends = [span.ended - n * LATENCY_WINDOW_SECONDS for n in range(int(span.phase.seconds / LATENCY_WINDOW_SECONDS))]
+    count = int((span.ended - span.began) / LATENCY_WINDOW_SECONDS)
+    ends = [span.ended - n * LATENCY_WINDOW_SECONDS for n in range(count)]
     windows = [median_latency(end - LATENCY_WINDOW_SECONDS, end) for end in ends]
     baseline, last = median_latency(before.began, before.ended), windows[0]
     return [

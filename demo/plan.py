@@ -25,7 +25,7 @@ SCRAPE_SECONDS = 5
 CLIENT_TIMEOUT_SECONDS = 20.0
 SEED = 7
 POOL_SIZE = 3
-"""Connections per pod in the saturation phase. Two pods then serve slightly less than the load of that phase."""
+"""Connections per pod in the saturation phase. Two pods then barely serve the load of that phase."""
 
 
 class Event(StrEnum):
@@ -60,6 +60,8 @@ class Phase:
     """Whether the provider has an outage. Its errors are counted separately."""
     curve: tuple[float, ...] = ()
     """For a trace: the runs per second in equal steps of the phase. `rate` is then their mean."""
+    max_seconds: float = 0.0
+    """If set, the phase continues up to this time while the operator has not found a concurrency ceiling."""
 
     @property
     def saturates(self) -> bool:
@@ -82,7 +84,8 @@ class Phase:
 
 
 PHASES = (
-    Phase("quiet", 20, 1),
+    # The operator needs a minute of metrics to learn the usual run time.
+    Phase("quiet", 70, 1),
     Phase("spike x5", 45, 5),
     Phase("calm", 65, 1),
     Phase(
@@ -100,8 +103,8 @@ PHASES = (
         "Prometheus down", 20, 1, ((0, Event.PROMETHEUS_KILLED), (20, Event.PROMETHEUS_RESTARTS)), without_metrics=True
     ),
     Phase("quiet again", 90, 1),
-    # Last, because the ceiling would limit the workers in every later phase.
-    Phase("saturation", 260, 1.4, ((0, Event.POOL_STARTS),)),
+    # Last, because the ceiling would limit the workers in every later phase. An ambiguous trial has to be repeated.
+    Phase("saturation", 260, 1.3, ((0, Event.POOL_STARTS),), max_seconds=600),
 )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import replace
 from html import unescape
 from io import StringIO
 from typing import Any
@@ -12,7 +13,7 @@ import plotly.graph_objects  # type: ignore[import-untyped]  # it has no types
 import pytest
 from rich.console import Console
 
-from demo import timelines
+from demo import plan, timelines
 from demo.judge import Span
 from demo.observed import (
     AgentSample,
@@ -25,13 +26,15 @@ from demo.observed import (
     UpstreamSample,
 )
 from demo.page import html
-from demo.plan import PHASES, Script, manifest
+from demo.plan import Script, manifest
 from demo.report import Report, judged, show
 from demo.timelines import Clock
 from harness.load_generator import Record
 
 BEGAN = 1_000.0
 WANTED = manifest()
+PHASES = (replace(plan.PHASES[0], seconds=20), *plan.PHASES[1:])
+"""The synthetic timelines below have their spike after 20 s."""
 END = sum(phase.seconds for phase in PHASES)
 SHORT_NAMES = "replicas 2 -> 6: <b>all</b> workers are busy </script> & queueing"
 
@@ -103,7 +106,7 @@ def some_records() -> list[Record]:
 
 
 def a_report(observed: Observations, records: list[Record], **values: Any) -> Report:
-    given: dict[str, Any] = {"operator_on": True, "seconds": 470.0, "script": Script()} | values
+    given: dict[str, Any] = {"operator_on": True, "seconds": 470.0, "script": Script(PHASES)} | values
     return judged(WANTED.policy, WANTED.memory_limit_bytes, observed, spans(), records, **given)
 
 

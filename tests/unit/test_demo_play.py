@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, cast
@@ -10,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from demo import __main__ as demo
-from demo.observed import Observations
+from demo.observed import Ceiling, Observations
 from demo.plan import Event, Phase
 from demo.stage import Stage
 from demo.view import View
@@ -57,6 +58,21 @@ def test_the_load_changes_when_the_curve_does() -> None:
 
 def test_load_changed_by_an_action_is_not_overridden() -> None:
     assert rates_of(Phase("gone", 0.7, 3, ((0.0, Event.LOAD_FALLS),)), Phase("next", 0.1, 1)) == [15.0, 5.0, 5.0]
+
+
+@pytest.mark.parametrize(
+    ("has_operator", "ceiling_age", "seconds"),
+    [(True, None, 600), (True, 5, 600), (True, 60, 260), (False, None, 260)],
+    ids=["no ceiling", "new ceiling", "ceiling in effect", "no operator"],
+)
+def test_the_saturation_phase_waits_for_a_ceiling(has_operator: bool, ceiling_age: int | None, seconds: int) -> None:
+    observed = Observations()
+    if has_operator:
+        observed.objects.append((0.0, {}))
+    if ceiling_age is not None:
+        observed.ceilings.append(Ceiling(time.time() - ceiling_age, 4))
+    assert demo._duration(Phase("saturation", 260, 1, max_seconds=600), observed) == seconds
+    assert demo._duration(Phase("quiet", 70, 1), observed) == 70
 
 
 def test_invalid_trace_exits_before_anything_starts(
