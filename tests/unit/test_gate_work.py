@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import weakref
 from contextlib import ExitStack
 from typing import Any
 
@@ -227,3 +228,20 @@ def test_unanswered_heartbeats_and_long_polls_do_not_hold_a_drain_forever() -> N
         activity.from_client.feed(b"\x81\x04ping")
         pod.now += UNSEEN_SECONDS / 3
     assert pod.after(0) == 0
+
+
+@pytest.mark.parametrize("kind", ["application/json", SSE])
+def test_an_ended_request_is_freed_without_the_garbage_collector(kind: str) -> None:
+    class Exchange:
+        def __init__(self) -> None:
+            self.progress = Progress(Pod().work, {}, "/events", self.close)
+
+        def close(self) -> None:
+            """Closes the client's connection in the gate."""
+
+    exchange = Exchange()
+    exchange.progress.responded(200, {"Content-Type": kind})
+    exchange.progress.ended()
+    references = weakref.ref(exchange), weakref.ref(exchange.progress)
+    del exchange
+    assert [each() for each in references] == [None, None]

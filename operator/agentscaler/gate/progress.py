@@ -165,6 +165,8 @@ class Progress:
                 self._posts_to.refused(each)
         if self._session is not None and self._sessions.get(self._session[0]) is self._session[1]:
             del self._sessions[self._session[0]]
+        # Both are reference cycles, which would keep the request in memory until the garbage collector runs.
+        self._close, self._events = lambda: None, None
 
     @property
     def _is_a2a(self) -> bool:
