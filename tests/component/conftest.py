@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import nullcontext
 from itertools import chain, count
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -22,6 +23,7 @@ from tests.component.act_stage import Stage
 from tests.component.agent_stage import TIME_SCALE
 from tests.component.signals_fake import Fake
 from tests.component.targets_stage import World
+from tests.component.unread_responses import no_unread_responses
 from tests.component.watch_stage import abort_closing_connections
 
 if TYPE_CHECKING:
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
 pytest.register_assert_rewrite("tests.component.agent_checks")  # for detailed assertion failures
 HERE = Path(__file__).parent
 _numbers = count(1)
+HTTP_CLIENTS = re.compile("test_gate|test_.*_(agent|client).py")
 TOGETHER = {
     "test_operator_": re.compile(r"test_operator_(?!long_waits)"),  # they share a stage
     "bare": re.compile("test_chart_install|test_without_crd"),  # they share a control plane without the CRDs
@@ -91,6 +94,13 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> Iterat
     yield
     for line in compilers.left_out([str(report.longrepr) for report in terminalreporter.stats.get("skipped", ())]):
         terminalreporter.write_line(line, yellow=True)
+
+
+@pytest.fixture(autouse=True)
+def _responses(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Check the tests that send HTTP requests themselves. Other tests have watches that outlive them."""
+    with no_unread_responses() if HTTP_CLIENTS.match(request.path.name) else nullcontext():
+        yield
 
 
 @pytest.fixture(scope="module")

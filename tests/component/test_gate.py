@@ -502,13 +502,15 @@ async def test_connections_are_refused_after_a_drain_until_it_is_cancelled(
     with closing(writer):
         writer.write(b"POST /plain HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
         await kept.readuntil(b"POST 1")
-        assert (await http_client.post(f"{gate.admin_url}/drain")).status == 200
+        async with http_client.post(f"{gate.admin_url}/drain") as response:
+            assert response.status == 200
         for _ in range(2):  # a hook may run more than once
             assert await until(http_client, f"{gate.admin_url}/drained", 200) == "drained\n"
         with pytest.raises(ClientConnectorError):
             await http_client.post(f"{gate.url}/plain")
         assert await asyncio.wait_for(kept.read(), WAIT_TIMEOUT_SECONDS) == b""
-    assert (await http_client.post(f"{gate.admin_url}/resume")).status == 200
+    async with http_client.post(f"{gate.admin_url}/resume") as response:
+        assert response.status == 200
     async with http_client.post(f"{gate.url}/plain", data=b"2") as response:
         assert await response.text() == "POST 2"
 

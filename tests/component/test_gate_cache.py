@@ -238,11 +238,16 @@ async def test_a_failure_is_not_shared(stage: Stage) -> None:
         await stage.provider.go_on.wait()
         return web.Response(status=500)
 
+    async def call() -> int:
+        async with await post(stage) as response:
+            await response.read()
+            return response.status
+
     stage.provider.answers = [fail]
-    calls = [asyncio.create_task(post(stage)) for _ in range(3)]
+    calls = [asyncio.create_task(call()) for _ in range(3)]
     await metric(stage.session, stage.gate, "agent_background_work", len(calls))
     stage.provider.go_on.set()
-    assert sorted(each.status for each in await asyncio.gather(*calls)) == [200, 200, 500]
+    assert sorted(await asyncio.gather(*calls)) == [200, 200, 500]
 
 
 async def test_a_shared_call_is_retried_after_its_first_client_has_left(stage: Stage) -> None:

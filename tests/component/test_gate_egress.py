@@ -537,7 +537,8 @@ async def test_drain_can_be_cancelled(gate: EgressGate, http_client: ClientSessi
     await server.start(gate.agent_port)
     try:
         for path, ready in (("drain", 503), ("resume", 200)):
-            assert (await http_client.post(f"{gate.admin_url}/{path}")).status == 200
+            async with http_client.post(f"{gate.admin_url}/{path}") as response:
+                assert response.status == 200
             await until(http_client, f"{gate.admin_url}/readyz", ready)
     finally:
         await server.stop()
