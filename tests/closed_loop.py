@@ -27,7 +27,7 @@ from agentscaler.core.target import Pod, Target
 
 MIB, EPOCH, HOUR = 2**20, 1_800_000_000.0, 3600.0
 BUCKETS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 120, 300, 600)
-QUEUE_LENGTH, LATE_SECONDS, SCRAPE_SECONDS = 100, 5.0, 15.0
+QUEUE_LENGTH, LATE_SECONDS = 100, 5.0
 
 
 @dataclass
@@ -123,19 +123,22 @@ class Service:
         pods: int = 2,
         seed: int = 0,
         step: float = 0.5,
+        scrape: float = 15.0,
         memory_lag: float = 0.0,
         route: Callable[[Sequence[Replica]], Replica] | None = None,
         node_capacity: float = inf,
     ) -> None:
         """Load is `rate` runs a second, or `clients` that each send the next run when one has ended.
 
-        Memory is sampled about every `memory_lag` seconds. Pods beyond `node_capacity` stay Pending.
+        Prometheus scrapes every `scrape` seconds, and memory is sampled about every `memory_lag` seconds. Pods beyond
+        `node_capacity` stay Pending.
         """
         container = {"name": "agent", "image": agent.image, "ports": [{"name": "http", "containerPort": 8000}]}
         self.policy = policy_of(
             {"spec": {"gate": {}, "template": {"spec": {"containers": [container]}}, **(spec or {})}}
         )
         self.agent, self.rate, self.clients, self.step = agent, rate, clients, step
+        self.scrape, self._rate_window = scrape, max(4 * scrape, 60.0)
         self.memory_lag, self.node_capacity, self.start_up = memory_lag, node_capacity, 30.0
         self._load, self._chance = random.Random(seed), random.Random(seed + 1000)
         self.route = route or self._chance.choice
@@ -148,7 +151,7 @@ class Service:
         self._created, self._changing, self._until_arrival = pods, True, self._load.expovariate(1.0)
         self._next_scrape, self._next_decision = 0.0, 7.0
         self._counters: dict[Any, float] = Counter()
-        self._scrapes: deque[Scrape] = deque(maxlen=ceil(600 / SCRAPE_SECONDS) + 1)
+        self._scrapes: deque[Scrape] = deque(maxlen=ceil(600 / scrape) + 1)
 
     @property
     def last(self) -> Decision:
@@ -284,7 +287,7 @@ class Service:
         pod.running, pod.queue, pod.abandoned = [], deque(), []
 
     def _scrape(self) -> None:
-        self._next_scrape += SCRAPE_SECONDS
+        self._next_scrape += self.scrape
         up = [pod for pod in self.pods if pod.ready <= self.now or pod.was_ready]
         held, runs = [pod.sampled_mib * MIB for pod in up] or [0.0], [len(pod.running) for pod in up] or [0]
         gauges = {
@@ -362,12 +365,12 @@ class Service:
         }
         total = sum(durations)
         shares = zip(BUCKETS, accumulate(durations[:-1]), strict=True) if total else ()
-        return Observation(
-            self.epoch + self.now, signals, tuple((float(bound), count / total) for bound, count in shares)
-        )
+        buckets = tuple((float(bound), count / total) for bound, count in shares)
+        return Observation(self.epoch + self.now, signals, buckets, rate_seconds=self._rate_window)
 
     def _rate(self, name: Any, window: float) -> float:
-        first, last = self._scrapes[max(len(self._scrapes) - ceil(window / SCRAPE_SECONDS), 0)], self._scrapes[-1]
+        scrapes = ceil(max(window, self._rate_window) / self.scrape)
+        first, last = self._scrapes[max(len(self._scrapes) - scrapes, 0)], self._scrapes[-1]
         return (last.counters[name] - first.counters[name]) / (last.at - first.at)
 
     def _histogram(self, name: str, window: float) -> list[float]:

@@ -55,6 +55,16 @@ def test_a_service_that_starts_overloaded_stops_timing_out_within_ten_minutes(ra
     assert service.memory.capacity.ceiling in {3, 4, 5, 6}
 
 
+@pytest.mark.parametrize("scrape", [30, 60])
+def test_infrequent_scrapes_delay_the_ceiling_but_fail_no_run(scrape: int) -> None:
+    consolidated = steady(POOL, 4, pods=7, scrape=scrape).run(2700)
+    assert consolidated.memory.capacity.ceiling in {4, 5, 6}
+    assert consolidated.figures(600).failed_percent == 0
+    overloaded = steady(POOL, 4, pods=1, scrape=scrape).run(1800)
+    assert overloaded.figures(0, 600).failed_percent > 0
+    assert overloaded.figures(600).failed_percent == 0
+
+
 class NewService(Service):
     """A service whose series are younger than the windows of its rates, which Prometheus then reports too low."""
 
