@@ -110,7 +110,7 @@ def test_an_ended_request_leaves_no_session(
     sessions: dict[str, SseSession] = {}
     progress = Progress(Work(CollectorRegistry(), lambda: 0), sessions, "/", lambda: None)
     progress.classified(json_rpc.read_messages(body), is_run=is_run)
-    progress.sending()
+    progress.sending("POST", len(body))
     progress.responded(200, {"Content-Type": kind})
     for piece in split(data, shares):
         progress.read(piece)

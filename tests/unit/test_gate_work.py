@@ -12,6 +12,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from agentscaler.gate.events import Event, Events
+from agentscaler.gate.polling import MAX_SESSIONS
 from agentscaler.gate.progress import Progress
 from agentscaler.gate.socket_activity import SocketActivity
 from agentscaler.gate.sse_sessions import SseSession
@@ -19,6 +20,7 @@ from agentscaler.gate.work import QUIET_SECONDS, UNSEEN_SECONDS, Work
 from agentscaler_runtime.json_rpc import Message
 
 SSE = "text/event-stream; charset=utf-8"
+POLLING = "/socket.io/?EIO=4&transport=polling&sid="
 
 
 class Pod:
@@ -39,13 +41,13 @@ class Pod:
         self.now += seconds
         return self.work.pending()
 
-    def open(self, target: str, *messages: Message, run: bool = False, kind: str = "") -> Progress:
+    def open(self, target: str, *messages: Message, run: bool = False, kind: str = "", size: int = 0) -> Progress:
         request = Progress(self.work, self._sessions, target, lambda: self.closed.append(target))
         self._open[request] = stack = ExitStack()
         stack.enter_context(self.work.tracking(request))
         stack.callback(request.ended)
         request.classified(messages, is_run=run)
-        request.sending()
+        request.sending("POST" if run or messages or size else "GET", size)
         if kind:
             request.responded(200, {"Content-Type": kind})
         return request
@@ -186,6 +188,12 @@ def test_a_langgraph_background_run_is_work_until_it_is_joined() -> None:
     assert pod.after(0) == 0
 
 
+def test_a_run_that_a_langgraph_command_starts_is_work() -> None:
+    pod = Pod()
+    pod.finish(pod.open("/threads/t/commands", run=True), body={"type": "success", "id": 1, "result": {"run_id": "r"}})
+    assert (pod.after(UNSEEN_SECONDS - 1), pod.after(1), pod.early) == (1, 0, 1)
+
+
 @pytest.mark.parametrize(("left_after", "remaining"), [(4, 11), (20, UNSEEN_SECONDS)])
 def test_an_abandoned_run_is_work_for_as_long_as_runs_take(left_after: float, remaining: float) -> None:
     pod = Pod()
@@ -217,6 +225,34 @@ def test_a_websocket_is_work_while_a_short_message_has_no_reply() -> None:
     assert pod.after(UNSEEN_SECONDS - 1) == 1
     activity.from_agent.feed(b"\x81\x64" + bytes(100))
     assert (pod.after(QUIET_SECONDS - 1), pod.after(1)) == (1, 0)
+
+
+@pytest.mark.parametrize("size", [20, 200])
+def test_a_socketio_polling_session_is_work_while_a_message_has_no_reply(size: int) -> None:
+    pod = Pod()
+
+    def heartbeat() -> None:
+        pod.finish(pod.open(f"{POLLING}a&t=1"), body=2)
+        pod.finish(pod.open(f"{POLLING}a&t=2", size=1), body="OK")
+
+    heartbeat()
+    assert pod.after(10) == 0
+    pod.finish(pod.open(f"{POLLING}a", size=size), body="OK")
+    pod.now += 25
+    heartbeat()
+    pod.finish(pod.open(f"{POLLING}b"), body="x" * 100)  # another session's message is not the reply
+    assert pod.after(25) == 1
+    pod.finish(pod.open(f"{POLLING}a"), body="x" * 100)
+    assert (pod.after(QUIET_SECONDS - 1), pod.after(1)) == (1, 0)
+
+
+def test_polling_sessions_are_bounded_and_unknown_ones_are_not_work() -> None:
+    pod = Pod()
+    pod.finish(pod.open(f"{POLLING}unknown", size=200), status=400)
+    assert pod.after(0) == 0
+    for number in range(MAX_SESSIONS + 1):
+        pod.finish(pod.open(f"{POLLING}{number}", size=200))
+    assert (pod.after(UNSEEN_SECONDS - 1), pod.after(1)) == (MAX_SESSIONS, 0)
 
 
 def test_unanswered_heartbeats_and_long_polls_do_not_hold_a_drain_forever() -> None:

@@ -233,7 +233,7 @@ class InboundProxy:
     async def _pass(self, exchange: _Exchange) -> web.StreamResponse:
         request, socket, progress = exchange.request, exchange.socket, exchange.progress
         if exchange.to_peer is None:
-            progress.sending()
+            progress.sending(request.method, request.content_length)
         try:
             async with await self._open(exchange) as agent_response:
                 self._note_sessions(exchange, agent_response)

@@ -32,6 +32,9 @@ def jobs_in(body: bytes) -> list[Job]:
         value = json.loads(body)
     except (ValueError, RecursionError):
         return []
+    match value:
+        case {"type": "success", "result": {"run_id": str(name)}}:  # a LangGraph command has started a run
+            return [Job(name[:200], unfinished=True)]
     for wrapper in ("result", "task"):
         if isinstance(value, dict) and isinstance(value.get(wrapper), dict):
             value = value[wrapper]

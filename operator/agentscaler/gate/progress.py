@@ -11,8 +11,9 @@ from agentscaler.gate import jobs
 from agentscaler.gate.events import Event, Events, is_heartbeat
 from agentscaler.gate.socket_activity import SocketActivity
 from agentscaler.gate.sse_sessions import SseSession, response_in, session_key
-from agentscaler.gate.work import QUIET_SECONDS, UNSEEN_SECONDS, Work
+from agentscaler.gate.work import QUIET_SECONDS, Work, busy_until
 from agentscaler_runtime.json_rpc import Message
+from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 
 _EVENT_STREAM: Final = "text/event-stream"
 _OTHER_STREAM: Final = re.compile(r"application/(x-)?(ndjson|jsonl|json-seq|stream\+json)|multipart/x-mixed-replace")
@@ -54,6 +55,9 @@ class Progress:
         self._events: Events | None = None
         self._json: bytearray | None = None
         self._socket: SocketActivity | None = None
+        self._polls: MessageActivity | None = None
+        self._polled_bytes = 0
+        self._sends_packets = False
         self._posts_to: SseSession | None = None
         self._session: tuple[str, SseSession] | None = None
 
@@ -62,7 +66,7 @@ class Progress:
         now = self._work.clock()
         if (socket := self._socket) is not None:
             counted = self._is_run and socket.is_active
-            return not counted and now < max(socket.message_at + QUIET_SECONDS, socket.asked_at + UNSEEN_SECONDS)
+            return not counted and now < busy_until(socket)
         if self._is_run:
             return 0
         if self._session is not None:
@@ -81,9 +85,14 @@ class Progress:
         """Record the request's JSON-RPC messages, and whether it is a run."""
         self._messages, self._is_run = messages, is_run
 
-    def sending(self) -> None:
-        """Record that the request is about to be forwarded."""
+    def sending(self, method: str, body_bytes: int | None) -> None:
+        """Record that the request is about to be forwarded. `body_bytes` is None if the size is unknown."""
         self._sent_at = self._work.clock()
+        if method == "GET":
+            self._polls = self._work.polling.of(self._target)
+        elif method == "POST" and (polling := self._work.polling.of(self._target)) is not None:
+            self._sends_packets = True
+            polling.client_sent(HEARTBEAT_BYTES + 1 if body_bytes is None else body_bytes)
         if self._is_run:
             self._work.background.run_started(self)
         if self._messages and (session := self._sessions.get(session_key(self._target))) is not None:
@@ -98,6 +107,8 @@ class Progress:
     def responded(self, status: int, headers: Mapping[str, str], *, local: bool = True) -> None:
         """Record the response headers. `local` is False if they come from the agent of another pod."""
         self._status, self._local = status, local
+        if self._sends_packets and 400 <= status < 500:
+            self._work.polling.forget(self._target)
         kind = headers.get("Content-Type", "").partition(";")[0].strip().lower()
         plain = "Content-Encoding" not in headers
         if kind == _EVENT_STREAM or _OTHER_STREAM.fullmatch(kind):
@@ -112,7 +123,9 @@ class Progress:
 
     def read(self, chunk: bytes) -> None:
         """Examine a chunk of the response body."""
-        if self._events is not None:
+        if self._polls is not None:
+            self._polled_bytes += len(chunk)
+        elif self._events is not None:
             self._events.feed(chunk)
         elif self._json is not None:
             self._json += chunk
@@ -124,15 +137,11 @@ class Progress:
     def completed(self) -> None:
         """Record that the agent has sent the whole response."""
         found = [] if self._json is None else jobs.jobs_in(bytes(self._json))
-        for job in found:
-            if not job.unfinished:
-                self._work.finished(job.id)
-            elif self._is_run:
-                self._work.assume(job.id)
-            else:
-                self._work.still_running(job.id)
+        self._note_jobs(found)
         if not 200 <= self._status < 300 or self._sent_at is None:
             return
+        if self._polls is not None:
+            self._polls.agent_sent(self._polled_bytes)
         if not self._is_run:
             if result := _LANGGRAPH_RESULT.search(self._path):
                 self._work.finished(result[1])
@@ -171,6 +180,15 @@ class Progress:
     @property
     def _is_a2a(self) -> bool:
         return any(each.method in _A2A_STREAMS for each in self._messages) or _A2A_ROUTE.search(self._path) is not None
+
+    def _note_jobs(self, found: list[jobs.Job]) -> None:
+        for job in found:
+            if not job.unfinished:
+                self._work.finished(job.id)
+            elif self._is_run:
+                self._work.assume(job.id)
+            else:
+                self._work.still_running(job.id)
 
     def _event(self, event: Event) -> None:
         if self._session is not None:

@@ -13,6 +13,8 @@ from aiohttp import web
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
 from agentscaler.gate.background import BackgroundRuns
+from agentscaler.gate.polling import PollingSessions
+from agentscaler_runtime.socket_activity import MessageActivity
 
 UNSEEN_SECONDS: Final = 60.0
 """How long work is assumed to continue when the gate cannot see its end."""
@@ -25,6 +27,11 @@ _RECENT_RUNS: Final = 100
 _RUN_TIME_MARGIN: Final = 1.5
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+
+def busy_until(socket: MessageActivity) -> float:
+    """Return the time until which the messages of a WebSocket or a polling session are assumed to cause work."""
+    return max(socket.message_at + QUIET_SECONDS, socket.asked_at + UNSEEN_SECONDS)
 
 
 class OpenRequest(Protocol):
@@ -51,6 +58,7 @@ class Work:
     ) -> None:
         self.clock = clock
         self.background = BackgroundRuns(running, clock)
+        self.polling = PollingSessions(clock)
         self._running = running
         self._open: dict[OpenRequest, float] = {}
         self._assumed: dict[Hashable, float] = {}
@@ -70,7 +78,7 @@ class Work:
         """Return the amount of unfinished work, ignoring requests that arrived at or after `opened_before`."""
         now = self.clock()
         requests = sum(each.pending() for each, opened_at in self._open.items() if opened_at < opened_before)
-        assumed = sum(until > now for until in self._assumed.values())
+        assumed = sum(until > now for until in (*self._assumed.values(), *map(busy_until, self.polling)))
         # Calls usually belong to the work that is already counted.
         return max(requests + assumed, self._background_calls(now))
 

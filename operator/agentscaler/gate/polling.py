@@ -1,0 +1,47 @@
+"""Socket.IO sessions that use HTTP long polling in place of a WebSocket."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from agentscaler_runtime.socket_activity import MessageActivity
+
+MAX_SESSIONS: Final = 1_000
+
+
+class PollingSessions:
+    """The activity of the most recently used sessions.
+
+    A client sends messages with POST requests and receives them with GET requests. None of these requests lasts as long
+    as the work that a message starts, so the activity belongs to the session.
+    """
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._sessions: dict[int, MessageActivity] = {}  # by the hash of the ID, least recently used first
+
+    def __iter__(self) -> Iterator[MessageActivity]:
+        return iter(self._sessions.values())
+
+    def of(self, target: str) -> MessageActivity | None:
+        """Return the session that a request's path and query name, if any."""
+        if (key := _key(target)) is None:
+            return None
+        activity = self._sessions.pop(key) if key in self._sessions else MessageActivity(self._clock)
+        self._sessions[key] = activity
+        if len(self._sessions) > MAX_SESSIONS:
+            del self._sessions[next(iter(self._sessions))]
+        return activity
+
+    def forget(self, target: str) -> None:
+        """Remove a session that the agent does not know."""
+        if (key := _key(target)) is not None:
+            self._sessions.pop(key, None)
+
+
+def _key(target: str) -> int | None:
+    path, _, query = target.partition("?")
+    if not path.endswith("/socket.io/"):
+        return None
+    return next((hash(each) for each in query.split("&") if each.startswith("sid=")), None)
