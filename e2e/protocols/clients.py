@@ -115,6 +115,109 @@ async def gradio_jobs() -> None:
     await asyncio.Event().wait()  # like an open browser tab, with its heartbeat stream
 
 
+async def adk_runs() -> None:
+    """Use the REST API, because ADK has no client for its server. Half of the runs are streams."""
+    import httpx
+
+    async with httpx.AsyncClient(base_url=URL, timeout=None) as http:
+
+        async def send(method: str, path: str, **body: object) -> httpx.Response:
+            return (await http.request(method, path, json=body or None)).raise_for_status()
+
+        async def run(name: str) -> None:
+            await send("POST", f"{sessions}/{name}")
+            message = {"role": "user", "parts": [{"text": name}]}
+            path = "/run_sse" if int(name) % 2 else "/run"
+            response = await send("POST", path, appName="jobs", userId="u", sessionId=name, newMessage=message)
+            assert f'"done {name}"' in response.text, response.text
+
+        sessions = "/apps/jobs/users/u/sessions"
+        runs = asyncio.gather(*map(run, NAMES))
+        if SCENARIO == "adk-control":
+            await all_started()
+            session = f"{sessions}/{(await send('POST', sessions)).json()['id']}"
+            await send("POST", f"{sessions}/named")
+            await send("PATCH", session, stateDelta={"city": "Lisbon"})
+            await send("POST", f"{session}/artifacts", filename="note", artifact={"text": "sunny"})
+            assert (await send("GET", session)).json()["state"] == {"city": "Lisbon"}
+            assert (await send("GET", f"{session}/artifacts")).json() == ["note"]
+            await send("DELETE", session)
+            (DIRECTORY / "release").touch()
+        await runs
+    (DIRECTORY / "received").touch()
+
+
+async def langgraph_control() -> None:
+    from langgraph_sdk import get_client
+
+    client = get_client(url=URL)
+    threads = [(await client.threads.create())["thread_id"] for _ in NAMES]
+    streams = [
+        client.runs.stream(thread, "jobs", input={"text": name}) for thread, name in zip(threads, NAMES, strict=True)
+    ]
+    runs = [(await anext(each)).data["run_id"] for each in streams]
+    await all_started()  # each stream holds a worker
+    assert len(await client.threads.search(status="busy")) == await client.threads.count() == len(NAMES)
+    [assistant] = await client.assistants.search()
+    assert await client.assistants.count() == len(await client.assistants.get_versions(assistant["assistant_id"])) == 1
+    assert (await client.threads.get_history(threads[0]))[0]["values"] == {"text": "0"}
+    assert (await client.store.search_items(["notes"]))["items"] == []
+    assert (await client.store.list_namespaces())["namespaces"] == []
+    await client.runs.cancel(threads[0], runs[0], wait=True)
+    assert (await client.runs.get(threads[0], runs[0]))["status"] == "interrupted"
+
+
+async def langgraph_runs() -> None:
+    """Start background runs, and join or poll them."""
+    from langgraph_sdk import get_client
+
+    client = get_client(url=URL)
+
+    async def run(name: str) -> None:
+        thread = (await client.threads.create())["thread_id"]
+        run_id = (await client.runs.create(thread, "jobs", input={"text": name}))["run_id"]
+        if SCENARIO == "langgraph-join":
+            assert await client.runs.join(thread, run_id) == {"text": f"done {name}"}
+        else:
+            while (await client.runs.get(thread, run_id))["status"] != "success":
+                await asyncio.sleep(0.5)
+
+    await asyncio.gather(*map(run, NAMES))
+    (DIRECTORY / "received").touch()
+
+
+async def langgraph_commands() -> None:
+    """Start runs with commands, whose results arrive on the threads' event streams."""
+    from langgraph_sdk import get_client
+
+    client = get_client(url=URL)
+
+    async def run(name: str) -> None:
+        async with client.threads.stream(assistant_id="jobs") as thread:
+            await thread.run.start(input={"text": name})
+            assert await thread.output == {"text": f"done {name}"}
+
+    await asyncio.gather(*map(run, NAMES))
+    (DIRECTORY / "received").touch()
+
+
+async def socketio_jobs() -> None:
+    """Connect one client for each job, and start the jobs when the file `start` exists."""
+    import socketio
+
+    transport = SCENARIO.removeprefix("socketio-")
+    prompt = "A message of more than 64 bytes, which the gate cannot mistake for a heartbeat."
+    clients = [socketio.AsyncClient(reconnection=False, request_timeout=90) for _ in NAMES]
+    await asyncio.gather(*(each.connect(URL, transports=[transport], wait_timeout=90) for each in clients))
+    (DIRECTORY / "connected").touch()
+    while not (DIRECTORY / "start").exists():
+        await asyncio.sleep(0.05)
+    calls = (each.call("work", (name, prompt), timeout=None) for each, name in zip(clients, NAMES, strict=True))
+    assert await asyncio.gather(*calls) == [(f"done {name}", prompt) for name in NAMES]
+    (DIRECTORY / "received").touch()
+    await asyncio.Event().wait()  # the idle sockets stay open
+
+
 SCENARIOS = {
     "mcp-elicitation": mcp_elicitation,
     "mcp": mcp_calls,
@@ -124,5 +227,13 @@ SCENARIOS = {
     "a2a": a2a_tasks,
     "a2a-cancel": a2a_tasks,
     "gradio": gradio_jobs,
+    "adk": adk_runs,
+    "adk-control": adk_runs,
+    "langgraph-control": langgraph_control,
+    "langgraph-commands": langgraph_commands,
+    "langgraph-join": langgraph_runs,
+    "langgraph-poll": langgraph_runs,
+    "socketio-polling": socketio_jobs,
+    "socketio-websocket": socketio_jobs,
 }
 asyncio.run(SCENARIOS[SCENARIO]())

@@ -1,23 +1,15 @@
-"""Agents built as their SDKs' tutorials build them. Usage: servers.py KIND PORT DIRECTORY.
+"""Agents built as their SDKs' tutorials build them. Usage: servers.py KIND PORT."""
 
-Each job creates `started-NAME` in the directory, waits for the file `release`, and creates `finished-NAME`.
-"""
-
-import asyncio
+import shutil
 import sys
 from pathlib import Path
 
 import uvicorn
+from job import job
 
-KIND, PORT, DIRECTORY = sys.argv[1], int(sys.argv[2]), Path(sys.argv[3])
-
-
-async def job(name: str) -> str:
-    (DIRECTORY / f"started-{name}").touch()
-    while not (DIRECTORY / "release").exists():
-        await asyncio.sleep(0.05)
-    (DIRECTORY / f"finished-{name}").touch()
-    return f"done {name}"
+KIND, PORT = sys.argv[1], int(sys.argv[2])
+APPS = Path(__file__).with_name("apps")
+"""The agents of servers that load them from a directory. These servers also write there, so they get a copy."""
 
 
 def serve_mcp() -> None:
@@ -73,4 +65,38 @@ def serve_gradio() -> None:
     gr.Interface(job, "text", "text", api_name="job", concurrency_limit=None).launch(server_port=PORT)
 
 
-{"mcp": serve_mcp, "mcp-sse": serve_mcp, "a2a": serve_a2a, "gradio": serve_gradio}[KIND]()
+def serve_adk() -> None:
+    from google.adk.cli import main
+
+    main(["api_server", f"--port={PORT}", "--no-reload", shutil.copytree(APPS, "apps")])
+
+
+def serve_langgraph() -> None:
+    from langgraph_cli.cli import cli
+
+    shutil.copytree(APPS, ".", dirs_exist_ok=True)
+    cli(["dev", f"--port={PORT}", "--no-browser", "--no-reload", "--n-jobs-per-worker=32"])
+
+
+def serve_socketio() -> None:
+    import socketio
+
+    server = socketio.AsyncServer(async_mode="asgi")
+
+    @server.event
+    async def work(_sid: str, name: str, prompt: str) -> tuple[str, str]:
+        return await job(name), prompt
+
+    uvicorn.run(socketio.ASGIApp(server), port=PORT)
+
+
+SERVERS = {
+    "mcp": serve_mcp,
+    "mcp-sse": serve_mcp,
+    "a2a": serve_a2a,
+    "gradio": serve_gradio,
+    "adk": serve_adk,
+    "langgraph": serve_langgraph,
+    "socketio": serve_socketio,
+}
+SERVERS[KIND]()

@@ -1,4 +1,4 @@
-"""The MCP SDK, the A2A SDK and Gradio work behind a gate with default options, and lose nothing in a drain."""
+"""Agent servers and their clients work behind a gate with default options, and lose nothing in a drain."""
 
 from __future__ import annotations
 
@@ -12,15 +12,13 @@ from pathlib import Path
 import pytest
 import requests
 
-from agentscaler.gate.work import QUIET_SECONDS
-from harness import environments
+from agentscaler.gate.work import QUIET_SECONDS, UNSEEN_SECONDS
+from e2e.protocols.stacks import HERE, python_command
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 
-HERE = Path(__file__).parent
 WORKERS = 8
 RUNS_ONLY_DRAIN_SECONDS = 6.0
 """Longer than a drain that finds no work."""
-OFFLINE = {"GRADIO_ANALYTICS_ENABLED": "False", "HF_HUB_DISABLE_TELEMETRY": "1", "HF_HUB_OFFLINE": "1"}
 
 
 class Pod:
@@ -29,11 +27,11 @@ class Pod:
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.directory = directory
         self._stack = stack
-        self._python = environments.ensure("protocols", HERE / "requirements.lock")
         self._agent_port, self._port, self._admin_port = free_port(), free_port(), free_port()
 
     def start(self, server: str, client: str, jobs: int) -> None:
-        self.agent = self._process("agent", self._python, HERE / "servers.py", server, self._agent_port, self.directory)
+        python = python_command(server, self.directory)
+        self.agent = self._process("agent", *python, HERE / "servers.py", server, self._agent_port)
         self._process(
             "gate",
             sys.executable,
@@ -43,7 +41,7 @@ class Pod:
         )
         self.wait(self._is_ready, "the gate is ready")
         url = f"http://127.0.0.1:{self._port}"
-        self.client = self._process("client", self._python, HERE / "clients.py", client, url, self.directory, jobs)
+        self.client = self._process("client", *python, HERE / "clients.py", client, url, self.directory, jobs)
 
     def admin(self, path: str, method: str = "GET") -> str:
         return requests.request(method, f"http://127.0.0.1:{self._admin_port}{path}", timeout=WAIT_TIMEOUT_SECONDS).text
@@ -59,6 +57,25 @@ class Pod:
     def wait(self, condition: Callable[[], bool], what: str) -> None:
         wait_until(condition, WAIT_TIMEOUT_SECONDS, f"{what} (logs: {self.directory})")
 
+    def wait_for_files(self, pattern: str, count: int = 1) -> None:
+        self.wait(lambda: self.count(pattern) == count or not self.client.alive, f"{count} files named {pattern}")
+        assert self.count(pattern) == count, self.client.log.read_text()
+
+    def drain(self, jobs: int, *, within_seconds: float = QUIET_SECONDS) -> float:
+        """Check that a drain waits for the jobs but not for idle streams. Return the background work that it saw."""
+        self.admin("/drain", "POST")
+        with ThreadPoolExecutor() as threads:
+            drained = threads.submit(self.admin, "/drained")
+            time.sleep(RUNS_ONLY_DRAIN_SECONDS)
+            waited, work = not drained.done(), self.metric("agent_background_work")
+            (self.directory / "release").touch()
+            assert waited, "the drain ended before the jobs"
+            assert drained.result(within_seconds) == "drained\n"
+        self.agent.kill()
+        assert self.count("finished-*") == jobs
+        self.wait_for_files("received")
+        return work
+
     def _is_ready(self) -> bool:
         try:
             return self.admin("/readyz") == "ok\n"
@@ -66,7 +83,7 @@ class Pod:
             return False
 
     def _process(self, name: str, *argv: object) -> Process:
-        process = Process(list(map(str, argv)), self.directory / f"{name}.log", env=OFFLINE, cwd=self.directory)
+        process = Process(list(map(str, argv)), self.directory / f"{name}.log", cwd=self.directory)
         process.start()
         self._stack.callback(process.kill)
         return process
@@ -78,29 +95,65 @@ def pod(tmp_path: Path) -> Iterator[Pod]:
         yield Pod(tmp_path, stack)
 
 
-@pytest.mark.parametrize(("server", "client"), [("mcp", "mcp-elicitation"), ("a2a", "a2a-cancel")])
-def test_control_messages_pass_while_all_workers_are_busy(pod: Pod, server: str, client: str) -> None:
+@pytest.mark.parametrize(
+    ("server", "client", "runs"),
+    [
+        ("mcp", "mcp-elicitation", WORKERS),
+        ("a2a", "a2a-cancel", WORKERS),
+        ("adk", "adk-control", WORKERS),
+        ("langgraph", "langgraph-control", 2 * WORKERS),  # creating a thread is a run too
+    ],
+)
+def test_control_messages_pass_while_all_workers_are_busy(pod: Pod, server: str, client: str, runs: int) -> None:
     pod.start(server, client, WORKERS)
     pod.wait(lambda: not pod.client.alive, "the client has all results")
     assert pod.client.returncode == 0, pod.client.log.read_text()
-    assert pod.metric("agent_queue_wait_seconds_count") == WORKERS
+    assert pod.metric("agent_queue_wait_seconds_count") == runs
 
 
-@pytest.mark.parametrize(("kind", "jobs"), [("mcp", WORKERS), ("mcp-sse", 30), ("a2a", 30), ("gradio", 20)])
-def test_a_drain_loses_no_job(pod: Pod, kind: str, jobs: int) -> None:
-    pod.start(kind, kind, jobs)
-    pod.wait(lambda: pod.count("started-*") == jobs or not pod.client.alive, "all jobs have started")
-    assert pod.client.alive, pod.client.log.read_text()
-    pod.admin("/drain", "POST")
-    with ThreadPoolExecutor() as threads:
-        drained = threads.submit(pod.admin, "/drained")
-        time.sleep(RUNS_ONLY_DRAIN_SECONDS)
-        assert not drained.done()
-        assert pod.metric("agent_early_responses_total") == (0 if kind == "mcp" else jobs)
-        assert (pod.metric("agent_background_work") > 0) == (kind != "mcp")
-        (pod.directory / "release").touch()
-        assert drained.result(QUIET_SECONDS) == "drained\n", "an idle stream must not prolong the drain"
-    pod.agent.kill()
-    assert pod.count("finished-*") == jobs
-    pod.wait(lambda: pod.count("received") == 1 or not pod.client.alive, "the client has all results")
-    assert pod.count("received") == 1, pod.client.log.read_text()
+@pytest.mark.parametrize(
+    ("server", "client", "jobs"),
+    [
+        ("mcp", "mcp", WORKERS),
+        ("mcp-sse", "mcp-sse", 30),
+        ("a2a", "a2a", 30),
+        ("gradio", "gradio", 20),
+        ("langgraph", "langgraph-join", 12),
+        ("langgraph", "langgraph-poll", 12),
+    ],
+)
+def test_a_drain_loses_no_job(pod: Pod, server: str, client: str, jobs: int) -> None:
+    pod.start(server, client, jobs)
+    pod.wait_for_files("started-*", jobs)
+    in_background = server != "mcp"
+    assert (pod.drain(jobs) > 0) == in_background
+    assert pod.metric("agent_early_responses_total") == (jobs if in_background else 0)
+
+
+def test_adk_runs_are_limited_counted_and_drained(pod: Pod) -> None:
+    jobs = WORKERS + 4
+    pod.start("adk", "adk", jobs)
+    pod.wait_for_files("started-*", WORKERS)
+    pod.wait(lambda: pod.metric("agent_queue_depth") == jobs - WORKERS, "the other runs are queued")
+    assert pod.metric("agent_inflight_requests") == WORKERS
+    pod.drain(jobs, within_seconds=WAIT_TIMEOUT_SECONDS)
+    assert pod.metric('agent_requests_total{status="success"}') == jobs
+
+
+def test_a_drain_waits_for_a_silent_run_that_a_langgraph_command_started(pod: Pod) -> None:
+    jobs = 4
+    pod.start("langgraph", "langgraph-commands", jobs)
+    pod.wait_for_files("started-*", jobs)
+    time.sleep(QUIET_SECONDS)  # the event streams are now idle
+    pod.drain(jobs, within_seconds=UNSEEN_SECONDS)
+
+
+@pytest.mark.parametrize("transport", ["polling", "websocket"])
+def test_idle_socketio_clients_hold_no_worker_and_a_drain_loses_no_job(pod: Pod, transport: str) -> None:
+    clients = WORKERS + 4
+    pod.start("socketio", f"socketio-{transport}", clients)
+    pod.wait_for_files("connected")
+    pod.wait(lambda: pod.metric("agent_inflight_requests") == 0, "all workers are free")
+    (pod.directory / "start").touch()
+    pod.wait_for_files("started-*", clients)
+    pod.drain(clients, within_seconds=2 * QUIET_SECONDS)

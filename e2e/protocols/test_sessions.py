@@ -12,12 +12,11 @@ import pytest
 from aiohttp import ClientError, ClientSession, TCPConnector, web
 
 from agentscaler.gate.http import end_to_end
-from harness import environments
+from e2e.protocols.stacks import HERE, python_command
 from harness.process import Process, free_port
 from tests.component.peers_stage import READY, eventually
 from tests.component.test_gate import Gate, metric, metrics, until
 
-HERE = Path(__file__).parent
 CALLS = 12
 
 
@@ -48,7 +47,7 @@ async def balancer(session: ClientSession, backends: list[Gate]) -> AsyncIterato
 
 @pytest.mark.parametrize("kind", ["mcp", "mcp-sse"])
 async def test_a_session_survives_a_scale_out(tmp_path: Path, kind: str) -> None:
-    python = environments.ensure("protocols", HERE / "requirements.lock")
+    python = python_command(kind, tmp_path)
     gates = [Gate(tmp_path / name) for name in "abc"]
     backends: list[Gate] = []
     async with AsyncExitStack() as stack:
@@ -62,8 +61,8 @@ async def test_a_session_survives_a_scale_out(tmp_path: Path, kind: str) -> None
         async def add(gate: Gate) -> None:
             gate.directory.mkdir()
             (gate.directory / "release").touch()
-            argv = [str(each) for each in (python, HERE / "servers.py", kind, gate.agent_port, gate.directory)]
-            start(Process(argv, gate.directory / "agent.log"))
+            argv = [str(each) for each in (*python, HERE / "servers.py", kind, gate.agent_port)]
+            start(Process(argv, gate.directory / "agent.log", cwd=gate.directory))
             gate.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.listen_port}" for each in gates))
             start(gate.process)
             await until(session, f"{gate.admin_url}/readyz", 200)
@@ -71,7 +70,7 @@ async def test_a_session_survives_a_scale_out(tmp_path: Path, kind: str) -> None
 
         await add(gates[0])
         url = await stack.enter_async_context(balancer(session, backends))
-        argv = [str(each) for each in (python, HERE / "clients.py", f"{kind}-session", url, tmp_path, CALLS)]
+        argv = [str(each) for each in (*python, HERE / "clients.py", f"{kind}-session", url, tmp_path, CALLS)]
         client = start(Process(argv, tmp_path / "client.log"))
         await eventually(lambda: (tmp_path / "connected").exists() or not client.alive)
         await asyncio.gather(*map(add, gates[1:]))
