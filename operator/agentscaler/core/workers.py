@@ -44,7 +44,9 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     pause = 0.0 if work.surge else min(settle_seconds or RATE_SECONDS, RATE_SECONDS)
     # Runs may have grown, which is not confirmed yet.
     unsure = ctx.memory.grown is not None and not ctx.memory.grown.value
-    may_grow = ctx.scraped_at > ctx.memory.tuned_at + pause and not unsure
+    # After a scale-in, a pod's runs rise before its memory samples do, so runs look smaller than they are.
+    scaled_in = any(each.amount < 0 and ctx.now - each.at < RATE_SECONDS for each in ctx.memory.changes)
+    may_grow = ctx.scraped_at > ctx.memory.tuned_at + pause and not unsure and (work.surge or not scaled_in)
     step = max(int((SURGE_STEP if work.surge else STEP) * current), current + 1) if may_grow else current
     # A recommendation is not applied, so it does not grow in steps.
     wanted = min(fits, step) if policy.mode is Mode.AUTO else fits
