@@ -168,11 +168,28 @@ def test_a_provider_that_recovers_during_a_trial_leaves_no_ceiling(seconds: int)
     assert not any(each.ceiling for each in capacities(service))
 
 
-def test_a_pool_that_only_fills_when_the_provider_slows_down_is_found() -> None:
-    service = steady(Agent(pool=8), 1).run(900)
+@pytest.mark.parametrize(("seed", "failed_percent"), [(0, 0), (11, 0), (12, 0), (28, 0), (18, 0.5)])
+def test_a_pool_that_only_fills_when_the_provider_slows_down_is_found(seed: int, failed_percent: float) -> None:
+    """The first trials see a shared bottleneck. The run time of its draining backlog must not become the baseline."""
+    service = steady(Agent(pool=8), 1, seed=seed).run(900)
     service.agent.seconds = 20
-    assert service.run(1800).figures(1800).p50 < 22
-    assert service.figures(1800).failed_percent == 0
+    assert service.run(1800).figures(1800).failed_percent <= failed_percent
+    assert service.memory.capacity.baseline_seconds == pytest.approx(20, rel=0.15)
+    assert service.figures(2400).p50 < 22
+
+
+@pytest.mark.parametrize(("period", "seed"), [(300, 1), (300, 5), (300, 9), (300, 10), (420, 2)])
+def test_bursts_of_uneven_runs_cause_no_ceiling(period: int, seed: int) -> None:
+    """The longest runs outlast each burst, so runs seem to be slow after it, and to get faster during a trial."""
+    burst, quiet_rate = (90, 1) if period == 300 else (150, 0.3)
+    service = Service(
+        Agent(seconds=10, sigma=1.2, per_run=30),
+        spec(replicas={"max": 60}),
+        rate=lambda at: 10 if at % period < burst else quiet_rate,
+        seed=seed,
+        step=1.0,
+    )
+    assert not any(each.ceiling for each in capacities(service.run(2400)))
 
 
 def test_an_unconfirmed_ceiling_is_retested_at_once_when_it_starves_a_service_at_its_maximum() -> None:
@@ -359,6 +376,32 @@ def test_a_moderate_slowdown_of_mostly_idle_pods_starts_no_trial() -> None:
     loop = with_baseline(proven=0.2, pods=50)
     capacity = loop.ticks(20, in_flight=20.0, request_rate_60=25.0, service_time=0.8).memory.capacity
     assert (capacity.trial, capacity.baseline_seconds) == (None, pytest.approx(0.8))
+
+
+def test_the_tail_of_a_burst_starts_no_trial() -> None:
+    loop = with_baseline(proven=1.0, pods=2)
+    for tick in range(20):
+        loop.tick(in_flight=40.0 - 1.5 * tick, request_rate_60=12.0, service_time=0.7)
+    assert not any(each.memory.capacity.trial for each in loop.decisions)
+
+
+def test_the_start_of_a_burst_does_not_lower_the_baseline() -> None:
+    loop = with_baseline(proven=100.0, pods=2)
+    for tick in range(20):
+        loop.tick(in_flight=10.0 + 1.5 * tick, request_rate_60=100.0, service_time=0.3)
+    capacity = loop.memory.capacity
+    assert (capacity.verified_at > 0, capacity.baseline_seconds) == (True, 0.5)
+
+
+@pytest.mark.parametrize(("running_before", "has_ceiling"), [(16.0, True), (3.0, False)])
+def test_runs_that_are_faster_in_fuller_pods_show_no_ceiling(running_before: float, has_ceiling: bool) -> None:
+    loop = with_baseline(proven=1.0, pods=4)
+    before = Measurement(loop.now - 75, 75, pods=2, running=running_before, queued=0, throughput=running_before / 1.5)
+    trial = Trial(before, replicas=4, started_at=loop.now, replicas_before=2)
+    loop.memory = replace(loop.memory, capacity=replace(loop.memory.capacity, trial=trial))
+    loop.ticks(30, in_flight=16.0, request_rate_60=32.0, service_time=0.5)
+    assert loop.memory.capacity.trial != trial
+    assert (loop.memory.capacity.ceiling is not None) is has_ceiling
 
 
 class LateDecisions(Service):

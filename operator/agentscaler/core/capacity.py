@@ -192,7 +192,7 @@ def _judge(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> C
     overdue, missed = trials.is_overdue(measured, capacity), trials.misses_latency(ctx, measured)
     # In a retest the slowdown is expected, so less evidence suffices.
     if slowdown >= SLOW * (sqrt(noise) if overdue or capacity.retesting else noise):
-        return _respond_to_slowdown(ctx, capacity, measured)
+        return capacity if measured.is_draining else _respond_to_slowdown(ctx, capacity, measured)
     if missed and capacity.retesting and capacity.latency_concurrency is not None:
         return _end_retest(ctx, capacity)
     if missed and ctx.now >= capacity.latency_trial_at and (begun := trials.begin(ctx, capacity, measured)):
@@ -202,7 +202,7 @@ def _judge(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> C
     return capacity if overdue else None
 
 
-def _respond_to_slowdown(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity:
+def _respond_to_slowdown(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity | None:
     """Test for saturation, unless the slowdown is moderate and the pods have served this concurrency at full speed."""
     if capacity.retesting:
         ceiling = capacity.ceiling and max(
@@ -212,7 +212,10 @@ def _respond_to_slowdown(ctx: DecisionContext, capacity: Capacity, measured: Mea
     # Pods that are full cannot show a higher concurrency: their excess is in the queue.
     backlog = trials.has_backlog(ctx, capacity, measured)
     if capacity.bottleneck is not None and not backlog:
-        return trials.accept(capacity, measured)
+        # The rest of the backlog would inflate the new baseline, which then hides saturation.
+        if not trials.is_long_enough(measured, measured.run_seconds):
+            return None
+        return trials.accept(capacity, measured) if measured.growth >= 0 else capacity
     proven = max(capacity.proven_concurrency, 1.0) * (LIGHT_LOAD if backlog else 1.0)
     usual = capacity.usual_seconds or capacity.baseline_seconds
     if measured.concurrency <= proven:
@@ -228,12 +231,8 @@ def _respond_to_slowdown(ctx: DecisionContext, capacity: Capacity, measured: Mea
 
 def _prove(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> Capacity:
     """Record that runs keep their speed at this concurrency, and drop the limits that this disproves."""
-    baseline, proven, concurrency = capacity.baseline_seconds, capacity.proven_concurrency, measured.concurrency
-    if concurrency <= LIGHT_LOAD * proven:
-        baseline += (measured.run_seconds - baseline) * min(measured.seconds / RECENT_SECONDS / 2, 1.0)
-    # The runs that ended in the last ten minutes have to confirm that runs are faster now.
-    faster = max(measured.run_seconds, ctx.value(SignalName.SERVICE_TIME) or baseline)
-    baseline = faster if faster * sqrt(measured.noise(capacity.dispersion)) < baseline else baseline
+    baseline = _next_baseline(ctx, capacity, measured)
+    proven, concurrency = capacity.proven_concurrency, measured.concurrency
     proven *= baseline / capacity.baseline_seconds  # what was proven is throughput: faster runs need fewer workers
     ceiling, allowed, usual = capacity.ceiling, capacity.latency_concurrency, capacity.usual_seconds or baseline
     return replace(
@@ -249,6 +248,18 @@ def _prove(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> C
         unreachable=capacity.unreachable
         and (trials.misses_latency(ctx, measured) or ctx.now < capacity.latency_trial_at),
     )
+
+
+def _next_baseline(ctx: DecisionContext, capacity: Capacity, measured: Measurement) -> float:
+    """Return the baseline after a measurement in which runs were not slow."""
+    baseline = capacity.baseline_seconds
+    if measured.is_filling:
+        return baseline
+    if measured.concurrency <= LIGHT_LOAD * capacity.proven_concurrency:
+        baseline += (measured.run_seconds - baseline) * min(measured.seconds / RECENT_SECONDS / 2, 1.0)
+    # The runs that ended in the last ten minutes have to confirm that runs are faster now.
+    faster = max(measured.run_seconds, ctx.value(SignalName.SERVICE_TIME) or baseline)
+    return faster if faster * sqrt(measured.noise(capacity.dispersion)) < baseline else baseline
 
 
 def _note_image(ctx: DecisionContext) -> Capacity:

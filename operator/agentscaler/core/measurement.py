@@ -14,6 +14,8 @@ from agentscaler.core.values import replace
 
 SCRAPES_PER_RATE = 4
 """The window of a rate holds at least about this many scrapes."""
+SHARP_CHANGE = 0.4
+"""Pods are filling or draining if their runs change by more than this share of the mean within a measurement."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +87,16 @@ class Measurement:
     def run_seconds(self) -> float:
         """Mean time of a run inside the agent. Counting growth as throughput keeps a load spike from looking slow."""
         return self.running / max(self.throughput + max(self.growth, 0.0), 1.0 / max(self.seconds, RATE_SECONDS))
+
+    @property
+    def is_filling(self) -> bool:
+        """Whether the runs in flight rose sharply. Short runs end first, so `run_seconds` is too low."""
+        return self.growth * self.seconds > SHARP_CHANGE * self.running
+
+    @property
+    def is_draining(self) -> bool:
+        """Whether the runs in flight fell sharply. Long runs end last, so `run_seconds` is too high."""
+        return self.growth * self.seconds < -SHARP_CHANGE * self.running
 
     @property
     def variance(self) -> float:

@@ -42,8 +42,6 @@ DECISIVE_SECONDS, MAX_SECONDS = 300.0, 1200.0
 """An ambiguous measurement is judged after the first time, and one with too few or too long runs after the second."""
 REMAINING_LOAD = 0.25
 """A trial ends without a result if both concurrency and throughput fall below this share of their earlier values."""
-DRAINING = 0.4
-"""A backlog is draining while the runs in flight fall by more than this share of their mean within a measurement."""
 MAX_HIDDEN_CAPACITY = 1.5
 """A pod is assumed to deliver at most this multiple of what it has been seen to deliver. A ceiling that is too high is
 corrected by the next consolidation, but one that is too low costs pods until the next retest."""
@@ -163,7 +161,7 @@ def replica_cap(ctx: DecisionContext, trial: Trial) -> int | None:
 
 def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measurement) -> Capacity | None:
     """Compare the service before and after a trial added pods. Return None if more samples are needed."""
-    if after.growth * after.seconds < -DRAINING * after.running:
+    if after.is_draining:
         return capacity  # the backlog inside the old pods is still draining, so the measurement starts again
     after = after.without_busiest() if _has_straggler(after, capacity) else after
     before, noise, backlog = trial.before, after.noise(capacity.dispersion), has_backlog(ctx, capacity, after)
@@ -175,7 +173,7 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
         return None
     known_baseline, capacity = _exceeds_baseline(before, capacity), replace(capacity, trial=None)
     trial = replace(trial, best_goodput=max(trial.best_goodput, _hidden_goodput(capacity, before, after)))
-    if speedup >= max(SLOW, noise):
+    if speedup >= max(SLOW, noise) and _was_relieved(before, after):
         # Pods that deliver as much as before, or are still slow, may be saturated and have a lower ceiling still.
         delivered = max(before.pod_throughput, trial.best_goodput if known_baseline else 0.0)
         again = after.pod_throughput * MIN_TRIAL > delivered or _is_slow(after, capacity)
@@ -338,6 +336,11 @@ def _load_has_left(ctx: DecisionContext, before: Measurement) -> bool:
 def _is_lopsided(measured: Measurement) -> bool:
     """Return whether the busiest pod has so much of the load that the added pods cannot have got their share."""
     return measured.busiest - NOISE_SIGMAS * sqrt(measured.busiest) > LARGE_TRIAL * measured.concurrency
+
+
+def _was_relieved(before: Measurement, after: Measurement) -> bool:
+    """Return whether runs had to share a pod before a trial, and do so less now. Otherwise pods explain no speedup."""
+    return after.concurrency < before.concurrency and (before.concurrency > 1.0 or _is_lopsided(before))
 
 
 def _exceeds_baseline(before: Measurement, capacity: Capacity) -> bool:
