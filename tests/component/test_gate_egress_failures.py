@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import subprocess
 import time
 from collections import Counter
@@ -23,7 +24,7 @@ BREAKER = 'agent_provider_breaker_state{provider="openai"}'
 OVERLOADED = b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}\n\n'
 CHUNK = b'data: {"choices":[{"index":0,"delta":{"content":"hi"}}]}\n\ndata: [DONE]\n\n'
 SDK_PROGRAM = """
-import asyncio, sys, openai
+import asyncio, sys, time, openai
 
 async def main():
     client = openai.AsyncOpenAI(base_url=sys.argv[1], api_key="key")
@@ -35,7 +36,9 @@ async def main():
         except openai.APIStatusError as error:
             return error.status_code
 
+    began = time.monotonic()
     print(STATEMENT)
+    print(time.monotonic() - began)
 
 asyncio.run(main())
 """
@@ -57,14 +60,19 @@ class Stage:
         async with self.session.post(f"{self.gate.url}/plain") as response:
             return response.status
 
-    async def sdk(self, expression: str) -> str:
-        """Evaluate an expression with the OpenAI SDK, and return its printed value."""
+    async def sdk(self, expression: str, within_seconds: float = math.inf) -> str:
+        """Evaluate an expression with the OpenAI SDK, and return its printed value.
+
+        The time limit excludes installing and importing the SDK, which take long on a busy machine.
+        """
         python = await asyncio.to_thread(ensure, "openai", ROOT / "benchmarks/gate/openai.lock")
         program = SDK_PROGRAM.replace("STATEMENT", expression)
         process = await asyncio.create_subprocess_exec(
             python, "-c", program, f"{self.gate.egress_url}/openai/v1", stdout=subprocess.PIPE
         )
-        return (await process.communicate())[0].decode().strip()
+        value, seconds = (await process.communicate())[0].decode().splitlines()
+        assert float(seconds) < within_seconds
+        return value
 
     def respond(self, **by_model: Responder) -> None:
         async def answer(request: web.Request) -> web.StreamResponse:
@@ -183,11 +191,10 @@ async def test_three_refused_calls_open_the_breaker_and_new_runs_are_rejected(st
 
 async def test_a_client_falls_back_from_an_overloaded_model(stage: Stage) -> None:
     stage.respond(large=status(529))
-    began = time.monotonic()
     first = "client.with_options(max_retries=0)"
     calls = f"await asyncio.gather(*(chat('large', {first}) for _ in range(4))), await chat('small')"
-    assert await stage.sdk(calls) == "[529, 529, 529, 529] 200"
-    assert time.monotonic() - began < 25  # the SDK's timeout allows a hold of 300 s
+    # The SDK's timeout allows a hold of 300 s.
+    assert await stage.sdk(calls, within_seconds=25) == "[529, 529, 529, 529] 200"
     assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (2, 200)
     began = time.monotonic()
     assert (await stage.call("large"), await stage.call("small")) == (529, 200)
@@ -216,8 +223,8 @@ async def test_working_embeddings_do_not_shorten_the_hold(stage: Stage) -> None:
 
 async def test_quota_and_authentication_errors_are_returned_at_once(stage: Stage) -> None:
     stage.respond(a=body(429, b'{"error":{"type":"insufficient_quota","code":"insufficient_quota"}}'), b=status(401))
-    async with asyncio.timeout(25):
-        assert await stage.sdk("set(await asyncio.gather(*(chat(each) for each in 'ab' * 12))) == {429, 401}") == "True"
+    calls = "set(await asyncio.gather(*(chat(each) for each in 'ab' * 12))) == {429, 401}"
+    assert await stage.sdk(calls, within_seconds=25) == "True"
     found = await metrics(stage.session, stage.gate)
     assert (found[BREAKER], found['agent_upstream_errors_total{kind="429"}'], await stage.run()) == (0, 0, 200)
     assert found['agent_provider_calls_total{outcome="429",provider="openai"}'] == stage.sent()["a"] == 3 * 12
