@@ -50,6 +50,17 @@ def test_probe_failure_between_two_decisions_does_not_count_as_startup_time() ->
         assert loop.tick().memory.learned.start_up_seconds == 30
 
 
+@pytest.mark.parametrize(("other_took", "learned"), [(30, 30), (390, 305)], ids=["one pod", "the whole batch"])
+def test_a_long_wait_counts_as_startup_time_only_if_the_whole_batch_waited(other_took: int, learned: int) -> None:
+    loop = Loop()
+    for seconds in (0, other_took, 400):
+        loop.now = START + seconds
+        pods = tuple(Pod(str(took), START, START + took if took <= seconds else None) for took in (other_took, 400))
+        loop.target = replace(TARGET, pods=pods)
+        loop.tick()
+    assert loop.memory.learned.start_up_seconds == learned
+
+
 def test_slow_startup_is_learned_over_many_decisions() -> None:
     service = Service(Agent(per_run=30), UP_TO_20, rate=lambda _: 10, pods=1, step=1)
     service.start_up = 100

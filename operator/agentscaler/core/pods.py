@@ -21,10 +21,24 @@ def learn_start_up(ctx: DecisionContext) -> Learned:
     estimate, seen = ctx.memory.learned.start_up_seconds, ctx.memory.learned.start_up_seen_at
     for ready_at, created_at in _first_ready_times(ctx):
         took = max(1.0, ready_at - created_at)
-        if ready_at > seen and took <= RECENT_SECONDS:  # a longer wait is an incident, not the usual startup
+        incident = took > RECENT_SECONDS or _is_straggler(ctx, created_at, took)
+        if ready_at > seen and not incident:
             estimate += (took - estimate) * (0.5 if took > estimate else 0.2)
         seen = max(seen, ready_at)
     return replace(ctx.memory.learned, start_up_seconds=estimate, start_up_seen_at=seen)
+
+
+def _is_straggler(ctx: DecisionContext, created_at: float, took: float) -> bool:
+    """Return whether a pod was overdue although one of its batch, or a newer one, started many times faster.
+
+    Such a pod waited for something else, usually for room on a node. If a whole batch waits, that is the startup time.
+    """
+    return took > overdue_after_seconds(ctx.memory.learned) and any(
+        pod.ready_at is not None
+        and pod.created_at >= created_at - ctx.policy.interval_seconds
+        and OVERDUE_START_UPS * (pod.ready_at - pod.created_at) < took
+        for pod in ctx.target.pods
+    )
 
 
 def _first_ready_times(ctx: DecisionContext) -> list[tuple[float, float]]:
