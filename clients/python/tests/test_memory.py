@@ -134,14 +134,25 @@ def test_only_run_is_admitted_regardless_of_the_estimate() -> None:
     assert not gate.may_start(1)
 
 
-def test_varying_runs_reserve_two_standard_deviations() -> None:
+def varying(base: int, per_run: int, deviation: int) -> MemoryGate:
+    """Return a gate with a limit of 1000 that has seen memory vary, and now sees two runs with their usual memory."""
     clock, used = Clock(), [0]
     gate = MemoryGate(MemoryBudget(1000, lambda: used[0]), 90, clock=clock)
     for step in range(80):
         running = 2 + step % 3
-        used[0] = 100 + 100 * running + (100 if step % 2 else -100)
+        used[0] = base + per_run * running + (deviation if step % 2 else -deviation)
         clock.now += 0.25
         gate.measure(running)
-    used[0] = 300
-    # Without variance, 7 runs would fit.
-    assert [gate.may_start(running) for running in range(2, 8)] == [True] * 4 + [False] * 2
+    used[0] = base + 2 * per_run
+    return gate
+
+
+def test_runs_that_vary_reserve_memory_for_their_peaks() -> None:
+    even, uneven = varying(base=90, per_run=100, deviation=0), varying(base=90, per_run=100, deviation=100)
+    assert [even.may_start(running) for running in range(2, 9)] == [True] * 6 + [False]
+    assert [uneven.may_start(running) for running in range(2, 9)] == [True] * 2 + [False] * 5
+
+
+def test_two_standard_deviations_are_reserved_however_small_runs_are() -> None:
+    assert varying(base=500, per_run=1, deviation=200).may_start(2)
+    assert not varying(base=500, per_run=1, deviation=260).may_start(2)

@@ -19,6 +19,11 @@ _ENOUGH_SAMPLES = 20.0
 _LEAST_VARIANCE = 0.25
 _FORGET_SECONDS = 30.0
 _SPREADS = 2.0
+# A full pod admits runs many times a minute, so an excess that is merely unlikely at one admission soon happens.
+_PEAK_SPREADS = 4.0
+_PEAK_RUNS = 1.25
+_RECENT_SECONDS = 3.0
+_PRIOR_CHANGES = 3.0  # weight of the regression's slope, in recent starts or ends of a run
 
 
 @dataclass(frozen=True)
@@ -113,6 +118,9 @@ def give_back() -> None:
 class RunMemoryEstimate:
     """Estimates the memory per run by linear regression over recent measurements, with exponential decay.
 
+    The regression needs about half a minute to follow runs that have suddenly grown. Until then, the changes between
+    consecutive measurements show the new size.
+
     Args:
         clock: A monotonic clock, in seconds.
     """
@@ -122,6 +130,8 @@ class RunMemoryEstimate:
         self._at = 0.0
         self._n = self._x = self._y = self._xx = self._xy = self._yy = 0.0
         self._per_run = self._above = 0.0
+        self._last: tuple[int, int] | None = None
+        self._changes_xx = self._changes_xy = 0.0
 
     def observe(self, running: int, used_bytes: int) -> None:
         """Add one measurement of the runs in flight and the memory in use."""
@@ -129,6 +139,7 @@ class RunMemoryEstimate:
         elapsed = now - self._at
         fade = math.exp(-elapsed / _FADE_SECONDS)
         self._at = now
+        self._observe_change(running, used_bytes, elapsed)
         self._n = self._n * fade + 1
         self._x = self._x * fade + running
         self._y = self._y * fade + used_bytes
@@ -145,6 +156,18 @@ class RunMemoryEstimate:
             self._per_run *= 0.5 ** (elapsed / _FORGET_SECONDS)
         self._above = max(0.0, used_bytes - self._line(running))
 
+    def _observe_change(self, running: int, used_bytes: int, elapsed: float) -> None:
+        last_running, last_bytes = self._last or (running, used_bytes)
+        fade, started = math.exp(-elapsed / _RECENT_SECONDS), running - last_running
+        self._changes_xx = self._changes_xx * fade + started * started
+        self._changes_xy = self._changes_xy * fade + started * (used_bytes - last_bytes)
+        self._last = running, used_bytes
+
+    def _run_bytes(self) -> float:
+        """Return the slope of the regression, or more if recent runs were larger."""
+        recent = (self._changes_xy + _PRIOR_CHANGES * self._per_run) / (self._changes_xx + _PRIOR_CHANGES)
+        return max(self._per_run, recent)
+
     def _line(self, running: int) -> float:
         return self._y / self._n + self._per_run * (running - self._x / self._n)
 
@@ -156,7 +179,9 @@ class RunMemoryEstimate:
         if self._n < _ENOUGH_SAMPLES:
             return used_bytes
         # The last residual is not caused by runs, so runs that started since then add to it.
-        return max(used_bytes, self._line(running) + self._above) + self._per_run
+        started = max(running - self._last[0], 0) if self._last else 0
+        measured = self._line(running - started) + self._above
+        return max(used_bytes, measured + started * self._run_bytes()) + self._run_bytes()
 
     def unlikely_bytes(self, running: int) -> float:
         """Return an upper estimate of the usage with one more run: the regression plus two standard deviations.
@@ -165,17 +190,29 @@ class RunMemoryEstimate:
         """
         if self._n < _ENOUGH_SAMPLES:
             return 0.0
+        return self._line(running + 1) + _SPREADS * self._deviation()
+
+    def peak_reserve_bytes(self, running: int) -> float:
+        """Return the memory to keep free for the peaks that the `running` runs and one more may still reach.
+
+        The reserve is limited to what that many independent runs can cause. A one-time allocation, such as a model
+        that is loaded, also raises the standard deviation, but fewer runs would not prevent it.
+        """
+        if self._n < _ENOUGH_SAMPLES:
+            return 0.0
+        return min(_PEAK_SPREADS * self._deviation(), _PEAK_RUNS * self._run_bytes() * math.sqrt(running + 1))
+
+    def _deviation(self) -> float:
         mean_running, mean_bytes = self._x / self._n, self._y / self._n
         explained = self._per_run**2 * (self._xx / self._n - mean_running**2)
-        variance = max(0.0, self._yy / self._n - mean_bytes**2 - explained)
-        return self._line(running + 1) + _SPREADS * math.sqrt(variance)
+        return math.sqrt(max(0.0, self._yy / self._n - mean_bytes**2 - explained))
 
 
 class MemoryGate:
     """Admits a run only if it will not take memory use above the high-water mark.
 
     A run allocates memory only after it starts, so the check includes the expected growth of the runs in flight. If
-    usage varies widely, two standard deviations must also fit below the limit. After a period above the mark, runs
+    usage varies widely, the peaks of those runs must also fit below the limit. After a period above the mark, runs
     start one at a time for a while, because a whole queue would exceed the limit before the next measurement.
 
     Args:
@@ -229,14 +266,18 @@ class MemoryGate:
         if not self._note(used):
             return False
         now = self._clock()
-        if running and self._estimate.expected_bytes(running, used) > self._mark_bytes():
-            return False
-        if running and self._estimate.unlikely_bytes(running) > self._budget.limit_bytes:
+        if running and not self._has_room(running, used, self._budget.limit_bytes):
             return False
         if now < self._recovered_at and now - max(self._last_start_at, started_at) < _RAMP_SECONDS:
             return False
         self._last_start_at = now
         return True
+
+    def _has_room(self, running: int, used_bytes: int, limit_bytes: int) -> bool:
+        estimate = self._estimate
+        expected = estimate.expected_bytes(running, used_bytes)
+        highest = max(estimate.unlikely_bytes(running), expected + estimate.peak_reserve_bytes(running))
+        return expected <= self._mark_bytes() and highest <= limit_bytes
 
     def _used_bytes(self) -> int | None:
         return None if self._budget is None else self._budget.used_bytes()
