@@ -11,12 +11,13 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.learn import build_context
 from agentscaler.core.measurement import Measurement
 from agentscaler.core.memory import Capacity, ControllerState, Trial
-from agentscaler.core.trials import ceiling_of
+from agentscaler.core.trials import ceiling_of, judge
 from agentscaler.stored import stored_memory
 from tests.closed_loop import Agent, Service
-from tests.worlds import POLICY, TARGET, Loop, condition
+from tests.worlds import POLICY, TARGET, Loop, condition, observe
 
 POOL = Agent(pool=4, timeout=60)
 
@@ -402,6 +403,34 @@ def test_runs_that_are_faster_in_fuller_pods_show_no_ceiling(running_before: flo
     loop.ticks(30, in_flight=16.0, request_rate_60=32.0, service_time=0.5)
     assert loop.memory.capacity.trial != trial
     assert (loop.memory.capacity.ceiling is not None) is has_ceiling
+
+
+def ceiling_after_trial(after: Measurement, median_seconds: float, error_ratio: float = 0.0) -> int | None:
+    """Judge a trial that doubled 14 pods in which runs took 450 s, against a baseline of 60 s and a mean of 300 s."""
+    loop = with_baseline(proven=1.0, pods=28)
+    buckets = ((2 * median_seconds, 1.0),)
+    observation = replace(observe(in_flight=after.running, service_time=300.0), service_buckets=buckets)
+    ctx = build_context(loop.policy, loop.target, observation, loop.memory, loop.now)
+    before = Measurement(loop.now - 900, 400, pods=14, running=45, queued=0, throughput=0.1, error_ratio=error_ratio)
+    trial = Trial(before, replicas=28, started_at=loop.now - 500, replicas_before=14)
+    judged = judge(ctx, Capacity(baseline_seconds=60.0, proven_concurrency=1.0, trial=trial), trial, after)
+    assert judged is not None
+    return judged.ceiling
+
+
+def test_a_new_burst_of_uneven_runs_during_a_trial_shows_no_ceiling() -> None:
+    steady_load = Measurement(0.0, 400, pods=28, running=30, queued=0, throughput=0.3)
+    burst = replace(steady_load, throughput=0.2, growth=0.1)
+    assert ceiling_after_trial(burst, median_seconds=80) is None
+    assert ceiling_after_trial(steady_load, median_seconds=80) is not None
+    assert ceiling_after_trial(burst, median_seconds=280) is not None
+    assert ceiling_after_trial(burst, median_seconds=80, error_ratio=0.1) is not None
+
+
+@pytest.mark.parametrize(("run_seconds", "has_ceiling"), [(60, True), (140, False)])
+def test_runs_that_are_slow_in_a_pod_of_their_own_show_no_ceiling(run_seconds: int, has_ceiling: bool) -> None:
+    after = Measurement(0.0, 400, pods=28, running=0.1 * run_seconds, queued=0, throughput=0.1)
+    assert (ceiling_after_trial(after, median_seconds=280) is not None) is has_ceiling
 
 
 class LateDecisions(Service):

@@ -49,6 +49,9 @@ SMALL_CEILING = 3
 """A ceiling up to this value is retested early, because an error of one can double the pods behind a plain Service."""
 MIN_SHARE = 0.25
 """Pods with less than this part of the runs that their share of the load would cause are taken to get no traffic."""
+UNEVEN_VARIANCE, BURST_GROWTH = 4.0, 0.2
+"""Above this relative variance of durations, the runs in flight are mostly long ones from earlier bursts. A new burst
+then makes runs look faster, if it adds this many runs in flight per completed run."""
 FAILING_SHARE = 0.05
 """Share of failed runs from which a slow service counts as overloaded: timeouts hide the real run time."""
 PAUSE_SECONDS, FIRST_RETEST_SECONDS, MAX_LATENCY_PAUSE_SECONDS = 300.0, 1800.0, 43200.0
@@ -180,7 +183,7 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
         capacity = replace(capacity, proven_concurrency=min(capacity.proven_concurrency, after.concurrency))
         # A provider that recovers looks the same. If the pods were the cause, consolidation provokes it again.
         load_rose = after.throughput > SMALL_TRIAL * max(before.throughput, capacity.verified_goodput * before.pods)
-        if again or load_rose or not trial.unprovoked:
+        if (again or load_rose or not trial.unprovoked) and not _is_chance(ctx, capacity, before, after):
             capacity = _with_ceiling(ctx, capacity, trial, after)
     elif _needs_more_pods(ctx, capacity, before, after):
         capacity, again = replace(capacity, bottleneck=None), True
@@ -341,6 +344,18 @@ def _is_lopsided(measured: Measurement) -> bool:
 def _was_relieved(before: Measurement, after: Measurement) -> bool:
     """Return whether runs had to share a pod before a trial, and do so less now. Otherwise pods explain no speedup."""
     return after.concurrency < before.concurrency and (before.concurrency > 1.0 or _is_lopsided(before))
+
+
+def _is_chance(ctx: DecisionContext, capacity: Capacity, before: Measurement, after: Measurement) -> bool:
+    """Return whether a changing mix of short and long runs explains a speedup better than the added pods do.
+
+    Only the ceiling is withheld. The pods stay, and if they were the cause, consolidation provokes the slowdown again.
+    """
+    if before.error_ratio >= FAILING_SHARE:
+        return False
+    new_burst = after.growth > BURST_GROWTH * after.throughput and ctx.duration_variance > UNEVEN_VARIANCE
+    slow_alone = after.concurrency < 1.0 and _is_slow(after, capacity)
+    return new_burst or slow_alone
 
 
 def _exceeds_baseline(before: Measurement, capacity: Capacity) -> bool:
