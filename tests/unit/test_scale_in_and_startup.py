@@ -50,15 +50,21 @@ def test_probe_failure_between_two_decisions_does_not_count_as_startup_time() ->
         assert loop.tick().memory.learned.start_up_seconds == 30
 
 
-@pytest.mark.parametrize(("other_took", "learned"), [(30, 30), (390, 305)], ids=["one pod", "the whole batch"])
-def test_a_long_wait_counts_as_startup_time_only_if_the_whole_batch_waited(other_took: int, learned: int) -> None:
+@pytest.mark.parametrize(
+    ("batch", "learned"),
+    [((30, 30, 400), 30), ((30, 400, 400), 307.5), ((400,), 215)],
+    ids=["one pod", "most pods", "the only pod"],
+)
+def test_a_long_wait_counts_as_startup_time_only_if_most_of_the_batch_waited(
+    batch: tuple[int, ...], learned: float
+) -> None:
     loop = Loop()
-    for seconds in (0, other_took, 400):
+    for seconds in (0, 30, 400):
         loop.now = START + seconds
-        pods = tuple(Pod(str(took), START, START + took if took <= seconds else None) for took in (other_took, 400))
-        loop.target = replace(TARGET, pods=pods)
+        ready = [START + took + number / 1000 if took <= seconds else None for number, took in enumerate(batch)]
+        loop.target = replace(TARGET, pods=tuple(Pod(str(number), START, at) for number, at in enumerate(ready)))
         loop.tick()
-    assert loop.memory.learned.start_up_seconds == learned
+    assert loop.memory.learned.start_up_seconds == pytest.approx(learned, abs=0.1)
 
 
 def test_slow_startup_is_learned_over_many_decisions() -> None:

@@ -29,16 +29,14 @@ def learn_start_up(ctx: DecisionContext) -> Learned:
 
 
 def _is_straggler(ctx: DecisionContext, created_at: float, took: float) -> bool:
-    """Return whether a pod was overdue although one of its batch, or a newer one, started many times faster.
+    """Return whether a pod was overdue although at least half of its batch and of the newer pods started in time.
 
-    Such a pod waited for something else, usually for room on a node. If a whole batch waits, that is the startup time.
+    Such a pod waited for something else, usually for room on a node. If most pods wait, that is the startup time.
     """
-    return took > overdue_after_seconds(ctx.memory.learned) and any(
-        pod.ready_at is not None
-        and pod.created_at >= created_at - ctx.policy.interval_seconds
-        and OVERDUE_START_UPS * (pod.ready_at - pod.created_at) < took
-        for pod in ctx.target.pods
-    )
+    allowed = overdue_after_seconds(ctx.memory.learned)
+    batch = [pod for pod in ctx.target.pods if pod.created_at >= created_at - ctx.policy.interval_seconds]
+    in_time = sum(pod.ready_at is not None and pod.ready_at - pod.created_at <= allowed for pod in batch)
+    return took > allowed and 2 * in_time >= len(batch)
 
 
 def _first_ready_times(ctx: DecisionContext) -> list[tuple[float, float]]:
