@@ -418,7 +418,7 @@ def ceiling_after_trial(after: Measurement, median_seconds: float, error_ratio: 
     return judged.ceiling
 
 
-def test_a_new_burst_of_uneven_runs_during_a_trial_shows_no_ceiling() -> None:
+def test_a_new_burst_of_uneven_runs_during_a_trial_shows_no_small_ceiling() -> None:
     steady_load = Measurement(0.0, 400, pods=28, running=30, queued=0, throughput=0.3)
     burst = replace(steady_load, throughput=0.2, growth=0.1)
     assert ceiling_after_trial(burst, median_seconds=80) is None
@@ -427,10 +427,27 @@ def test_a_new_burst_of_uneven_runs_during_a_trial_shows_no_ceiling() -> None:
     assert ceiling_after_trial(burst, median_seconds=80, error_ratio=0.1) is not None
 
 
-@pytest.mark.parametrize(("run_seconds", "has_ceiling"), [(60, True), (140, False)])
-def test_runs_that_are_slow_in_a_pod_of_their_own_show_no_ceiling(run_seconds: int, has_ceiling: bool) -> None:
-    after = Measurement(0.0, 400, pods=28, running=0.1 * run_seconds, queued=0, throughput=0.1)
-    assert (ceiling_after_trial(after, median_seconds=280) is not None) is has_ceiling
+@pytest.mark.parametrize(
+    ("agent", "rate", "pods", "seed", "p95"),
+    [
+        (Agent(pool=1, seconds=20, sigma=1.0, timeout=180), lambda _: 0.12, 8, 0, 130),
+        (
+            Agent(pool=4, seconds=60, sigma=1.6, timeout=1200, grace=3600),
+            lambda at: 0.8 if at % 1200 < 300 else 0.15,
+            4,
+            1,
+            400,
+        ),
+    ],
+    ids=["light load", "bursts"],
+)
+def test_uneven_runs_do_not_hide_a_ceiling(
+    agent: Agent, rate: Callable[[float], float], pods: int, seed: int, p95: int
+) -> None:
+    service = Service(agent, spec(replicas={"max": 60}), rate=rate, pods=pods, seed=seed, step=1.5).run(5400)
+    assert service.memory.capacity.ceiling is not None
+    assert service.figures().failed_percent < 1
+    assert service.figures().p95 < p95
 
 
 class LateDecisions(Service):

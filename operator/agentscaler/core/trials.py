@@ -183,7 +183,7 @@ def judge(ctx: DecisionContext, capacity: Capacity, trial: Trial, after: Measure
         capacity = replace(capacity, proven_concurrency=min(capacity.proven_concurrency, after.concurrency))
         # A provider that recovers looks the same. If the pods were the cause, consolidation provokes it again.
         load_rose = after.throughput > SMALL_TRIAL * max(before.throughput, capacity.verified_goodput * before.pods)
-        if (again or load_rose or not trial.unprovoked) and not _is_chance(ctx, capacity, before, after):
+        if again or load_rose or not trial.unprovoked:
             capacity = _with_ceiling(ctx, capacity, trial, after)
     elif _needs_more_pods(ctx, capacity, before, after):
         capacity, again = replace(capacity, bottleneck=None), True
@@ -239,6 +239,8 @@ def _with_ceiling(ctx: DecisionContext, capacity: Capacity, trial: Trial, after:
     baseline = min(capacity.baseline_seconds, after.run_seconds * sqrt(after.noise(capacity.dispersion)))
     uncontended = after.run_seconds if _is_slow(after, capacity) else baseline
     ceiling = ceiling_of(trial.before, uncontended, max(trial.best_goodput, after.pod_goodput))
+    if ceiling <= SMALL_CEILING and _is_new_burst(ctx, trial.before, after):
+        return capacity  # a false ceiling this low would make every later burst wait
     retest_at = ctx.now + (PAUSE_SECONDS if ceiling <= SMALL_CEILING else FIRST_RETEST_SECONDS)
     return replace(
         capacity,
@@ -346,16 +348,10 @@ def _was_relieved(before: Measurement, after: Measurement) -> bool:
     return after.concurrency < before.concurrency and (before.concurrency > 1.0 or _is_lopsided(before))
 
 
-def _is_chance(ctx: DecisionContext, capacity: Capacity, before: Measurement, after: Measurement) -> bool:
-    """Return whether a changing mix of short and long runs explains a speedup better than the added pods do.
-
-    Only the ceiling is withheld. The pods stay, and if they were the cause, consolidation provokes the slowdown again.
-    """
-    if before.error_ratio >= FAILING_SHARE:
-        return False
-    new_burst = after.growth > BURST_GROWTH * after.throughput and ctx.duration_variance > UNEVEN_VARIANCE
-    slow_alone = after.concurrency < 1.0 and _is_slow(after, capacity)
-    return new_burst or slow_alone
+def _is_new_burst(ctx: DecisionContext, before: Measurement, after: Measurement) -> bool:
+    """Return whether a burst of uneven runs can explain a speedup. It cannot explain failed runs."""
+    uneven = ctx.duration_variance > UNEVEN_VARIANCE
+    return uneven and after.growth > BURST_GROWTH * after.throughput and before.error_ratio < FAILING_SHARE
 
 
 def _exceeds_baseline(before: Measurement, capacity: Capacity) -> bool:
