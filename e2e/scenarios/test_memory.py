@@ -1,4 +1,4 @@
-"""Memory use near the limit that the kernel enforces, with and without the operator."""
+"""Memory use near the limit that the kernel enforces, with and without Agentscaler's protections."""
 
 from __future__ import annotations
 
@@ -34,6 +34,7 @@ FACTORS = tuple(0.1 * 1.23**step for step in range(9))
 STEPS_AT_THE_END = 3
 TOO_MUCH = 0.6
 """A run uses 38 MB."""
+NO_ADMISSION_CHECK = f"--memory-limit-bytes={2**40}"
 LOAD_SECONDS = 3600.0  # longer than the scenario can take
 SETTINGS = {"generation": 1, "workers": {"maxConcurrent": WORKERS}, "cache": {"maxBytes": CACHE_BYTES}}
 
@@ -44,8 +45,8 @@ def template(*more: str) -> dict[str, Any]:
 
 
 def control(name: str) -> list[dict[str, Any]]:
-    """Return the control: the same pod with the same settings, but without the operator."""
-    pod = template()
+    """Return the control: the same settings without the operator and the admission check, so the load must kill it."""
+    pod = template(NO_ADMISSION_CHECK)
     labels = {"app": name}
     pod["metadata"] = {"labels": labels, "annotations": {"prometheus.io/scrape": "true"}}
     pod["spec"]["volumes"] = [{"name": "settings", "configMap": {"name": name}}]
@@ -124,7 +125,7 @@ class TunedPod:
 
 
 @long_side_by_side
-def test_cache_and_workers_shrink_before_an_oom_kill_that_occurs_without_the_operator(
+def test_cache_and_workers_shrink_before_an_oom_kill_that_occurs_in_an_unprotected_pod(
     cluster: KindCluster, namespace: str
 ) -> None:
     name, other = "careful", "careless"
@@ -188,7 +189,7 @@ def test_oom_kills_reduce_workers_until_the_pod_survives(cluster: KindCluster, n
     name = "killed"
     agd = workload.agent_deployment(
         name,
-        template(f"--memory-limit-bytes={2**40}"),
+        template(NO_ADMISSION_CHECK),
         signals={"overrides": {"memory": {"metric": "untold", "kind": "Gauge"}}},
         tuning={
             "replicas": {"min": 1, "max": 1},
