@@ -179,7 +179,9 @@ def test_cache_and_workers_shrink_before_an_oom_kill_that_occurs_in_an_unprotect
     caches = [each.settings["cache"]["maxBytes"] for each in seen.written]
     fewer = next(each for each in seen.written if each.workers < WORKERS)
     assert caches[0] == CACHE_BYTES
-    assert fewer.settings["cache"]["maxBytes"] < CACHE_BYTES / 2  # the cache shrank first
+    # The cache shrinks first. How far it has shrunk by then depends on the runs in flight at that scrape.
+    assert fewer.settings["cache"]["maxBytes"] < CACHE_BYTES
+    assert min(caches) == MEBIBYTE
     assert peak >= OBJECTIVE_PERCENT / 100 * LIMIT_BYTES  # otherwise there was no pressure
 
 

@@ -59,6 +59,19 @@ def test_larger_runs_keep_at_least_half_of_the_workers() -> None:
     assert loop.target.replicas <= 2 * size
 
 
+@pytest.mark.parametrize(("runs", "cache_shrinks"), [(3.0, False), (6.0, True)])
+def test_grown_runs_reduce_workers_but_take_cache_memory_only_for_the_runs_in_flight(
+    runs: float, cache_shrinks: bool
+) -> None:
+    loop = Loop(EIGHT, replace(TARGET, replicas=1, ready_replicas=1), ControllerState(learned=LEARNED))
+    for per_run_mebibytes in (20, 95, 95):
+        held = (150 + per_run_mebibytes * runs) * MEBIBYTE
+        loop.tick(in_flight=runs, in_flight_max=runs, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
+    first, last = loop.decisions[0], loop.decisions[-1]
+    assert workers(last) < workers(first)
+    assert (last.settings.cache.max_bytes < first.settings.cache.max_bytes) is cache_shrinks
+
+
 CALLS: dict[str, Any] = {"upstream_call_rate": 40.0, "error_ratio": 0.3}
 BACKLOG: dict[str, Any] = BUSY | {"in_flight_max": 20.0}
 
