@@ -71,7 +71,7 @@ class Pod:
 
 def test_runs_that_suddenly_grow_rarely_exceed_the_limit_before_workers_are_reduced() -> None:
     pods = [Pod(seed, rate=5, run_bytes=24 * MB).run(25) for seed in range(100)]
-    assert sum(pod.peak > LIMIT for pod in pods) <= 6  # 46 without the reserve and the recent size of a run
+    assert sum(pod.peak > LIMIT for pod in pods) <= 6
     assert late_share(pods) < 0.01
 
 
