@@ -37,6 +37,24 @@ class _Server(web.Server):
         return Connection(self, self._limits, self._budget)
 
 
+def _listener(site: web.BaseSite) -> asyncio.Server:
+    return cast("asyncio.Server", site._server)  # noqa: SLF001 (there is no public access)
+
+
+async def _stop(site: web.BaseSite) -> None:
+    """Stop accepting connections, and close the listener one iteration of the event loop later.
+
+    asyncio creates the transport of a connection one iteration after it has accepted it. If the listener is closed by
+    then, asyncio neither serves nor closes the connection, and the client waits until it times out.
+    """
+    for each in _listener(site).sockets:
+        asyncio.get_running_loop().remove_reader(each.fileno())
+    try:
+        await asyncio.sleep(0)
+    finally:
+        await site.stop()
+
+
 class Port:
     """Serves requests for the duration of its async context.
 
@@ -54,6 +72,7 @@ class Port:
         self._limits = limits
         self._in_progress = 0
         self._next_in_line = asyncio.Lock()
+        self._opening_or_closing = asyncio.Lock()
         self._cors = Cors()
         self._server = _Server(self._handle, limits, budget)
         self._runner = web.ServerRunner(self._server)
@@ -77,19 +96,21 @@ class Port:
         Raises:
             OSError: The port is in use.
         """
-        if not self.is_open:
-            site = web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024)
-            await site.start()
-            for each in cast("asyncio.Server", site._server).sockets:  # noqa: SLF001 (there is no public access)
-                configure(each)
+        async with self._opening_or_closing:
+            if not self.is_open:
+                site = web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024)
+                await site.start()
+                for each in _listener(site).sockets:
+                    configure(each)
 
     async def shut(self) -> None:
         """Refuse new connections and close idle ones. Requests in progress continue.
 
         aiohttp's `pre_shutdown` is not enough: it leaves idle connections open, and they drop the next request.
         """
-        for site in self._runner.sites:
-            await site.stop()
+        async with self._opening_or_closing:
+            for site in self._runner.sites:
+                await _stop(site)
         await asyncio.sleep(_REQUEST_FOLLOWS_SECONDS)
         for connection in self._server.connections:
             if not cast("Connection", connection).busy:
