@@ -1,0 +1,41 @@
+"""A pytest plugin with the event loop of all asynchronous tests.
+
+The garbage collector raises a ResourceWarning for a connection that outlives its event loop. The warning fails
+whichever test is running at that time. This loop closes the connections whose state depends on timing, and fails the
+responsible test for all others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+
+class EventLoop(asyncio.SelectorEventLoop):
+    """An event loop that leaves no connection to the garbage collector."""
+
+    async def _accept_connection2(self, protocol_factory, connection, extra, context, server, *timeouts):
+        # asyncio leaks a connection if the server closes between `accept()` and this step.
+        if server.is_serving():
+            await super()._accept_connection2(protocol_factory, connection, extra, context, server, *timeouts)
+        else:
+            connection.close()
+
+    def close(self) -> None:
+        """Close the loop, and fail if a test has left a connection open that it made itself.
+
+        Accepted connections are exempt, because another process can connect at any time. A server that is left open
+        is still reported, by the warning for its listening socket.
+        """
+        if self.is_closed():
+            return
+        remaining = [each for each in self._transports.values() if getattr(each, "_sock", None)]
+        leaked = [each.get_extra_info("peername") for each in remaining if not (each._server or each.is_closing())]
+        for transport in remaining:
+            transport.abort()
+        self.run_until_complete(asyncio.sleep(0))
+        super().close()
+        assert not leaked, f"Close the connections to {leaked}"
+
+
+def pytest_asyncio_loop_factories() -> dict[str, type[EventLoop]]:
+    return {"asyncio": EventLoop}
