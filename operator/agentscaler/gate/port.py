@@ -83,6 +83,9 @@ class Port:
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        await self._stop_listening()
+        # aiohttp waits a minute for a connection whose handler has not started when the cleanup begins.
+        await asyncio.sleep(0)
         await self._runner.cleanup()
 
     @property
@@ -96,25 +99,36 @@ class Port:
         Raises:
             OSError: The port is in use.
         """
-        async with self._opening_or_closing:
-            if not self.is_open:
-                site = web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024)
-                await site.start()
-                for each in _listener(site).sockets:
-                    configure(each)
+        await asyncio.shield(self._listen())  # a cancellation can leave a socket listening that nothing can close
 
     async def shut(self) -> None:
         """Refuse new connections and close idle ones. Requests in progress continue.
 
         aiohttp's `pre_shutdown` is not enough: it leaves idle connections open, and they drop the next request.
         """
-        async with self._opening_or_closing:
-            for site in self._runner.sites:
-                await _stop(site)
+        await self._stop_listening()
         await asyncio.sleep(_REQUEST_FOLLOWS_SECONDS)
         for connection in self._server.connections:
             if not cast("Connection", connection).busy:
                 connection.force_close()
+
+    async def _listen(self) -> None:
+        async with self._opening_or_closing:
+            if self.is_open:
+                return
+            site = web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024)
+            try:
+                await site.start()
+            except OSError:
+                await site.stop()  # aiohttp registers a site before it binds the port
+                raise
+            for each in _listener(site).sockets:
+                configure(each)
+
+    async def _stop_listening(self) -> None:
+        async with self._opening_or_closing:
+            for site in self._runner.sites:
+                await _stop(site)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         connection = cast("Connection", request.protocol)
