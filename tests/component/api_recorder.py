@@ -17,6 +17,7 @@ import yaml
 from aiohttp import web
 
 from harness.cluster import ControlPlane
+from tests.event_loop import EventLoop
 
 LATE_SECONDS = 3.0
 REVIEWS = ("selfsubjectaccessreviews", "selfsubjectreviews")
@@ -91,7 +92,7 @@ class Recorder:
         self._watches: dict[object, web.Request] = {}
         self.kubeconfig = directory / "recorded.kubeconfig"
         self._cluster = cluster
-        self._loop = asyncio.new_event_loop()
+        self._loop = EventLoop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
 
     @property
@@ -146,8 +147,6 @@ class Recorder:
         for task in rest:
             task.cancel()
         await asyncio.gather(*rest, return_exceptions=True)
-        # Transports close in later iterations of the event loop, and there is nothing to await.
-        await asyncio.sleep(0.1)
 
     async def _forward(self, request: web.Request) -> web.StreamResponse:
         body = await request.read()

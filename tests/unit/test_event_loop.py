@@ -1,4 +1,4 @@
-"""The event loop of the tests leaves no connection to the garbage collector."""
+"""The event loop of the tests closes leaked connections when it ends."""
 
 from __future__ import annotations
 
