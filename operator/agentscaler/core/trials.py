@@ -349,7 +349,7 @@ def _was_relieved(before: Measurement, after: Measurement) -> bool:
 
 
 def _is_new_burst(ctx: DecisionContext, before: Measurement, after: Measurement) -> bool:
-    """Return whether a burst of uneven runs can explain a speedup. It cannot explain failed runs."""
+    """Return whether a burst of uneven runs can explain a speedup. Return False if runs were failing before."""
     uneven = ctx.duration_variance > UNEVEN_VARIANCE
     return uneven and after.growth > BURST_GROWTH * after.throughput and before.error_ratio < FAILING_SHARE
 
