@@ -13,11 +13,10 @@ import requests
 import yaml
 
 from harness import tools
-from harness.process import REQUEST_SECONDS, wait_until
+from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 
 CRDS = Path(__file__).parents[1] / "crds"
 CONTEXT = "agentscaler"
-CRD_SECONDS = 30.0
 
 Manifest = str | dict[str, Any] | list[dict[str, Any]] | Path
 
@@ -111,11 +110,13 @@ class Administrator:
         """Apply ``crds/*.yaml`` of this repository and wait until the API serves them."""
         texts = [file.read_text(encoding="utf-8") for file in sorted(CRDS.glob("*.yaml"))]
         documents = [each for text in texts for each in yaml.load_all(text, Loader=yaml.CSafeLoader) if each]
-        self.apply(documents)
         for document in documents:
-            if document["kind"] == "CustomResourceDefinition":
-                name = document["metadata"]["name"]
-                wait_until(partial(self._serves_all, document["spec"]), CRD_SECONDS, f"CRD {name} to be served")
+            self.install_crd(document)
+
+    def install_crd(self, crd: dict[str, Any]) -> None:
+        """Apply a CustomResourceDefinition and wait until the API serves it."""
+        self.apply(crd)
+        self._wait_for_crd(crd)
 
     def user_kubeconfig(self, namespace: str, service_account: str) -> Path:
         """Return a kubeconfig with a one-hour token of an existing ServiceAccount."""
@@ -145,11 +146,23 @@ class Administrator:
         path.touch(mode=0o600)
         path.write_text(yaml.safe_dump(config))
 
-    def _serves_all(self, crd: dict[str, Any]) -> bool:
-        """Return whether every version can be listed. A CRD becomes Established before that."""
-        versions = [each["name"] for each in crd["versions"] if each["served"]]
-        paths = [f"/apis/{crd['group']}/{version}/{crd['names']['plural']}" for version in versions]
-        return all(self.request("GET", path).ok for path in paths)
+    def _wait_for_crd(self, crd: dict[str, Any]) -> None:
+        for version in crd["spec"]["versions"]:
+            if version["served"]:
+                is_served = partial(self._serves, crd["spec"]["group"], version["name"], crd["spec"]["names"]["plural"])
+                wait_until(is_served, WAIT_TIMEOUT_SECONDS, f"CRD {crd['metadata']['name']} to be served")
+
+    def _serves(self, group: str, version: str, plural: str) -> bool:
+        """Return whether clients can discover and list a resource. The API server enables these steps separately."""
+        root = f"/apis/{group}/{version}"
+        groups, resources, objects = (self.request("GET", path) for path in ("/apis", root, f"{root}/{plural}"))
+        return (
+            groups.ok
+            and resources.ok
+            and objects.ok
+            and any(each["name"] == group for each in groups.json()["groups"])
+            and any(each["name"] == plural for each in resources.json()["resources"])
+        )
 
 
 def checked(response: requests.Response) -> dict[str, Any]:

@@ -8,7 +8,6 @@ from typer.testing import CliRunner, Result
 from agentscaler.cli import app
 from agentscaler.yaml_files import documents, dumped
 from harness.cluster import ControlPlane
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.unit.adopt_manifests import BEHAVIOR, QUEUES, TARGET, cron, hpa, scaled_object
 from tests.unit.inject_manifests import DEPLOYMENT
 
@@ -26,7 +25,7 @@ def accepted(cluster: ControlPlane, result: Result) -> list[str]:
 
 
 @pytest.fixture
-def keda(cluster: ControlPlane, namespace: str) -> Iterator[None]:
+def keda(cluster: ControlPlane) -> Iterator[None]:
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     spec = {
         "group": "keda.sh",
@@ -35,8 +34,7 @@ def keda(cluster: ControlPlane, namespace: str) -> Iterator[None]:
         "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}],
     }
     crd = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "spec": spec}
-    cluster.apply({**crd, "metadata": {"name": "scaledobjects.keda.sh"}})
-    wait_until(lambda: cluster.request("GET", SCALED_OBJECTS.format(namespace)).ok, WAIT_TIMEOUT_SECONDS, "the kind")
+    cluster.install_crd({**crd, "metadata": {"name": "scaledobjects.keda.sh"}})
     yield
     cluster.kubectl("delete", "crd", "scaledobjects.keda.sh")
 

@@ -169,6 +169,18 @@ def test_two_control_planes_run_side_by_side(cluster: ControlPlane, other: Contr
     assert other.request("GET", f"/api/v1/namespaces/{namespace}").status_code == 404
 
 
+@pytest.mark.parametrize("path", ["/apis", "/apis/agentscaler.dev/v1alpha1"])
+def test_install_crds_waits_for_discovery(other: ControlPlane, monkeypatch: pytest.MonkeyPatch, path: str) -> None:
+    send, late_responses = other.request, ["/not-found"] * 3
+
+    def request(method: str, target: str, *rest: Any) -> requests.Response:
+        return send(method, late_responses.pop() if target == path and late_responses else target, *rest)
+
+    monkeypatch.setattr(other, "request", request)
+    other.install_crds()
+    assert other.request("GET", path).ok
+
+
 def test_killed_components_restart_with_their_objects(other: ControlPlane) -> None:
     create(other, "default", deployment("agent", 3))
     wait_until(lambda: ready(other, "default", "agent") == 3, WAIT_TIMEOUT_SECONDS, "3 ready pods")

@@ -70,11 +70,10 @@ async def test_keda_scaled_object_on_the_target_is_a_conflict(world: World, monk
             "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}],
         },
     }
-    world.cluster.apply(definition)
+    world.cluster.install_crd(definition)
     crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/scaledobjects.keda.sh"
     path = f"/apis/keda.sh/v1alpha1/namespaces/{world.namespace}/scaledobjects"
     try:
-        wait_until(lambda: world.cluster.request("GET", path).ok, WAIT_TIMEOUT_SECONDS, "the kind")
         body = {
             "apiVersion": "keda.sh/v1alpha1",
             "kind": "ScaledObject",

@@ -5,9 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from agentscaler.kube.client.paths import Resource
-from harness.administrator import is_true
 from harness.cluster import ControlPlane
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 
 Json = dict[str, Any]
 
@@ -54,7 +52,7 @@ class Pools:
             "subresources": {"scale": {**paths, "labelSelectorPath": ".status.members"}},
         }
         names = {"kind": "Pool", "plural": "pools"}
-        self._cluster.apply(
+        self._cluster.install_crd(
             {
                 "apiVersion": "apiextensions.k8s.io/v1",
                 "kind": "CustomResourceDefinition",
@@ -62,10 +60,6 @@ class Pools:
                 "spec": {"group": self.resource.group, "scope": "Namespaced", "names": names, "versions": [version]},
             }
         )
-        crd = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}"
-        wait_until(lambda: is_true(self._cluster.get(crd), "Established"), WAIT_TIMEOUT_SECONDS, "the CRD")
-        discovery = f"/apis/{self.resource.group}/v1"
-        wait_until(lambda: self._cluster.request("GET", discovery).ok, WAIT_TIMEOUT_SECONDS, "its discovery")
 
     def apply(self, size: int | None, selector: str = "app=web") -> None:
         spec = {} if size is None else {"size": size}
