@@ -42,8 +42,8 @@ OLD_ETCD_APISERVER_FLAGS = ("--feature-gates=WatchList=false",)
 class ControlPlane(Startable, Administrator):
     """A context manager that runs etcd, kube-apiserver, kube-controller-manager, kube-scheduler and a fake kubelet.
 
-    Each component is a ``Process``. ``kill()`` stops it, ``start()`` restarts it with the same port and data, and
-    ``wait_ready()`` waits until the API responds again. Several control planes can run at the same time.
+    Each component is a ``Process``. ``kill()`` stops it, ``start()`` restarts it with the same port and data.
+    After killing the API server, call ``end_outage()``. Several control planes can run at the same time.
 
     Args:
         directory: Directory for data and logs. None uses a temporary directory.
@@ -152,8 +152,7 @@ class ControlPlane(Startable, Administrator):
             "".join(f'{token},{user},{user},"system:masters"\n' for user, token in users.items())
         )
         self.etcd.start()
-        self.apiserver.start()
-        self.wait_ready()
+        self._start_apiserver()
         self._write_kubeconfig(self.kubeconfig, "admin", self.token)
         for user, token in self._tokens.items():
             self._write_kubeconfig(self._kubeconfig_of(user), user, token)
@@ -170,9 +169,18 @@ class ControlPlane(Startable, Administrator):
         self._http.close()
         self._workspace.close()
 
-    def wait_ready(self, timeout_seconds: float = START_SECONDS) -> None:
-        """Wait until the API server responds, for example after ``apiserver.start()``."""
-        self.apiserver.wait_for(self._api_is_ready, timeout_seconds, "the API server")
+    def end_outage(self) -> None:
+        """Start the API server again, wait until it serves all CRDs, and restart the controllers and the scheduler.
+
+        Their watches back off during an outage. Without a restart, they can ignore new objects for over a minute.
+        """
+        self._start_apiserver()
+        for crd in self.get("/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]:
+            if "deletionTimestamp" not in crd["metadata"]:
+                self._wait_for_crd(crd)
+        for process in (self.controller_manager, self.scheduler):
+            process.kill()
+            process.start()
 
     def apply(self, manifest: Manifest) -> None:
         """Apply manifests. Objects are sent directly, because kubectl uses fifty times the CPU time of a request."""
@@ -193,6 +201,10 @@ class ControlPlane(Startable, Administrator):
         metadata = manifest["metadata"]
         namespace = f"/namespaces/{metadata.get('namespace', 'default')}" if namespaced else ""
         return f"{root}{namespace}/{plural}/{metadata['name']}"
+
+    def _start_apiserver(self) -> None:
+        self.apiserver.start()
+        self.apiserver.wait_for(self._api_is_ready, START_SECONDS, "the API server")
 
     def _api_is_ready(self) -> bool:
         self.etcd.check()

@@ -162,7 +162,6 @@ async def test_api_server_outage_only_causes_a_delay(cluster: ControlPlane, stag
             await stage.loop.finish()
             stage.now += 5
     finally:
-        cluster.apiserver.start()
-        cluster.wait_ready()
+        cluster.end_outage()
     await stage.settle()
     assert stage.deployment()["metadata"]["generation"] == 1

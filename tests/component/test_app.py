@@ -110,12 +110,6 @@ def test_process_exits_when_a_component_crashes(
         assert "ZeroDivisionError" in operator.logged("exiting because a component crashed")["exception"]
 
 
-def is_discovered(cluster: ControlPlane) -> bool:
-    groups = cluster.request("GET", "/apis").text
-    kinds = cluster.request("GET", "/apis/agentscaler.dev/v1alpha1").text
-    return '"agentscaler.dev"' in groups and '"agentdeployments"' in kinds
-
-
 def test_operator_waits_for_the_api_server_and_survives_its_outage(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
@@ -127,9 +121,7 @@ def test_operator_waits_for_the_api_server_and_survives_its_outage(
             assert operator.get("/readyz").status_code == 503
             # kopf discovers kinds only once, so the operator must not see an incomplete discovery document.
             operator.process.send_signal(signal.SIGSTOP)
-            cluster.apiserver.start()
-            cluster.wait_ready()
-            wait_until(lambda: is_discovered(cluster), SLOW_SECONDS, "the kind in discovery")
+            cluster.end_outage()
             operator.process.send_signal(signal.SIGCONT)
             wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "readiness")
             cluster.apiserver.kill()
@@ -138,8 +130,7 @@ def test_operator_waits_for_the_api_server_and_survives_its_outage(
                 lambda: operator.metric("agentscaler_tick_duration_seconds_count") > ticks, SLOW_SECONDS, "a tick"
             )
             assert operator.get("/livez").ok
-            cluster.apiserver.start()
-            cluster.wait_ready()
+            cluster.end_outage()
             cluster.apply(agent(namespace, "late"))
             wait_until(
                 lambda: exists(cluster, DEPLOYMENTS.path(namespace, "late")), 2 * SLOW_SECONDS, "the late Deployment"
@@ -147,5 +138,4 @@ def test_operator_waits_for_the_api_server_and_survives_its_outage(
             operator.process.send_signal(signal.SIGINT)
             assert operator.exit_code() == 0
     finally:
-        cluster.apiserver.start()
-        cluster.wait_ready()
+        cluster.end_outage()

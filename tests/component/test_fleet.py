@@ -260,8 +260,7 @@ def test_processes_survive_an_api_server_outage_and_the_watch_resumes(
     try:
         assert [pod["pid"] for pod in fleet.stats()["pods"].values()] == pids
     finally:
-        cluster.apiserver.start()
-        cluster.wait_ready()
+        cluster.end_outage()
     scale(cluster, namespace, "researcher", 2)
     endpoints(fleet, namespace, "researcher", 2)
     assert set(pids) < {pod["pid"] for pod in fleet.stats()["pods"].values()}

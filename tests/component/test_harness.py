@@ -190,12 +190,12 @@ def test_killed_components_restart_with_their_objects(other: ControlPlane) -> No
         other.get("/api/v1/nodes")
     other.etcd.kill()
     other.etcd.start()
-    other.apiserver.start()
-    other.wait_ready()
+    backing_off = {other.controller_manager.pid, other.scheduler.pid}
+    other.end_outage()
+    assert backing_off.isdisjoint({other.controller_manager.pid, other.scheduler.pid})
     assert {pod["metadata"]["uid"] for pod in pods(other, "default")} == before
-    for process in (other.controller_manager, other.scheduler, other.kubelet):
-        process.kill()
-        process.start()
+    other.kubelet.kill()
+    other.kubelet.start()
     scale(other, "default", "agent", 5)
     wait_until(lambda: ready(other, "default", "agent") == 5, 2 * WAIT_TIMEOUT_SECONDS, "5 ready pods")
 

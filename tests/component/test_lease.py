@@ -214,8 +214,7 @@ def test_leader_steps_down_during_an_api_server_outage_and_recovers(
         try:
             wait_until(lambda: not leads(operator), SLOW_SECONDS, "loss of leadership")
         finally:
-            cluster.apiserver.start()
-            cluster.wait_ready()
+            cluster.end_outage()
         wait_until(lambda: leads(operator) and has_ticked(operator), SLOW_SECONDS, "its next term")
         cluster.apply(agent(namespace, "late"))
         wait_until(lambda: exists(cluster, DEPLOYMENTS.path(namespace, "late")), SLOW_SECONDS, "the Deployment")

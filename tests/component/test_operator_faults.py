@@ -72,8 +72,7 @@ def test_api_server_outage_keeps_capacity_and_later_edits_apply(stage: Stage) ->
     try:
         wait_until(lambda: stage.operator_metric(name) > failures, WAIT_TIMEOUT_SECONDS, "a failed request")
     finally:
-        stage.cluster.apiserver.start()
-        stage.cluster.wait_ready()
+        stage.cluster.end_outage()
     service.until_edited(tuning={"workers": {"max": 9}})
     stage.operator.check()
     after = service.seen()[-1]

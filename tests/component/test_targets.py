@@ -204,8 +204,7 @@ async def test_state_is_unknown_during_an_api_server_outage_and_recovers(world: 
     try:
         lives = await world.targets.list(records, now=time.time())
     finally:
-        world.cluster.apiserver.start()
-        world.cluster.wait_ready()
+        world.cluster.end_outage()
     live = lives[records[0].uid]
     assert (live.known, live.workload) == (False, None)
     assert [p.reason for p in live.problems] == [Reason.TARGET_UNAVAILABLE]

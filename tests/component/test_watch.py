@@ -200,8 +200,7 @@ def forget_history(cluster: ControlPlane) -> None:
     revision = requests.post(f"{url}/v3/kv/range", json={"key": key}, timeout=30).json()["header"]["revision"]
     requests.post(f"{url}/v3/kv/compaction", json={"revision": revision, "physical": True}, timeout=30)
     cluster.apiserver.kill()
-    cluster.apiserver.start()
-    cluster.wait_ready()
+    cluster.end_outage()
 
 
 async def test_first_resync_waits_for_an_unavailable_api_server(
@@ -216,8 +215,7 @@ async def test_first_resync_waits_for_an_unavailable_api_server(
         await until(lambda: "refused" in resync.failure, "a failed attempt")
         assert not waiting.done()
     finally:
-        cluster.apiserver.start()
-        await in_thread(cluster.wait_ready)
+        await in_thread(cluster.end_outage)
     await waiting
     assert names(store) == {"one"}
     assert resync.failure == ""
