@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from agentscaler.core.policy import Policy
+from agentscaler.core.model.policy import Policy
 from demo.observed import Json, Observations, describe_ceiling
 from demo.plan import POOL_SIZE, Phase
 from harness.load_generator import Record

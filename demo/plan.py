@@ -10,7 +10,7 @@ from typing import Any
 import yaml
 
 from agentscaler.api.spec import AgentDeploymentSpec, parse_spec
-from agentscaler.core.policy import Policy
+from agentscaler.core.model.policy import Policy
 from agentscaler.kube.read.live_state_parser import limits
 from agentscaler.policy.resolve import resolve
 

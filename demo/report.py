@@ -11,7 +11,7 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
-from agentscaler.core.policy import Policy
+from agentscaler.core.model.policy import Policy
 from demo.judge import SETTINGS, Changes, Span, Verdict, changes_in, verdict
 from demo.numbers import Check, numbers, recovered_at, wasted_per_minute
 from demo.observed import Observations

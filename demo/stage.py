@@ -15,7 +15,7 @@ from typing import Any
 
 import yaml
 
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.settings import Settings
 from demo.plan import (
     CLIENT_TIMEOUT_SECONDS,
     NAMESPACE,

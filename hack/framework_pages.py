@@ -7,7 +7,7 @@ from typing import Final
 
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.catalog.signals import CONTRACT
-from agentscaler.core.policy import Range
+from agentscaler.core.model.policy import Range
 from agentscaler.frameworks import generic, signature, units
 from agentscaler.frameworks.adapter import MAX_INTEGER, Adapter, Enforced, Feed, Place, Setting
 from agentscaler.frameworks.preset import Preset

@@ -7,7 +7,7 @@ from typing import Final
 
 from prometheus_client.metrics import MetricWrapperBase
 
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.telemetry.metrics import Telemetry
 from agentscaler.telemetry.object_problems import ObjectProblem, ProblemKind
 from hack import markdown

@@ -19,11 +19,11 @@ from typing import Any, NamedTuple
 from agentscaler.api.conditions import ConditionType
 from agentscaler.cli.manifest import policy_of
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import QuantileObjective
-from agentscaler.core.target import Pod, Target
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import QuantileObjective
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Pod, Target
 
 MIB, EPOCH, HOUR = 2**20, 1_800_000_000.0, 3600.0
 BUCKETS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 120, 300, 600)
@@ -144,7 +144,7 @@ class Service:
         self.route = route or self._chance.choice
         self.pods = [Replica(f"pod-{number}", -HOUR, 30 - HOUR) for number in range(pods)]
         self.epoch = EPOCH
-        self.now, self.workers, self.memory = 0.0, 8, ControllerState()
+        self.now, self.workers, self.state = 0.0, 8, ControllerState()
         self.ended: list[Ended] = []
         self.decisions: list[tuple[float, Decision]] = []
         self.kills: list[float] = []
@@ -319,8 +319,8 @@ class Service:
             pods=listed,
             image=agent.image,
         )
-        decision = decide(self.policy, target, self._observe(), self.memory, self.epoch + now)
-        self.memory, size = decision.memory, decision.settings.replicas
+        decision = decide(self.policy, target, self._observe(), self.state, self.epoch + now)
+        self.state, size = decision.state, decision.settings.replicas
         self.workers = decision.settings.workers or self.workers
         for number in range(len(staying), size):
             self._created += 1

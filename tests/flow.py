@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation, SignalName
-from agentscaler.core.policy import Policy
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from tests.worlds import MEBIBYTE, POLICY, START, TARGET, observe
 
 BASE_BYTES, RUN_BYTES = 150.0 * MEBIBYTE, 20.0 * MEBIBYTE
@@ -29,7 +29,7 @@ class Flow:
     delivers: bool = True
     own_workers: int = 4
     """The worker count of the pods until settings are delivered."""
-    memory: ControllerState = field(default_factory=ControllerState)
+    state: ControllerState = field(default_factory=ControllerState)
     now: float = START
     work: float = 0.0
     decisions: list[Decision] = field(default_factory=list)
@@ -43,7 +43,7 @@ class Flow:
 
     @property
     def workers(self) -> int:
-        settings = self.memory.settings
+        settings = self.state.settings
         chosen = settings.workers if settings is not None else None
         return chosen if self.delivers and chosen is not None else self.own_workers
 
@@ -99,8 +99,8 @@ class Flow:
 
     def _decide(self) -> None:
         seen = self.observation()
-        decision = decide(self.policy, self.target, seen, self.memory, self.now)
-        self.memory = decision.memory
+        decision = decide(self.policy, self.target, seen, self.state, self.now)
+        self.state = decision.state
         self.decisions.append(decision)
         self.seen.append(seen)
         self.seen_ready.append(self.target.ready_replicas)

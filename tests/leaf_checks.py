@@ -13,8 +13,8 @@ from agentscaler.controller.apply.disruption_protection import changes
 from agentscaler.controller.apply.settings_delivery import SettingsDelivery
 from agentscaler.controller.resolve import resolve_spec
 from agentscaler.controller.tracked_object import TrackedObject
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.manifests.disruption_marks import UNMARKED, protect
 from agentscaler.kube.manifests.owned_objects import deployment
 from agentscaler.kube.read import base_files
@@ -93,7 +93,7 @@ def decided(spec: dict[str, Any], ticks: Ticks, limit_bytes: int | None, memory:
     policy = tracked(spec).policy
     assert policy is not None
     target = replace(TARGET, memory_limit_bytes=limit_bytes)
-    loop = Loop(policy=policy, target=target, memory=memory)
+    loop = Loop(policy=policy, target=target, state=memory)
     for count, signals in ticks:
         loop.ticks(count, **signals)
     return [(each.settings, each.conditions) for each in loop.decisions]

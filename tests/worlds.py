@@ -7,10 +7,9 @@ from typing import Any
 
 from agentscaler.api.conditions import Condition, ConditionType
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import Capacity, ControllerState, Learned, Moments
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import (
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import (
     Behavior,
     BreakerPolicy,
     CachePolicy,
@@ -22,7 +21,8 @@ from agentscaler.core.policy import (
     ScalingRules,
     WorkerPolicy,
 )
-from agentscaler.core.target import Target
+from agentscaler.core.model.state import Capacity, ControllerState, Learned, Moments
+from agentscaler.core.model.target import Target
 
 MEBIBYTE = 2**20
 START = 1_000_000.0
@@ -110,13 +110,13 @@ class Loop:
 
     policy: Policy = POLICY
     target: Target = TARGET
-    memory: ControllerState = field(default_factory=ControllerState)
+    state: ControllerState = field(default_factory=ControllerState)
     now: float = START
     decisions: list[Decision] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        if self.memory.capacity == Capacity():
-            self.memory = replace(self.memory, capacity=PROVEN)
+        if self.state.capacity == Capacity():
+            self.state = replace(self.state, capacity=PROVEN)
 
     def tick(self, observation: Observation | None = None, *, seconds: float = 5.0, **values: Any) -> Decision:
         """Make one decision. `values` are passed to `observe`."""
@@ -127,8 +127,8 @@ class Loop:
             if observation is None
             else replace(observation, evaluated_at=self.now)
         )
-        decision = decide(self.policy, self.target, seen, self.memory, self.now)
-        self.memory = decision.memory
+        decision = decide(self.policy, self.target, seen, self.state, self.now)
+        self.state = decision.state
         replicas = decision.settings.replicas
         self.target = replace(self.target, replicas=replicas, ready_replicas=replicas)
         self.decisions.append(decision)

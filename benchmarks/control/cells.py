@@ -71,7 +71,7 @@ def _sources(folder: str, without: Iterable[str] = ()) -> str:
     return _hash(*(code_of(file) for file in files if not any(file.match(name) for name in without)))
 
 
-BASELINES = ("behavior.py",)
+BASELINES = ("constraints/behavior.py",)
 """The modules of the core that the baselines use too."""
 ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *(code_of(FOLDER / "core" / name) for name in BASELINES))
 CORE = _hash(_sources("core"), code_of(FOLDER / "simulate" / "product.py"))

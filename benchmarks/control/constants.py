@@ -16,15 +16,15 @@ from benchmarks.control.cells import PRODUCT, Entry
 
 POLICY = f"{PRODUCT}-with"
 ABOUT = {
-    "replicas.SPARE": "headroom, in standard deviations of the concurrency",
-    "objectives.AIM": "share of the allowed late runs that the operator aims for",
-    "replicas.HOLD_SECONDS": "scale-in stabilization window, in seconds",
+    "sizing.replicas.SPARE": "headroom, in standard deviations of the concurrency",
+    "estimators.objectives.AIM": "share of the allowed late runs that the operator aims for",
+    "sizing.replicas.HOLD_SECONDS": "scale-in stabilization window, in seconds",
 }
 """The constants that trade late runs against cost, as MODULE.NAME in the core, which reads them at each decision."""
 
 
 def _place(constant: str) -> tuple[ModuleType, str]:
-    module, name = constant.split(".")
+    module, name = constant.rsplit(".", 1)
     return import_module(f"agentscaler.core.{module}"), name
 
 

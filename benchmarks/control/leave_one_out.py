@@ -32,13 +32,13 @@ from benchmarks.control.table import SLO_PERCENT, Results
 OUT = Path(__file__).parent.parent / "leave-one-out.md"
 VARIANTS = {"workers free": FREE, "workers frozen": FROZEN}
 OTHERS: tuple[dict[str, float], ...] = (
-    {"replicas.SPARE": 0.5},
-    {"replicas.SPARE": 1.5},
-    {"objectives.AIM": 0.5},
-    {"objectives.AIM": 0.9},
-    {"replicas.HOLD_SECONDS": 90.0},
-    {"replicas.HOLD_SECONDS": 360.0},
-    {"replicas.SPARE": 0.5, "replicas.HOLD_SECONDS": 90.0},
+    {"sizing.replicas.SPARE": 0.5},
+    {"sizing.replicas.SPARE": 1.5},
+    {"estimators.objectives.AIM": 0.5},
+    {"estimators.objectives.AIM": 0.9},
+    {"sizing.replicas.HOLD_SECONDS": 90.0},
+    {"sizing.replicas.HOLD_SECONDS": 360.0},
+    {"sizing.replicas.SPARE": 0.5, "sizing.replicas.HOLD_SECONDS": 90.0},
 )
 """The alternatives to the shipped values: each constant lower and higher, and the two cheapest changes together."""
 HEAD = """\

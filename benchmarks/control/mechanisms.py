@@ -20,25 +20,25 @@ OUT = Path(__file__).parent.parent / "mechanisms.md"
 NEVER = 1e9
 WITHOUT: dict[tuple[str, Variant], dict[str, dict[str, float]]] = {
     ("workers frozen", FROZEN): {
-        "the mean of three scrapes": {"work.MEAN_SECONDS": 1.0},
-        "the reserve": {"replicas.RESERVE": 0.0},
-        "headroom": {"replicas.SPARE": 0.0},
-        "scale-out ahead of a rising load": {"replicas.MAX_RISE": 0.0},
-        "scale-out for a surge": {"work.SURGE_GROWTH": 0.0},
-        "scale-in stabilization": {"replicas.HOLD_SECONDS": 1.0, "replicas.HOLD_START_UPS": 0.0},
-        "learning from late runs": {"objectives.PRIOR_SECONDS": NEVER},
-        "the tolerance band": {"replicas.BAND": 0.0},
-        "the wider band for reversals": {"replicas.REVERSAL_SECONDS": 0.0},
-        "protection of long runs": {"drain.CUT_SHARE": NEVER},
+        "the mean of three scrapes": {"estimators.load.MEAN_SECONDS": 1.0},
+        "the reserve": {"sizing.replicas.RESERVE": 0.0},
+        "headroom": {"sizing.replicas.SPARE": 0.0},
+        "scale-out ahead of a rising load": {"sizing.replicas.MAX_RISE": 0.0},
+        "scale-out for a surge": {"estimators.load.SURGE_GROWTH": 0.0},
+        "scale-in stabilization": {"sizing.replicas.HOLD_SECONDS": 1.0, "sizing.replicas.HOLD_START_UPS": 0.0},
+        "learning from late runs": {"estimators.objectives.PRIOR_SECONDS": NEVER},
+        "the tolerance band": {"sizing.replicas.BAND": 0.0},
+        "the wider band for reversals": {"sizing.replicas.REVERSAL_SECONDS": 0.0},
+        "protection of long runs": {"estimators.drain.CUT_SHARE": NEVER},
     },
     ("heavy memory", HEAVY): {
-        "memory headroom for unseen peaks": {"fit.TAIL_FACTOR": 1.0},
-        "extra memory headroom in a new service": {"fit.TAIL_WARM_UP_SECONDS": 1.0},
-        "fewer workers after OOM kills": {"fit.KILL_FACTOR": 1.0},
+        "memory headroom for unseen peaks": {"estimators.fit.TAIL_FACTOR": 1.0},
+        "extra memory headroom in a new service": {"estimators.fit.TAIL_WARM_UP_SECONDS": 1.0},
+        "fewer workers after OOM kills": {"estimators.fit.KILL_FACTOR": 1.0},
     },
     ("outages", Variant(outages=True)): {
-        "the reserve": {"replicas.RESERVE": 0.0},
-        "scale-out during partial outages": {"limits.DEGRADED_GROWTH": 1},
+        "the reserve": {"sizing.replicas.RESERVE": 0.0},
+        "scale-out during partial outages": {"constraints.limits.DEGRADED_GROWTH": 1},
     },
 }
 """Each mechanism and the constants that switch it off, under the variant in which it matters."""

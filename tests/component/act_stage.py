@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from agentscaler.controller.loop import Loop
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import load_configuration
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, Resource

@@ -9,7 +9,7 @@ from typing import Any
 from aiohttp import web
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.collector import Collector
 from tests.component.signals_stage import NOW, collector, request
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.collector import Collector

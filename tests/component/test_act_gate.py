@@ -11,7 +11,7 @@ from typing import Any, cast
 
 import pytest
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from agentscaler.signals.collector import Collector

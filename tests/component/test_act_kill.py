@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import Request
 from tests.component.act_stage import TEMPLATE, Agents, Stage

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from tests.component.act_stage import TEMPLATE, Stage
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from agentscaler.controller.apply.peer_service import CHECK_SECONDS
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.inject.gate_patch import gate_patch
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, SERVICES
 from agentscaler.kube.watch.store import project

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
 from agentscaler.kube.manifests.disruption_marks import PROTECTS_PODS, RECORD
 from tests.component.act_stage import RATES, Stage

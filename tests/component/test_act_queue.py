@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
 from tests.component.act_stage import TEMPLATE, Stage
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from agentscaler.controller.write_progress import REPORT_AFTER_SECONDS
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.kube.watch import reflector
 from harness.cluster import ControlPlane
 from tests.component.act_stage import AT_LEAST_TWO, RATES, TEMPLATE, Stage

@@ -10,7 +10,7 @@ import pytest
 from agentscaler.controller import write_progress
 from agentscaler.controller.scheduler import STARTING_SECONDS
 from agentscaler.core.decide import decide
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.errors import Unavailable
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, Access
 from agentscaler.stored.decision_records import from_json

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.paths import DEPLOYMENTS, REPLICA_SETS
 from tests.component.act_stage import RATES, TEMPLATE, Stage
 

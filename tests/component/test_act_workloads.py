@@ -10,7 +10,7 @@ import pytest
 from agentscaler.cli.backtest_service import service
 from agentscaler.cli.cluster import Cluster
 from agentscaler.core.decide import decide
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS, SERVICES
 from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.kube.workloads import discovery

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from agentscaler.kube.client.token_bucket import TokenBucket
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until

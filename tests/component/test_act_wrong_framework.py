@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from tests.component.act_stage import RATES, Stage
 
 

@@ -27,7 +27,7 @@ MERGE = "application/merge-patch+json"
 SECRET = "s3cret"
 FAULTY_INTERVAL_SECONDS = 7
 FAULTY = f"""
-from agentscaler.core import limits
+from agentscaler.core.constraints import limits
 
 def break_down(ctx):
     if ctx.policy.interval_seconds == {FAULTY_INTERVAL_SECONDS}:

@@ -10,7 +10,7 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.paths import PODS
 from agentscaler.stored.decision_records import from_json
 from harness.cluster import ControlPlane

@@ -10,7 +10,7 @@ import yaml
 
 from agentscaler.api.crd import API_VERSION, KIND, PLURAL, render
 from agentscaler.api.spec import AgentDeploymentSpec, parse_spec
-from agentscaler.core.policy import Mode
+from agentscaler.core.model.policy import Mode
 from agentscaler.policy.resolve import resolve
 from hack.api_reference import leaves
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from aiohttp import web
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from tests.component.signals_fake import Fake, answering, assert_unknown, once, seen_by
 from tests.component.signals_stage import collector
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.demand import BUILT_IN
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 import pytest_asyncio
 
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.signals.query.containers import MAX_NAMES
 from harness.prometheus import Prometheus
 from tests.component.signals_pitfalls import pod

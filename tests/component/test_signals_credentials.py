@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.client.credentials import lacking
 from agentscaler.signals.collector import Collector

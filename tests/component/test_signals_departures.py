@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, REMEMBERED_SECONDS, Departures
 from harness.prometheus import Prometheus
 from tests.component.signals_pitfalls import pod, stage_silent_pod

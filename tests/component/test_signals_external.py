@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.plan import MAX_QUERIES
 from agentscaler.signals.query.request import SignalRequest

@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import Metric, MetricKind
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.query.plan import MAX_QUERIES, plan
 from agentscaler.signals.query.request import Override

@@ -11,11 +11,11 @@ import pytest_asyncio
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Diagnosis
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import Policy
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from harness.prometheus import Prometheus
 from tests.component.signals_pitfalls import ROLLED_SECONDS_AGO, pitfalls, pod
 from tests.component.signals_stage import NOW, collector, request

@@ -14,7 +14,7 @@ from aiohttp import web
 
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import Metric, MetricKind
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.query.request import Override, SignalRequest
 from harness.process import WAIT_TIMEOUT_SECONDS
 from harness.prometheus import Prometheus

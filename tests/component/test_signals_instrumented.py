@@ -12,9 +12,9 @@ import pytest
 from agentscaler.api.spec import parse_spec
 from agentscaler.catalog.metrics import Metric, MetricKind
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, SignalName
-from agentscaler.core.target import Target
+from agentscaler.core.model.observation import Health, Observation, SignalName
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from agentscaler.policy.resolve import resolve
 from agentscaler.signals.query.request import Override
 from harness.prometheus import Prometheus

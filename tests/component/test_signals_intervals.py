@@ -15,9 +15,9 @@ from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.catalog.metrics import Metric, MetricKind
 from agentscaler.controller.resolve import REQUIRED
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, SignalName
-from agentscaler.core.target import Target
+from agentscaler.core.model.observation import Health, Observation, SignalName
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.policy.resolve import resolve
 from agentscaler.signals import intervals
@@ -182,7 +182,7 @@ async def test_a_service_scales_out_and_in_with_default_settings(url: str, secon
             decision = decide(policy, target, await observe(signals, f"burst-{seconds}", now), memory, now)
             available = next(each for each in decision.conditions if each.type is ConditionType.METRICS_AVAILABLE)
             assert available.status, (clock.seconds, available.message)
-            memory, sizes[clock.seconds] = decision.memory, decision.settings.replicas
+            memory, sizes[clock.seconds] = decision.state, decision.settings.replicas
             # Only two pods are staged, so only two are ready while the burst lasts.
             target = replace(target, replicas=decision.settings.replicas, ready_replicas=min(2, sizes[clock.seconds]))
     assert max(size for at, size in sizes.items() if at < BURST[0] + 2 * seconds) >= 4

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.signals.query import batches
 from agentscaler.signals.query.plan import MAX_QUERIES
 from harness.prometheus import Prometheus

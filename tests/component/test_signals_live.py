@@ -10,7 +10,7 @@ import pytest_asyncio
 from aiohttp import web
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.collector import Collector
 from harness.process import WAIT_TIMEOUT_SECONDS
 from harness.prometheus import Prometheus

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import Metric, MetricKind
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.signals.client.errors import InvalidOverride
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.request import Override

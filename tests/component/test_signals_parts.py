@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.evaluation.continuity import LASTING_SECONDS

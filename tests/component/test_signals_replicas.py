@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.model.observation import Observation, SignalName
 from harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, pod_name, request
 

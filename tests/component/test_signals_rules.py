@@ -12,7 +12,7 @@ from aiohttp import web
 
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.catalog.metrics import gauge
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.policy.resolve import resolve
 from agentscaler.signals.query import rules
 from agentscaler.signals.query.request import Override

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import Metric, MetricKind
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals import endpoint
 from agentscaler.signals.collector import Collector

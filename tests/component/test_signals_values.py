@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 import pytest_asyncio
 
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.evaluation.derived import SESSION_RUNS
 from harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request

@@ -5,10 +5,9 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import (
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import (
     Behavior,
     BreakerPolicy,
     CachePolicy,
@@ -26,7 +25,8 @@ from agentscaler.core.policy import (
     SelectPolicy,
     WorkerPolicy,
 )
-from agentscaler.core.target import Pod, Target
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Pod, Target
 from tests.worlds import MEBIBYTE, START
 
 RATIOS = {SignalName.ERROR_RATIO, SignalName.CACHE_HIT_RATIO}
@@ -153,5 +153,5 @@ def stories(
         target, observation = draw(targets(replicas)), draw(observations(now))
         decision = decide(policy, target, observation, memory, now)
         story.append((decision, policy, target, observation, memory, now))
-        memory, replicas = decision.memory, decision.settings.replicas
+        memory, replicas = decision.state, decision.settings.replicas
     return story

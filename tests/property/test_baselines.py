@@ -8,7 +8,7 @@ from math import ceil
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agentscaler.core.policy import ScalingRules
+from agentscaler.core.model.policy import ScalingRules
 from agentscaler.simulate.baselines.hpa import Controller, limited
 from agentscaler.simulate.baselines.hpa_rule import Usage, average_value_replicas, per_pod_replicas
 from agentscaler.simulate.baselines.kpa import Decider

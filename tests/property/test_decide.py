@@ -13,16 +13,16 @@ from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core import proposal
+from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision, Step
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import ControllerState, Learned, Moments
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import Mode, Policy
-from agentscaler.core.schedules import apply_schedules
-from agentscaler.core.settings import SettingName
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Decision, Step
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import Mode, Policy
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.state import ControllerState, Learned, Moments
+from agentscaler.core.model.target import Target
+from agentscaler.core.sizing import proposal
 from agentscaler.stored.stored_memory import decode, encode
 from tests.effort import examples
 from tests.flow import Flow
@@ -79,7 +79,7 @@ def test_unknown_demand_never_lowers_capacity(
         lost[name] = Signal(None, health)
     for _ in range(3):
         now, target = now + 200, replace(target, replicas=last.settings.replicas, conflict=False)
-        decision = decide(policy, target, Observation(now, lost), last.memory, now)
+        decision = decide(policy, target, Observation(now, lost), last.state, now)
         most = apply_schedules(policy, target.replicas, now).replicas.max
         assert decision.settings.replicas >= min(last.settings.replicas, most)
         if last.settings.workers is not None and decision.settings.workers is not None:
@@ -242,14 +242,14 @@ def test_restart_under_a_rising_load_requests_no_fewer_pods(
     flow.run(seconds)
     orders = [index for index, each in enumerate(flow.decisions) if each.settings.replicas > each.current.replicas]
     for index in sorted({*orders, len(flow.decisions) - 1} - {0}):
-        without, before, seen = flow.decisions[index], flow.decisions[index - 1].memory, flow.seen[index]
+        without, before, seen = flow.decisions[index], flow.decisions[index - 1].state, flow.seen[index]
         kept = ControllerState() if status_lost else decode(encode(before))
         past = tuple(each for each in flow.seen[:index] if seen.evaluated_at - each.evaluated_at <= 620)
         target = replace(flow.target, replicas=without.current.replicas, ready_replicas=flow.seen_ready[index])
         restored = restore(policy, target, past, kept, applied=before.settings)
         again = decide(policy, target, seen, restored, seen.evaluated_at)
         assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
-        trial = without.memory.capacity.trial
+        trial = without.state.capacity.trial
         starts_trial = trial is not None and trial.started_at == seen.evaluated_at
         # A trial is not a scale-out for load, and waits for a new measurement.
         if not status_lost and not starts_trial:
@@ -267,8 +267,8 @@ def test_controller_state_stays_small(
         now += 5.0
         shaken = replace(target, replicas=decision.settings.replicas)
         wave = replace(seen, evaluated_at=now) if tick % 2 else observe(now)
-        decision = decide(policy, shaken, wave, decision.memory, now)
-        memory = decision.memory
+        decision = decide(policy, shaken, wave, decision.state, now)
+        memory = decision.state
     assert len(json.dumps(encode(memory), separators=(",", ":"))) <= 6 * 1024
     assert len(memory.work) <= (75 + 5) / 5
     assert all(now - later.at < 3600 for later in memory.peaks[1:])

@@ -10,11 +10,11 @@ from pydantic import TypeAdapter
 
 from agentscaler.cli.replay import parse, replayed
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
-from agentscaler.core.policy import Policy
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord, Records, from_json, to_json
 from tests.effort import examples
 from tests.property.strategies import stories
@@ -34,7 +34,7 @@ def record_of(story: tuple[Decision, Policy, Target, Observation, ControllerStat
         policy=policy,
         target=target,
         observation=observation,
-        memory=memory,
+        state=memory,
         decision=decision,
     )
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api.spec import parse_spec
-from agentscaler.core.policy import (
+from agentscaler.core.model.policy import (
     Behavior,
     BreakerPolicy,
     CachePolicy,

@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.api.crd import render
 from agentscaler.api.signals import KINDS, OVERRIDABLE
-from agentscaler.core.observation import Health
+from agentscaler.core.model.observation import Health
 from hack.api_reference import leaves
 from tests.api_corpus import TARGET as TARGET_REF
 from tests.api_corpus import owned

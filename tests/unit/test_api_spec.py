@@ -11,8 +11,8 @@ from agentscaler.api import values
 from agentscaler.api.conditions import ConditionType
 from agentscaler.api.spec import SpecError, parse_spec
 from agentscaler.api.status import AgentDeploymentStatus, SignalStatus
-from agentscaler.core.observation import Health
-from agentscaler.core.policy import Mode
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.policy import Mode
 from tests.api_corpus import CASES, Case, owned, tuned
 
 

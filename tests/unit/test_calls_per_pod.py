@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agentscaler.controller.apply.calls_per_pod import calls_of_a_pod
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.kube.manifests.owned_objects import deployment
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.workload import Workload

@@ -19,12 +19,12 @@ from agentscaler.cli import app
 from agentscaler.cli.explain import explained, from_record, from_status
 from agentscaler.cli.status import row, signal_table, table
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.footprint import MIN_RUN_BYTES
-from agentscaler.core.memory import Capacity, ControllerState, Learned, PodLimit
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import Policy
-from agentscaler.core.target import Target
+from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import Capacity, ControllerState, Learned, PodLimit
+from agentscaler.core.model.target import Target
 from agentscaler.stored import stored_memory
 from agentscaler.stored.decision_records import DecisionRecord, to_json
 from tests.worlds import PROVEN
@@ -174,7 +174,7 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
     )
     state = ControllerState(learned=learned, pod_limit=PodLimit(most_workers=17.4))
     body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
-    record = a_record(replace(a_decision(), memory=state))
+    record = a_record(replace(a_decision(), state=state))
     for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
         text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
         assert "Memory per run: 2.5Mi Memory spike: up to 40Mi more" in text
@@ -197,7 +197,7 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
 def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str) -> None:
     state = ControllerState(capacity=capacity)
     body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
-    record = a_record(replace(a_decision(), memory=state))
+    record = a_record(replace(a_decision(), state=state))
     for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
         text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
         assert f"Concurrency ceiling: {expected} Usual run time: 5 s" in text
@@ -211,7 +211,7 @@ def test_explain_does_not_present_defaults_as_learned() -> None:
 
 def test_explain_does_not_present_the_noise_floor_as_memory_per_run() -> None:
     state = ControllerState(learned=Learned(run_bytes=MIN_RUN_BYTES, memory_excess_bytes=4096.0))
-    record = a_record(replace(a_decision(), memory=state))
+    record = a_record(replace(a_decision(), state=state))
     text = " ".join(printed(explained(from_record(dict(BODY), record), full=False, now=NOW)).split())
     assert "Memory per run: too small to measure Pod startup" in text
 

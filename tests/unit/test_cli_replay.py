@@ -14,7 +14,7 @@ from typer.testing import CliRunner, Result
 
 from agentscaler.cli import app
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import ControllerState
+from agentscaler.core.model.state import ControllerState
 from agentscaler.stored.decision_records import DecisionRecord, Records, to_json
 from agentscaler.telemetry.logs import JsonFormatter
 from tests.worlds import POLICY, START, TARGET, observe
@@ -32,7 +32,7 @@ def record(now: float = START, queue_depth: float = 50_000.0) -> DecisionRecord:
         policy=POLICY,
         target=TARGET,
         observation=observation,
-        memory=memory,
+        state=memory,
         decision=decide(POLICY, TARGET, observation, memory, now),
     )
 

@@ -8,10 +8,10 @@ import pytest
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.status_watch import frame, rendered, watch
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import Policy
-from agentscaler.core.target import Target
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord
 from agentscaler.telemetry.overview import Overview, of_record, of_status
 from tests.unit.test_cli_output import BODY, NOW, printed

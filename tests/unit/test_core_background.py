@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.decision import Diagnosis
-from agentscaler.core.observation import Health, Observation
-from agentscaler.core.policy import JobPolicy, Mode, ReplicaPolicy, RunningJobs, WorkerPolicy
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.observation import Health, Observation
+from agentscaler.core.model.policy import JobPolicy, Mode, ReplicaPolicy, RunningJobs, WorkerPolicy
+from agentscaler.core.model.target import Target
 from tests.unit.test_core_queue import FINISHES, SETTLED, SLOTS, run, seen, worker
 from tests.worlds import POLICY, Loop
 
@@ -50,7 +50,7 @@ def test_agent_that_works_within_its_requests_is_decided_as_before(stray: int) -
     before, now = Loop(SIZED, Target(1, 1)), Loop(SIZED, Target(1, 1))
     for load in (1, 2, 30, 30, 3, 1):
         old, new = before.ticks(20, in_flight=load), now.ticks(20, in_flight=load, background_runs=stray)
-        assert replace(new, memory=old.memory) == old
+        assert replace(new, state=old.state) == old
 
 
 def test_workers_of_a_workers_gate_are_not_raised() -> None:

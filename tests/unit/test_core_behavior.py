@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core import behavior as rate_policies
-from agentscaler.core.memory import Change, ControllerState, Sample
-from agentscaler.core.policy import (
+from agentscaler.core.constraints import behavior as rate_policies
+from agentscaler.core.model.policy import (
     Behavior,
     BreakerPolicy,
     CachePolicy,
@@ -21,7 +20,8 @@ from agentscaler.core.policy import (
     SelectPolicy,
     WorkerPolicy,
 )
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.settings import Breaker, Cache, Settings
+from agentscaler.core.model.state import Change, ControllerState, Sample
 from agentscaler.simulate.baselines.hpa_rule import stabilized
 from tests.worlds import LEARNED, MEBIBYTE, POLICY, TARGET, Loop
 
@@ -121,9 +121,9 @@ def test_stabilization_windows(current: int, wanted: int, samples: list[Sample],
 def test_settings_are_clamped_to_their_bounds() -> None:
     loop = Loop()
     loop.ticks(5)
-    assert loop.memory.settings is not None
+    assert loop.state.settings is not None
     wild = Settings(2, 90, Cache(9000 * MEBIBYTE, 90_000), Breaker(99, 900, 60, 10, 2))
-    loop.memory = replace(loop.memory, settings=wild)
+    loop.state = replace(loop.state, settings=wild)
     settings = loop.tick().settings
     assert settings.workers == POLICY.workers.max
     assert settings.cache == Cache(512 * MEBIBYTE, 3600)
@@ -147,5 +147,5 @@ def test_setting_without_bounds_is_left_to_the_agent() -> None:
 )
 def test_applied_workers_by_mode(mode: Mode, initial: int | None, applied: int | None) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=mode, min=2, max=32, initial=initial))
-    loop = Loop(policy, memory=ControllerState(Settings(2, 4), learned=LEARNED))
+    loop = Loop(policy, state=ControllerState(Settings(2, 4), learned=LEARNED))
     assert loop.tick().settings.workers == applied

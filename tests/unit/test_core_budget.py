@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health
+from agentscaler.core.model.observation import Health
 from tests.worlds import BUSY, POLICY, TARGET, Loop, without_hold
 
 
@@ -62,7 +62,7 @@ def test_no_error_budget_without_an_objective() -> None:
 
 def test_long_gap_counts_for_at_most_two_intervals() -> None:
     loop = large(minutes=60)
-    runs = loop.memory.ended.runs
+    runs = loop.state.ended.runs
     loop.tick(seconds=3600.0, **BUSY, error_ratio=1.0)
-    assert loop.memory.ended.failed <= 2 * POLICY.interval_seconds * BUSY["request_rate_60"]
-    assert loop.memory.ended.runs >= 0.9 * runs
+    assert loop.state.ended.failed <= 2 * POLICY.interval_seconds * BUSY["request_rate_60"]
+    assert loop.state.ended.runs >= 0.9 * runs

@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.decision import Decision
-from agentscaler.core.footprint import fitted_line
+from agentscaler.core.estimators.footprint import fitted_line
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import ControllerState, Lateness
-from agentscaler.core.observation import Health, SignalName
-from agentscaler.core.policy import Behavior, Mode, ScalingRules, WorkerPolicy
-from agentscaler.core.target import Pod
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.policy import Behavior, Mode, ScalingRules, WorkerPolicy
+from agentscaler.core.model.state import ControllerState, Lateness
+from agentscaler.core.model.target import Pod
 from agentscaler.stored.stored_memory import decode, encode
 from tests.closed_loop import Agent, Service
 from tests.flow import BASE_BYTES, RUN_BYTES, Flow
@@ -50,12 +50,12 @@ def test_initial_workers_stay_until_memory_per_run_is_known() -> None:
     loop = Loop(WIDE)
     assert workers(loop.ticks(30)) == 4, "a steady load cannot separate the base from the runs"
     loop.policy = replace(WIDE, workers=WorkerPolicy(min=2, max=32, initial=None))
-    loop.memory = ControllerState()
+    loop.state = ControllerState()
     assert workers(loop.ticks(30, worker_limit=12.0)) == 12
 
 
 def test_workers_grow_in_steps_to_the_fit_and_stay_when_idle() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     grown = [workers(steady(loop, 1, 2.0)) for _ in range(130)]
     assert all(after <= 1.5 * before for before, after in pairwise(grown))
     assert abs(grown[-1] - FITS) <= 2
@@ -63,7 +63,7 @@ def test_workers_grow_in_steps_to_the_fit_and_stay_when_idle() -> None:
 
 
 def test_larger_runs_lower_workers_before_the_objective_is_exceeded() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     steady(loop, 130, 2.0)
 
     def with_runs_of(mebibytes: float) -> dict[str, Any]:
@@ -79,7 +79,7 @@ def test_larger_runs_lower_workers_before_the_objective_is_exceeded() -> None:
 
 @pytest.mark.parametrize(("run_seconds", "reported", "steps"), [(0.5, 32, 6), (12, 32, 2), (600, 32, 1), (0.5, 4, 1)])
 def test_next_worker_step_waits_for_one_run_time(run_seconds: float, reported: float, steps: int) -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     assert len({workers(loop.tick(service_time=run_seconds, worker_limit=reported)) for _ in range(6)}) == steps
 
 
@@ -95,7 +95,7 @@ def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **v
 
 
 def test_memory_sampled_ahead_of_a_spike_does_not_lower_workers() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     for runs in (2.0, 10.0, 3.0):
         before = workers(steady(loop, 100, runs))
     held = (150 + 32 + 15 * 20) * MEBIBYTE
@@ -105,7 +105,7 @@ def test_memory_sampled_ahead_of_a_spike_does_not_lower_workers() -> None:
 
 
 def test_grown_runs_count_at_once_above_the_objective() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     for runs in (2.0, 10.0, 5.0):
         steady(loop, 100, runs)
     assert workers(steady(loop, 1, 5.0, memory_mean_bytes=900 * MEBIBYTE, memory_max_bytes=900 * MEBIBYTE)) == 4
@@ -191,7 +191,7 @@ def test_workers_lowered_without_a_line_do_not_return_to_initial() -> None:
 
 def test_unconfirmed_growth_of_runs_holds_workers_across_an_idle_scrape() -> None:
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
-    loop = Loop(policy, memory=KNOWN)
+    loop = Loop(policy, state=KNOWN)
     for runs in (1.0, 8.0, 6.0):
         steady(loop, 100, runs)
     loop.policy, held = replace(policy, workers=WIDE.workers), (150 + 32 + 6 * 90) * MEBIBYTE
@@ -201,7 +201,7 @@ def test_unconfirmed_growth_of_runs_holds_workers_across_an_idle_scrape() -> Non
 
 
 def test_memory_lagging_behind_a_lull_removes_few_workers() -> None:
-    loop = Loop(replace(WIDE, replicas=replace(WIDE.replicas, max=1)), memory=KNOWN)
+    loop = Loop(replace(WIDE, replicas=replace(WIDE.replicas, max=1)), state=KNOWN)
     for runs in (2.0, 15.0):
         before = workers(steady(loop, 100, runs))
     held = (150 + 32 + 15 * 20) * MEBIBYTE
@@ -209,7 +209,7 @@ def test_memory_lagging_behind_a_lull_removes_few_workers() -> None:
 
 
 def test_occasional_large_run_adds_pods_and_keeps_workers() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     before = steady(loop, 600, 36.0)
     after = steady(loop, 1, 36.0, rare_mebibytes=400.0)
     assert workers(after) == workers(before)
@@ -218,7 +218,7 @@ def test_occasional_large_run_adds_pods_and_keeps_workers() -> None:
 
 
 def test_new_service_reserves_memory_for_large_runs() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     young, old = steady(loop, 60, 100.0), steady(loop, 600, 100.0)
     assert workers(young) == workers(old)
     assert young.needed == old.needed
@@ -289,7 +289,7 @@ def test_burst_of_short_runs_does_not_get_one_slot_per_run() -> None:
 @pytest.mark.parametrize(("runs", "shrinks"), [(6.0, True), (1.0, False)])
 def test_cache_shrinks_for_grown_runs_but_not_for_a_single_run(runs: float, shrinks: bool) -> None:
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
-    loop = Loop(policy, memory=KNOWN)
+    loop = Loop(policy, state=KNOWN)
     before, held = cache_bytes(steady(loop, 400, runs)), (150 + 32 + runs * 100) * MEBIBYTE
     after = cache_bytes(steady(loop, 2, runs, memory_mean_bytes=held, memory_max_bytes=held))
     assert after < before / 2 if shrinks else after == before
@@ -335,11 +335,11 @@ def test_late_runs_increase_headroom(late: float, pods: int) -> None:
 
 @pytest.mark.parametrize("pods", [0.0, 1e-300])
 def test_memory_sample_from_less_than_one_pod_is_ignored(pods: float) -> None:
-    assert Loop(WIDE, memory=KNOWN).tick(pods_reporting=pods).memory.learned.memory == LEARNED.memory
+    assert Loop(WIDE, state=KNOWN).tick(pods_reporting=pods).state.learned.memory == LEARNED.memory
 
 
 def test_unknown_cache_size_is_not_mistaken_for_grown_runs() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     before, held = workers(steady(loop, 60, 10.0)), 500.0 * MEBIBYTE
     after = steady(loop, 1, 10.0, cache_bytes=Health.EMPTY, memory_mean_bytes=held, memory_max_bytes=held)
     assert workers(after) >= before
@@ -361,11 +361,11 @@ def test_surge_forecast_includes_the_queue_and_its_growth(before: float, running
 
 
 def test_workers_double_with_each_scrape_during_a_surge() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     steady(loop, 1, 2.0)
     assert [workers(steady(loop, 1, 2.0, queue_depth=200.0)) for _ in range(3)] == [10, 20, FITS]
 
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     loop.tick()
     scrape = observe(loop.now + 1, queue_depth=200.0)
     assert [workers(loop.tick(scrape, seconds=1.0)) for _ in range(3)] == [10, 10, 10]
@@ -379,16 +379,16 @@ def test_workers_shrink_without_a_line_when_mean_memory_exceeds_the_objective() 
 
 
 def test_cache_gets_the_memory_that_workers_leave() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     decision = steady(loop, 200, 2.0)
-    line = fitted_line(decision.memory.learned)
+    line = fitted_line(decision.state.learned)
     assert line is not None
     held = line[0] + workers(decision) * line[1] + cache_bytes(decision)
     assert 0.9 <= held / (0.8 * 1024 * MEBIBYTE) <= 1.01
 
 
 def test_workers_without_a_memory_limit_grow_only_while_runs_are_queued() -> None:
-    loop = Loop(WIDE, target=replace(TARGET, memory_limit_bytes=None), memory=KNOWN)
+    loop = Loop(WIDE, target=replace(TARGET, memory_limit_bytes=None), state=KNOWN)
     assert workers(loop.ticks(80)) == 4
     grown = workers(loop.ticks(20, queue_depth=20.0))
     assert grown > 4
@@ -418,7 +418,7 @@ def test_replicas_follow_a_periodic_load_with_short_waits(mode: Mode, times: flo
 def test_more_workers_need_fewer_pods() -> None:
     def size(mode: Mode) -> int:
         flow = Flow(lambda _: 12.0, policy=replace(WIDE, interval_seconds=15, workers=replace(WIDE.workers, mode=mode)))
-        flow.memory = KNOWN
+        flow.state = KNOWN
         return flow.run(3600).settings.replicas
 
     assert size(Mode.AUTO) <= size(Mode.OFF) / 3
@@ -435,13 +435,13 @@ def test_scale_in_waits_for_stabilization() -> None:
 
 
 def test_oom_kill_over_budget_lowers_workers_until_runs_complete() -> None:
-    loop = Loop(WIDE, memory=KNOWN)
+    loop = Loop(WIDE, state=KNOWN)
     before = workers(loop.ticks(80, in_flight=20.0, in_flight_max=10.0))
     kill = Pod("a", START, START + 30, restarted=True, killed_at=loop.now)
     loop.target = replace(loop.target, pods=(kill,))
     after = workers(loop.ticks(2, in_flight=20.0, in_flight_max=10.0))
     assert after < before
-    loop.memory = decode(encode(loop.memory))
+    loop.state = decode(encode(loop.state))
     assert workers(loop.tick(in_flight=20.0, in_flight_max=10.0)) <= after + 1, "one kill counts once"
     assert workers(loop.ticks(2000, in_flight=20.0, in_flight_max=10.0, request_rate_60=40.0)) > after
 
@@ -461,8 +461,8 @@ def test_restart_under_load_keeps_replicas() -> None:
     flow = Flow(lambda t: 4.0 + t / 300, policy=replace(WIDE, interval_seconds=15))
     flow.run(2400)
     before = flow.decisions[-1]
-    kept = decode(encode(flow.memory))
-    flow.memory = restore(flow.policy, flow.target, tuple(flow.seen[-40:]), kept, applied=flow.memory.settings)
+    kept = decode(encode(flow.state))
+    flow.state = restore(flow.policy, flow.target, tuple(flow.seen[-40:]), kept, applied=flow.state.settings)
     assert flow.run(15).settings.replicas >= before.settings.replicas
 
 
@@ -476,7 +476,7 @@ def test_a_pod_that_its_cpu_limit_saturates_gets_a_ceiling() -> None:
     """Five runs fill the limit of one core."""
     agent = Agent(cpu=0.2, cpu_limit=1, timeout=60)
     service = Service(agent, {"tuning": {"replicas": {"max": 20}}}, rate=lambda _: 5, pods=7).run(1500)
-    assert service.memory.capacity.ceiling in {4, 5, 6}
+    assert service.state.capacity.ceiling in {4, 5, 6}
     assert service.figures().failed_percent == 0
     assert service.figures(900).p95 <= 13, "it is 10 s with workers.max: 5"
 
@@ -490,13 +490,13 @@ def test_pods_are_not_rolled_for_a_few_more_workers(by_restart: bool, opened: bo
 
 def test_reserve_for_a_large_run_decays_within_a_day() -> None:
     learned = replace(LEARNED, memory_excess_bytes=600.0 * MEBIBYTE)
-    loop = Loop(WIDE, memory=ControllerState(learned=learned))
+    loop = Loop(WIDE, state=ControllerState(learned=learned))
     wary = steady(loop, 120, 60.0, seconds=60.0).settings.replicas
     assert steady(loop, 24 * 60, 60.0, seconds=60.0).settings.replicas < wary
 
 
 def test_evicting_cache_grows_in_spaced_steps() -> None:
-    loop = Loop(replace(WIDE, workers=WorkerPolicy(min=12, max=12, initial=12)), memory=KNOWN)
+    loop = Loop(replace(WIDE, workers=WorkerPolicy(min=12, max=12, initial=12)), state=KNOWN)
     steady(loop, 1, 2.0)
     steady(loop, 600, 2.0, cache_eviction_rate=1.0, cache_miss_rate=2.0, cache_hit_ratio=0.3)
     moves = [5 * tick for tick, each in enumerate(loop.decisions) if each.settings.cache != each.current.cache]

@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import Any
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.drain import CUT_SHARE, cut_runs
+from agentscaler.core.estimators.drain import CUT_SHARE, cut_runs
 from agentscaler.core.learn import build_context
-from agentscaler.core.policy import ReplicaPolicy
-from agentscaler.core.settings import SettingName
-from agentscaler.core.target import Target
+from agentscaler.core.model.policy import ReplicaPolicy
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.target import Target
 from tests.worlds import POLICY, TARGET, Loop, observe, without_hold
 
 HOUR = 3600.0
@@ -77,10 +77,10 @@ def test_drain_budget_is_capped() -> None:
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=2, max=2)))
     for _ in range(200):
         loop.tick(seconds=60.0, **work(8.0, 20.0))
-    saved = loop.memory.cut_tokens
+    saved = loop.state.cut_tokens
     for _ in range(600):
         loop.tick(seconds=60.0, **work(8.0, 20.0))
-    assert loop.memory.cut_tokens <= saved + 1e-6
+    assert loop.state.cut_tokens <= saved + 1e-6
 
 
 def test_user_bounds_override_the_drain_budget() -> None:
@@ -98,12 +98,12 @@ def test_duration_histogram_determines_interrupted_runs() -> None:
     def cut(buckets: tuple[tuple[float, float], ...]) -> float:
         loop = settled(replace(EIGHT, grace_seconds=65.0))
         seen = replace(observe(loop.now + 5, **work(24.0, 60.0)), service_buckets=buckets)
-        return cut_runs(build_context(WIDE, loop.target, seen, loop.memory, loop.now + 5))
+        return cut_runs(build_context(WIDE, loop.target, seen, loop.state, loop.now + 5))
 
     assert cut(alike) < 0.05 < cut(()) < cut(tail)
 
 
 def test_negligible_load_keeps_no_pod() -> None:
     loop = settled()
-    loop.memory = replace(loop.memory, cut_tokens=1.0)
+    loop.state = replace(loop.state, cut_tokens=1.0)
     assert loop.ticks(60, **work(1e-310, 1200.0)).settings.replicas == WIDE.replicas.min

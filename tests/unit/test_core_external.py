@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import Policy, Schedule
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import Policy, Schedule
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from tests.effort import examples
 from tests.property.strategies import stories
 from tests.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe, without_hold

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health
-from agentscaler.core.policy import Fallback, Policy
-from agentscaler.core.target import Pod
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.policy import Fallback, Policy
+from agentscaler.core.model.target import Pod
 from tests.worlds import BUSY, POLICY, TARGET, Loop, blind, without_hold
 
 

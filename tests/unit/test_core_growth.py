@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.decision import Decision, Diagnosis
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.policy import Mode, Policy, ReplicaPolicy, WorkerPolicy
+from agentscaler.core.model.decision import Decision, Diagnosis
+from agentscaler.core.model.policy import Mode, Policy, ReplicaPolicy, WorkerPolicy
+from agentscaler.core.model.state import ControllerState
 from tests.worlds import BUSY, LEARNED, MEBIBYTE, POLICY, TARGET, Loop, blind, workers
 
 EIGHT = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8))
@@ -38,7 +38,7 @@ def taught(pods: int = 10) -> Loop:
     few = replace(EIGHT, replicas=ReplicaPolicy(min=1, max=pods))
     loop = Loop(few, replace(TARGET, replicas=min(pods, 4), ready_replicas=min(pods, 4)))
     feed(loop, 40, 20.0)
-    loop.memory = replace(loop.memory, learned=LEARNED)
+    loop.state = replace(loop.state, learned=LEARNED)
     return loop
 
 
@@ -208,7 +208,7 @@ def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None
     heavy = LEARNED.memory
     base = 700.0 * MEBIBYTE  # more than in `LEARNED`
     moved = replace(heavy, y=heavy.y + base * heavy.n, xy=heavy.xy + base * heavy.x)
-    loop.memory = replace(loop.memory, learned=replace(LEARNED, memory=moved))
+    loop.state = replace(loop.state, learned=replace(LEARNED, memory=moved))
     held = 950.0 * MEBIBYTE
     decision = loop.ticks(20, in_flight=20.0, in_flight_max=5.0, memory_mean_bytes=held, memory_max_bytes=held)
     assert workers(decision) == 4
@@ -221,7 +221,7 @@ def test_workers_without_initial_stay_as_far_as_they_fit_the_limit(own: int, lef
     more = 620.0 * MEBIBYTE  # with the minimum cache, no run fits; 770 + 12 * 20 of 1024 MiB
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
     policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
-    loop, held = Loop(policy, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
+    loop, held = Loop(policy, state=ControllerState(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
     loop.ticks(20, worker_limit=own, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
     assert {workers(decision) for decision in loop.decisions} == {left}
 
@@ -229,6 +229,6 @@ def test_workers_without_initial_stay_as_far_as_they_fit_the_limit(own: int, lef
 def test_workers_stay_when_the_cache_size_becomes_unknown() -> None:
     line_moments, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the minimum cache
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
-    loop, held = Loop(EIGHT, memory=ControllerState(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
+    loop, held = Loop(EIGHT, state=ControllerState(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
     assert workers(loop.tick(memory_mean_bytes=held, memory_max_bytes=held)) == 4
     assert workers(loop.tick(blind())) == 4

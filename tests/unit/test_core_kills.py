@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.decision import Decision
-from agentscaler.core.policy import Mode, WorkerPolicy
-from agentscaler.core.target import Pod
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.policy import Mode, WorkerPolicy
+from agentscaler.core.model.target import Pod
 from tests.worlds import BUSY, POLICY, Loop, blind, condition, workers
 
 NO_SIGNALS = blind()
@@ -25,8 +25,8 @@ def loop_of(pods: int = 4, workers: int = 20) -> Loop:
 
 
 def set_workers(loop: Loop, workers: int) -> None:
-    assert loop.memory.settings is not None
-    loop.memory = replace(loop.memory, settings=replace(loop.memory.settings, workers=workers))
+    assert loop.state.settings is not None
+    loop.state = replace(loop.state, settings=replace(loop.state.settings, workers=workers))
 
 
 def killed(
@@ -115,8 +115,8 @@ def test_restart_delivery_delays_the_next_reduction() -> None:
 
 def test_kills_do_not_change_workers_in_off_mode() -> None:
     loop = loop_of()
-    assert loop.memory.settings is not None
-    before = loop.memory.settings.workers
+    assert loop.state.settings is not None
+    before = loop.state.settings.workers
     loop.policy = replace(loop.policy, workers=WorkerPolicy(mode=Mode.OFF))
     assert killed(loop, loop.target.replicas).settings.workers == before
 

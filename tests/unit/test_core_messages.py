@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core.decision import Diagnosis
-from agentscaler.core.limits import Cause, Limit
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health
-from agentscaler.core.policy import WorkerPolicy
-from agentscaler.core.settings import Breaker, Cache
-from agentscaler.core.wording import counted, pluralized
+from agentscaler.core.constraints.limits import Cause, Limit
+from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.policy import WorkerPolicy
+from agentscaler.core.model.settings import Breaker, Cache
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.wording import counted, pluralized
 from tests.worlds import FLOOD, LEARNED, MEBIBYTE, POLICY, Loop
 
 NUMBERS = ("runs", "ceiling", "seconds", "grace", "times", "replicas", "low", "high")
@@ -83,7 +83,7 @@ def test_settings_omit_values_that_are_not_set() -> None:
 )
 def test_worker_maximum_is_not_presented_as_a_measurement(maximum: int, clause: str) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(min=2, max=maximum, initial=4))
-    loop = Loop(policy, memory=ControllerState(learned=LEARNED))
+    loop = Loop(policy, state=ControllerState(learned=LEARNED))
     loop.ticks(20)
     assert clause in loop.tick(**FLOOD).summary
 

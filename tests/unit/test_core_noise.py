@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.policy import Mode, WorkerPolicy
-from agentscaler.core.target import Target
+from agentscaler.core.model.policy import Mode, WorkerPolicy
+from agentscaler.core.model.target import Target
 from tests.worlds import MEBIBYTE, POLICY, Loop, cache_bytes, workers
 
 FITS = 34

@@ -9,8 +9,8 @@ import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.learn import restore
-from agentscaler.core.observation import Health
-from agentscaler.core.policy import ReplicaPolicy, WorkerPolicy
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.policy import ReplicaPolicy, WorkerPolicy
 from agentscaler.stored.stored_memory import decode, encode
 from tests.worlds import POLICY, TARGET, Loop, blind, observe
 
@@ -28,9 +28,9 @@ def test_restart_during_an_outage_keeps_the_earlier_replicas() -> None:
     before = loop.ticks(120, **busy(40, upstream_call_rate=20.0)).settings.replicas
     refused = busy(0.5, upstream_call_rate=0.2, upstream_5xx_rate=0.2, breaker_state=2.0, rejected_breaker_rate=20.0)
     loop.ticks(300, **refused)
-    known = decode(encode(loop.memory))
+    known = decode(encode(loop.state))
     past = tuple(observe(loop.now - 15 * ago, **refused) for ago in range(40, 0, -1))
-    loop.memory = restore(loop.policy, loop.target, past, known)
+    loop.state = restore(loop.policy, loop.target, past, known)
     assert loop.ticks(120, **refused).settings.replicas == before
 
 

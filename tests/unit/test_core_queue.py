@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.decision import Decision, Diagnosis
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import (
+from agentscaler.core.model.decision import Decision, Diagnosis
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import (
     Behavior,
     Fallback,
     JobPolicy,
@@ -25,8 +25,8 @@ from agentscaler.core.policy import (
     Schedule,
     WorkerPolicy,
 )
-from agentscaler.core.settings import Breaker, Cache, SettingName, Settings
-from agentscaler.core.target import Pod, Target
+from agentscaler.core.model.settings import Breaker, Cache, SettingName, Settings
+from agentscaler.core.model.target import Pod, Target
 from agentscaler.stored import stored_memory
 from tests.effort import examples
 from tests.worlds import BUSY, POLICY, START, Loop, condition, workers
@@ -195,7 +195,7 @@ def test_fallback_applies_while_the_queue_is_unknown() -> None:
 def test_lost_pod_metrics_are_not_replaced_by_the_queue_even_after_a_restart() -> None:
     loop = started(worker(FINISHES))
     loop.tick(external_demand=16, external_running=0)
-    loop.memory = stored_memory.decode(stored_memory.encode(loop.memory))
+    loop.state = stored_memory.decode(stored_memory.encode(loop.state))
     lost = run(loop, seen(0), 200)
     assert lost.settings.replicas == 4
     assert state(lost, ConditionType.METRICS_AVAILABLE)[0] is False
@@ -222,7 +222,7 @@ def test_idle_service_is_woken_by_a_message() -> None:
     idle = run(loop, seen(0))
     assert (idle.settings.replicas, idle.reason, idle.diagnosis) == (0, Reason.IDLE, Diagnosis.IDLE)
     assert state(idle, ConditionType.SCALING_ACTIVE) == (True, Reason.IDLE)
-    assert not idle.memory.stopped
+    assert not idle.state.stopped
     assert state(loop.tick(seen(Health.ERROR)), ConditionType.SCALING_ACTIVE) == (False, Reason.HOLDING_UNKNOWN)
     loop.policy = replace(policy, replicas=replace(policy.replicas, behavior=slow))
     assert loop.tick(seen(1)).settings.replicas == 1
@@ -260,7 +260,7 @@ def test_pods_of_a_waking_service_get_time_to_be_scraped() -> None:
 
 def test_workers_in_a_variable_change_only_when_a_restart_is_due() -> None:
     loop = Loop(target=Target(2, 2, memory_limit_bytes=2**30, restart_due_at=START + 600))
-    loop.memory = replace(loop.memory, settings=Settings(2, workers=4))
+    loop.state = replace(loop.state, settings=Settings(2, workers=4))
     held = loop.ticks(119, **BUSY)
     assert held.settings.workers == 4
     assert "restart-interval" in {each.limit for each in held.kept}
@@ -303,7 +303,7 @@ def test_gauge_without_a_counter_removes_busy_pods_only_if_they_finish(
 
 def test_gauge_without_a_counter_earns_no_budget_for_interrupted_jobs() -> None:
     decision = run(gauged(), gauge(3, 1), 200)
-    assert (decision.settings.replicas, decision.memory.cut_tokens) == (3, 0.0)
+    assert (decision.settings.replicas, decision.state.cut_tokens) == (3, 0.0)
 
 
 @dataclass

@@ -9,10 +9,10 @@ from typing import Any
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import ControllerState, Learned, Moments
-from agentscaler.core.observation import Health
-from agentscaler.core.policy import Behavior, ReplicaPolicy, ScalingRules, WorkerPolicy
-from agentscaler.core.target import Pod
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.policy import Behavior, ReplicaPolicy, ScalingRules, WorkerPolicy
+from agentscaler.core.model.state import ControllerState, Learned, Moments
+from agentscaler.core.model.target import Pod
 from tests.flow import Flow
 from tests.worlds import (
     BUSY,
@@ -55,7 +55,7 @@ def test_scale_in_waits_a_full_window_after_a_restart() -> None:
     loop.ticks(40, **BUSY)
     before = loop.target.replicas
     low = tuple(observe(loop.now - 60 + 15 * i) for i in range(4))
-    loop.memory = restore(loop.policy, loop.target, low, loop.memory, applied=loop.memory.settings)
+    loop.state = restore(loop.policy, loop.target, low, loop.state, applied=loop.state.settings)
     restarted = loop.now
     while loop.tick().settings.replicas >= before:
         pass
@@ -71,7 +71,7 @@ def test_unknown_cache_size_does_not_count_as_excess_memory() -> None:
         "cache_bytes": 180.0 * MEBIBYTE,
     }
     loop.ticks(20, **held)
-    loop.memory = replace(loop.memory, learned=LEARNED)
+    loop.state = replace(loop.state, learned=LEARNED)
     before = loop.tick(**held).settings
     assert loop.tick(**(held | {"cache_bytes": Health.EMPTY})).settings.cache == before.cache
 
@@ -80,7 +80,7 @@ def test_tightened_breaker_recovers_after_status_was_lost() -> None:
     loop = Loop()
     start = loop.ticks(40).settings.breaker
     applied = loop.ticks(60, upstream_5xx_rate=2.0).settings
-    loop.memory = restore(POLICY, loop.target, (), ControllerState(), applied=applied)
+    loop.state = restore(POLICY, loop.target, (), ControllerState(), applied=applied)
     now = loop.ticks(400).settings.breaker
     assert now.failure_rate_threshold_percent == start.failure_rate_threshold_percent
 
@@ -108,7 +108,7 @@ def test_a_cache_at_the_edge_of_memory_is_not_rewritten_for_noise() -> None:
 
     loop = Loop(replace(POLICY, workers=WorkerPolicy(min=2, max=32, initial=16)))
     loop.ticks(20)
-    loop.memory = replace(loop.memory, learned=LEARNED)
+    loop.state = replace(loop.state, learned=LEARNED)
     sizes = []
     for _ in range(720):  # an hour
         before = loop.decisions[-1].settings.cache.max_bytes or 0
@@ -136,7 +136,7 @@ def test_a_cache_at_the_edge_of_memory_is_not_rewritten_for_noise() -> None:
 def test_slow_startup_extends_stabilization() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(40, **BUSY)
-    loop.memory = replace(loop.memory, learned=replace(loop.memory.learned, start_up_seconds=300.0))
+    loop.state = replace(loop.state, learned=replace(loop.state.learned, start_up_seconds=300.0))
     size, since = loop.target.replicas, loop.now
     while loop.tick().settings.replicas >= size:
         pass
@@ -183,7 +183,7 @@ def test_settings_fit_the_objective_with_a_large_base() -> None:
     )
     loop = Loop(replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8)))
     loop.ticks(20)
-    loop.memory = replace(loop.memory, learned=Learned(memory=line_moments))
+    loop.state = replace(loop.state, learned=Learned(memory=line_moments))
     held: dict[str, Any] = {
         "memory_mean_bytes": base + run,
         "memory_max_bytes": base + run,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.decision import Decision
-from agentscaler.core.target import PodLoad, Removal
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.target import PodLoad, Removal
 from tests.worlds import FLOOD, TARGET, Loop, without_hold
 
 
@@ -85,7 +85,7 @@ def test_unknown_order_needs_every_pod_to_be_removable() -> None:
 def test_removed_runs_spend_the_budget() -> None:
     idle, busy = (decided(removal(runs), service_seconds=4.0) for runs in (0.0, 2.0))
     assert idle.settings.replicas == busy.settings.replicas < 6
-    assert busy.memory.cut_tokens < idle.memory.cut_tokens
+    assert busy.state.cut_tokens < idle.state.cut_tokens
 
 
 def test_hold_yields_to_scale_out_and_to_the_maximum() -> None:

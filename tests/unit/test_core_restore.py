@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from agentscaler.core.learn import restore
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation
-from agentscaler.core.policy import Behavior, ScalingRules
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.observation import Health, Observation
+from agentscaler.core.model.policy import Behavior, ScalingRules
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.state import ControllerState
 from tests.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe
 
 HOLD_SECONDS = 300
@@ -30,8 +30,8 @@ def history(until: float, *, busy_seconds: float, quiet_seconds: float) -> tuple
 
 
 def restarted(loop: Loop, past: tuple[Observation, ...], applied: Settings | None) -> None:
-    kept = replace(loop.memory, needs=(), known_since=None)
-    loop.memory = restore(loop.policy, loop.target, past, kept, applied=applied)
+    kept = replace(loop.state, needs=(), known_since=None)
+    loop.state = restore(loop.policy, loop.target, past, kept, applied=applied)
 
 
 def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_window() -> None:
@@ -39,7 +39,7 @@ def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_wi
     peak = loop.ticks(40, **BUSY).settings.replicas
     quiet_since = loop.now
     loop.now += 90
-    restarted(loop, history(loop.now, busy_seconds=120, quiet_seconds=90), loop.memory.settings)
+    restarted(loop, history(loop.now, busy_seconds=120, quiet_seconds=90), loop.state.settings)
     while loop.tick().settings.replicas >= peak:
         pass
     assert loop.now - quiet_since >= HOLD_SECONDS - 15
@@ -59,7 +59,7 @@ def sees_a_rise(seen_before: Callable[[float, float], Observation | None], *, bl
 
     def needed(usual_rate: float) -> int:
         loop = Loop(
-            target=replace(TARGET, replicas=8, ready_replicas=8), memory=ControllerState(decided_at=START - 3600)
+            target=replace(TARGET, replicas=8, ready_replicas=8), state=ControllerState(decided_at=START - 3600)
         )
         past = (seen_before(START - ago, ago) for ago in range(600, -1, -15))
         restarted(loop, tuple(each for each in past if each is not None), None)
@@ -85,5 +85,5 @@ def test_applied_settings_take_precedence_over_status() -> None:
     loop = Loop()
     settings = loop.ticks(5).settings
     applied = replace(settings, workers=(settings.workers or 0) + 3)
-    assert restore(POLICY, loop.target, (), loop.memory, applied=applied).settings == applied
-    assert restore(POLICY, loop.target, (), loop.memory).settings == loop.memory.settings
+    assert restore(POLICY, loop.target, (), loop.state, applied=applied).settings == applied
+    assert restore(POLICY, loop.target, (), loop.state).settings == loop.state.settings

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.memory import Routing
-from agentscaler.core.observation import Health
-from agentscaler.core.policy import ReplicaPolicy, WorkerPolicy
-from agentscaler.core.routing import SEPARATE_QUEUES
+from agentscaler.core.estimators.routing import SEPARATE_QUEUES
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.policy import ReplicaPolicy, WorkerPolicy
+from agentscaler.core.model.state import Routing
 from tests.closed_loop import HOUR, Agent, Service, least_loaded
 from tests.worlds import POLICY, TARGET, Loop, condition, without_hold
 
@@ -53,7 +53,7 @@ def test_pods_idle_behind_an_open_breaker_are_no_evidence_of_routing(breaker_sta
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=4, max=4), workers=WorkerPolicy(min=4, max=4)))
     for queued in range(12):
         loop.tick(in_flight=6.0, in_flight_max=4.0, queue_depth=queued, breaker_state=breaker_state)
-    assert (loop.memory.routing.stranded_share >= SEPARATE_QUEUES) is separate
+    assert (loop.state.routing.stranded_share >= SEPARATE_QUEUES) is separate
 
 
 SHARING: dict[str, Any] = {"peer_links": 12.0, "shared_run_rate": 0.5, "sessions": 0.0}
@@ -64,12 +64,12 @@ def four_pods(stranded: float = 0.0) -> Loop:
     policy = replace(POLICY, replicas=ReplicaPolicy(min=4, max=4), workers=WorkerPolicy(min=4, max=4))
     loop = Loop(policy, replace(TARGET, replicas=4, ready_replicas=4))
     loop.ticks(2)
-    loop.memory = replace(loop.memory, routing=Routing(stranded))
+    loop.state = replace(loop.state, routing=Routing(stranded))
     return loop
 
 
 def is_separate(loop: Loop) -> bool:
-    return loop.memory.routing.stranded_share >= SEPARATE_QUEUES
+    return loop.state.routing.stranded_share >= SEPARATE_QUEUES
 
 
 def test_failing_sharing_adds_headroom_before_any_run_waits() -> None:

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.decision import Diagnosis
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health
-from agentscaler.core.policy import WorkerPolicy
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.policy import WorkerPolicy
+from agentscaler.core.model.settings import Breaker, Cache, Settings
+from agentscaler.core.model.state import ControllerState
 from agentscaler.stored import stored_memory
 from tests.worlds import (
     BUSY,
@@ -126,7 +126,7 @@ class TestDependency:
 
     def test_breaker_from_an_older_version_is_not_rewritten(self) -> None:
         older = Breaker(50, 30, 60, minimum_number_of_calls=15, permitted_calls_in_half_open_state=3)
-        assert Loop(memory=ControllerState(Settings(2, 4, breaker=older))).ticks(100).settings.breaker == older
+        assert Loop(state=ControllerState(Settings(2, 4, breaker=older))).ticks(100).settings.breaker == older
 
     def test_rate_limiting_blocks_more_workers_and_pods(self) -> None:
         loop = Loop(replace(POLICY, workers=WorkerPolicy(min=2, max=32, initial=10)))
@@ -199,7 +199,7 @@ class TestMemory:
     def test_a_burst_gets_only_the_workers_that_memory_allows(self) -> None:
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, min=2, max=2)))
         loop.ticks(20)
-        loop.memory = replace(loop.memory, learned=LEARNED)
+        loop.state = replace(loop.state, learned=LEARNED)
         on_line: dict[str, Any] = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
         for _ in range(120):
             decision = loop.tick(**(SPIKE | on_line | {"queue_depth": 200.0}))
@@ -239,10 +239,10 @@ def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
     policy = replace(POLICY, replicas=replace(POLICY.replicas, min=2, max=most))
     loop = Loop(policy)
     loop.ticks(20)
-    assert loop.memory.settings is not None
+    assert loop.state.settings is not None
     cache = Cache(cache_mebibytes * MEBIBYTE, 600)
-    settings = replace(loop.memory.settings, workers=workers, cache=cache)
-    loop.memory = replace(loop.memory, learned=LEARNED, settings=settings, tuned_at=loop.now)
+    settings = replace(loop.state.settings, workers=workers, cache=cache)
+    loop.state = replace(loop.state, learned=LEARNED, settings=settings, tuned_at=loop.now)
     return loop
 
 
@@ -250,8 +250,8 @@ def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
 @pytest.mark.parametrize("signal", ["in_flight", "queue_depth", "request_rate_60", "service_time", "memory_mean_bytes"])
 def test_absurd_signals_raise_nothing_and_leave_the_stored_state_valid_json(signal: str, value: float) -> None:
     loop = Loop()
-    loop.memory = ControllerState()
+    loop.state = ControllerState()
     loop.ticks(30, seconds=30, **{signal: value})
-    stored = json.dumps(stored_memory.encode(loop.memory))
+    stored = json.dumps(stored_memory.encode(loop.state))
     assert "Infinity" not in stored
     assert "NaN" not in stored

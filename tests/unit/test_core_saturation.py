@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.estimators.trials import ceiling_of, judge
 from agentscaler.core.learn import build_context
-from agentscaler.core.measurement import Measurement
-from agentscaler.core.memory import Capacity, ControllerState, Trial
-from agentscaler.core.trials import ceiling_of, judge
+from agentscaler.core.model.measurement import Measurement
+from agentscaler.core.model.state import Capacity, ControllerState, Trial
 from agentscaler.stored import stored_memory
 from tests.closed_loop import Agent, Service
 from tests.worlds import POLICY, TARGET, Loop, condition, observe
@@ -32,7 +32,7 @@ def steady(agent: Agent, rate: float, given: dict[str, Any] | None = None, **opt
 
 
 def capacities(service: Service, since: float = 0.0) -> list[Capacity]:
-    return [decision.memory.capacity for at, decision in service.decisions if at >= since]
+    return [decision.state.capacity for at, decision in service.decisions if at >= since]
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def capacities(service: Service, since: float = 0.0) -> list[Capacity]:
 def test_consolidation_finds_the_ceiling_without_overloading_the_service(agent: Agent, rate: int, ceiling: int) -> None:
     service = steady(agent, rate, pods=7).run(2400)
     by_hand = steady(agent, rate, spec(workers={"max": ceiling}), pods=7).run(2400).figures(300)
-    assert service.memory.capacity.ceiling == pytest.approx(ceiling, rel=0.25)
+    assert service.state.capacity.ceiling == pytest.approx(ceiling, rel=0.25)
     assert service.figures().failed_percent <= 0.5
     assert service.figures(1200).p95 <= 1.3 * by_hand.p95
 
@@ -53,13 +53,13 @@ def test_a_service_that_starts_overloaded_stops_timing_out_within_ten_minutes(ra
     service = steady(replace(POOL, sigma=0.2, timeout=timeout), rate, pods=1).run(1200)
     assert service.figures(0, 600).failed_percent > 0
     assert service.figures(600).failed_percent <= 0.1
-    assert service.memory.capacity.ceiling in {3, 4, 5, 6}
+    assert service.state.capacity.ceiling in {3, 4, 5, 6}
 
 
 @pytest.mark.parametrize("scrape", [30, 60])
 def test_infrequent_scrapes_delay_the_ceiling_but_fail_no_run(scrape: int) -> None:
     consolidated = steady(POOL, 4, pods=7, scrape=scrape).run(2700)
-    assert consolidated.memory.capacity.ceiling in {4, 5, 6}
+    assert consolidated.state.capacity.ceiling in {4, 5, 6}
     assert consolidated.figures(600).failed_percent == 0
     overloaded = steady(POOL, 4, pods=1, scrape=scrape).run(1800)
     assert overloaded.figures(0, 600).failed_percent > 0
@@ -79,7 +79,7 @@ def test_a_service_that_starts_overloaded_gets_a_trial_with_the_default_grace_pe
     agent = Agent(pool=4, seconds=3, grace=30)
     service = NewService(agent, rate=lambda _: 3.5, pods=1, seed=seed).run(600)
     assert any(each.trial for each in capacities(service)[:10])
-    assert service.memory.capacity.ceiling in {3, 4, 5, 6}
+    assert service.state.capacity.ceiling in {3, 4, 5, 6}
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -92,7 +92,7 @@ def test_the_backlog_of_the_first_pod_does_not_distort_the_ceiling(agent: Agent,
     """A light load rises at once. The first pod works through abandoned runs long after the added pods keep up."""
     light = 0.5 * agent.pool / agent.seconds
     service = NewService(replace(agent, grace=30), rate=lambda at: light if at < 150 else rate, pods=1, seed=seed)
-    assert 0.8 * agent.pool <= (service.run(900).memory.capacity.ceiling or 0) <= 1.5 * agent.pool
+    assert 0.8 * agent.pool <= (service.run(900).state.capacity.ceiling or 0) <= 1.5 * agent.pool
     assert service.figures(600).failed_percent == 0
 
 
@@ -109,10 +109,10 @@ def test_a_baseline_from_the_onset_of_an_overload_is_tested_again(seed: int) -> 
     service = Service(Agent(pool=4, seconds=3, grace=30), spec(), rate=lambda _: 3.6, pods=3, seed=seed).run(150)
     onset = Measurement(service.epoch, 80.0, pods=1.7, running=11.0, queued=5.0, throughput=0.8, growth=0.9)
     trial = Trial(onset, replicas=3, started_at=service.epoch, replicas_before=3)
-    service.memory = replace(service.memory, capacity=Capacity(baseline_seconds=onset.run_seconds, trial=trial))
+    service.state = replace(service.state, capacity=Capacity(baseline_seconds=onset.run_seconds, trial=trial))
     assert service.run(750).figures().min_pods == 3
-    assert service.memory.capacity.ceiling in {4, 5, 6}
-    assert service.memory.capacity.baseline_seconds < 4
+    assert service.state.capacity.ceiling in {4, 5, 6}
+    assert service.state.capacity.baseline_seconds < 4
 
 
 def test_a_small_ceiling_is_retested_early() -> None:
@@ -120,7 +120,7 @@ def test_a_small_ceiling_is_retested_early() -> None:
     agent = Agent(pool=4, seconds=3, sigma=0.47, timeout=30, grace=30, cancels=False)
     service = NewService(agent, rate=lambda at: 0 if at < 28 else 3.5, pods=1, seed=23)
     service.start_up = 14
-    assert service.run(400).memory.capacity.ceiling == 3
+    assert service.run(400).state.capacity.ceiling == 3
     assert service.run(1100).last.settings.replicas <= 6
     assert service.figures(400).failed_percent == 0
 
@@ -175,7 +175,7 @@ def test_a_pool_that_only_fills_when_the_provider_slows_down_is_found(seed: int,
     service = steady(Agent(pool=8), 1, seed=seed).run(900)
     service.agent.seconds = 20
     assert service.run(1800).figures(1800).failed_percent <= failed_percent
-    assert service.memory.capacity.baseline_seconds == pytest.approx(20, rel=0.15)
+    assert service.state.capacity.baseline_seconds == pytest.approx(20, rel=0.15)
     assert service.figures(2400).p50 < 22
 
 
@@ -195,8 +195,8 @@ def test_bursts_of_uneven_runs_cause_no_ceiling(period: int, seed: int) -> None:
 
 def test_an_unconfirmed_ceiling_is_retested_at_once_when_it_starves_a_service_at_its_maximum() -> None:
     service = Service(Agent(), spec(replicas={"max": 4}), rate=lambda at: 2 if at < 600 else 12).run(600)
-    service.memory = replace(service.memory, capacity=replace(service.memory.capacity, ceiling=5, retest_at=inf))
-    assert service.run(900).memory.capacity.ceiling is None
+    service.state = replace(service.state, capacity=replace(service.state.capacity, ceiling=5, retest_at=inf))
+    assert service.run(900).state.capacity.ceiling is None
     assert service.figures(1100).late_percent == 0
 
 
@@ -213,14 +213,14 @@ def test_clients_that_stay_with_a_saturated_pod_are_queued_at_its_gate_and_repor
     service = Service(Agent(pool=4), spec(), clients=2, pods=1, route=lambda pods: pods[0]).run(600)
     service.clients = 24
     assert condition(service.run(1200).last, ConditionType.UNEVEN_LOAD).status
-    assert service.memory.capacity.baseline_seconds < 7
+    assert service.state.capacity.baseline_seconds < 7
 
 
 def test_a_bottleneck_that_cannot_be_confirmed_expires() -> None:
     service = steady(Agent(), 0).run(300)
-    service.memory = replace(service.memory, capacity=Capacity(bottleneck=2, trial_at=service.epoch + 300))
-    assert service.run(120).memory.capacity.bottleneck == 2
-    assert service.run(300).memory.capacity.bottleneck is None
+    service.state = replace(service.state, capacity=Capacity(bottleneck=2, trial_at=service.epoch + 300))
+    assert service.run(120).state.capacity.bottleneck == 2
+    assert service.run(300).state.capacity.bottleneck is None
 
 
 def test_consolidation_stays_stepwise_after_the_clock_moved_backwards() -> None:
@@ -239,14 +239,14 @@ def test_a_shared_bottleneck_stops_scale_out_and_is_reported() -> None:
     assert service.last.settings.replicas <= 4 * before + 1
     service.agent.shared = inf
     service.run(600)
-    assert service.memory.capacity.bottleneck is None
+    assert service.state.capacity.bottleneck is None
     assert not any(each.ceiling for each in capacities(service))
 
 
 def test_the_ceiling_survives_a_restart() -> None:
     service = steady(POOL, 4, pods=1).run(700)
-    ceiling = service.memory.capacity.ceiling
-    service.memory = stored_memory.decode(stored_memory.encode(service.memory))
+    ceiling = service.state.capacity.ceiling
+    service.state = stored_memory.decode(stored_memory.encode(service.state))
     assert ceiling is not None
     assert service.run(200).figures(700).max_workers == ceiling
 
@@ -254,7 +254,7 @@ def test_the_ceiling_survives_a_restart() -> None:
 def test_a_retest_restores_a_true_ceiling_and_backs_off() -> None:
     service = steady(POOL, 4, pods=1).run(4200)
     assert any(each.retesting for each in capacities(service))
-    assert (service.memory.capacity.retesting, service.memory.capacity.retest_interval) == (False, 7200)
+    assert (service.state.capacity.retesting, service.state.capacity.retest_interval) == (False, 7200)
     assert service.workers <= 5
     assert service.figures(600).failed_percent == 0
 
@@ -262,8 +262,8 @@ def test_a_retest_restores_a_true_ceiling_and_backs_off() -> None:
 def test_a_new_image_is_retested_at_once_and_loses_a_ceiling_that_it_does_not_have() -> None:
     service = steady(POOL, 4, pods=1).run(700)
     service.agent.pool, service.agent.image = inf, "agent:2"
-    assert service.run(30).memory.capacity.retesting
-    assert service.run(2400).memory.capacity.ceiling is None
+    assert service.run(30).state.capacity.retesting
+    assert service.run(2400).state.capacity.ceiling is None
     assert service.last.settings.replicas <= 2
 
 
@@ -293,20 +293,20 @@ def test_a_latency_objective_is_unreachable_only_after_more_pods_did_not_help() 
 
 def test_a_retest_removes_pods_in_steps_although_they_have_been_full_before() -> None:
     service = steady(POOL, 4, pods=1).run(1200)
-    due = replace(service.memory.capacity, proven_concurrency=5.0, retest_at=0.0)
-    service.memory, before = replace(service.memory, capacity=due), service.last.settings.replicas
+    due = replace(service.state.capacity, proven_concurrency=5.0, retest_at=0.0)
+    service.state, before = replace(service.state, capacity=due), service.last.settings.replicas
     assert service.run(90).figures(1200).min_pods >= 0.6 * before
 
 
 def test_an_overloaded_service_is_not_diagnosed_as_oversized_during_a_trial() -> None:
     service = steady(POOL, 4, pods=1).run(400)
-    assert {decision.diagnosis for _, decision in service.decisions if decision.memory.capacity.trial} == {"Slow"}
+    assert {decision.diagnosis for _, decision in service.decisions if decision.state.capacity.trial} == {"Slow"}
 
 
 def test_a_trial_releases_its_pods_when_the_load_leaves() -> None:
     service = Service(replace(POOL), spec(), rate=lambda at: 4 if at < 100 else 0, pods=1).run(100)
-    assert service.memory.capacity.trial is not None
-    assert service.run(200).memory.capacity.trial is None
+    assert service.state.capacity.trial is not None
+    assert service.run(200).state.capacity.trial is None
 
 
 def test_timeouts_at_one_pod_do_not_lower_the_ceiling_of_all() -> None:
@@ -336,7 +336,7 @@ def after_a_peak(load: Callable[[float], float], seed: int) -> Service:
         rate=lambda at: min(1 + at / 100, 8) if at < 1200 else load(at - 1200),
         seed=seed,
     )
-    assert service.run(1500).memory.capacity.proven_concurrency > 20
+    assert service.run(1500).state.capacity.proven_concurrency > 20
     return service
 
 
@@ -345,7 +345,7 @@ def test_a_ceiling_that_appears_below_the_proven_concurrency_is_found(seed: int)
     """The pool shrinks without a new image, and the load rises so slowly that each slowdown is small."""
     service = after_a_peak(lambda at: 1 + at / 1500, seed)
     service.agent.pool = 4
-    assert service.run(2400).memory.capacity.ceiling in {4, 5}
+    assert service.run(2400).state.capacity.ceiling in {4, 5}
     assert service.figures(1500).p95 < 30, "it is 10 s without the pool"
 
 
@@ -369,13 +369,13 @@ def with_baseline(proven: float, pods: int) -> Loop:
 @pytest.mark.parametrize(("ended_seconds", "has_trial"), [(0.5, False), (0.7, True)])
 def test_a_doubled_run_time_starts_a_trial_only_if_ended_runs_are_slow(ended_seconds: float, has_trial: bool) -> None:
     loop = with_baseline(proven=10.0, pods=2)
-    capacity = loop.ticks(20, in_flight=6.0, request_rate_60=4.0, service_time=ended_seconds).memory.capacity
+    capacity = loop.ticks(20, in_flight=6.0, request_rate_60=4.0, service_time=ended_seconds).state.capacity
     assert (capacity.trial is not None, capacity.baseline_seconds) == (has_trial, pytest.approx(0.5, rel=0.05))
 
 
 def test_a_moderate_slowdown_of_mostly_idle_pods_starts_no_trial() -> None:
     loop = with_baseline(proven=0.2, pods=50)
-    capacity = loop.ticks(20, in_flight=20.0, request_rate_60=25.0, service_time=0.8).memory.capacity
+    capacity = loop.ticks(20, in_flight=20.0, request_rate_60=25.0, service_time=0.8).state.capacity
     assert (capacity.trial, capacity.baseline_seconds) == (None, pytest.approx(0.8))
 
 
@@ -383,14 +383,14 @@ def test_the_tail_of_a_burst_starts_no_trial() -> None:
     loop = with_baseline(proven=1.0, pods=2)
     for tick in range(20):
         loop.tick(in_flight=40.0 - 1.5 * tick, request_rate_60=12.0, service_time=0.7)
-    assert not any(each.memory.capacity.trial for each in loop.decisions)
+    assert not any(each.state.capacity.trial for each in loop.decisions)
 
 
 def test_the_start_of_a_burst_does_not_lower_the_baseline() -> None:
     loop = with_baseline(proven=100.0, pods=2)
     for tick in range(20):
         loop.tick(in_flight=10.0 + 1.5 * tick, request_rate_60=100.0, service_time=0.3)
-    capacity = loop.memory.capacity
+    capacity = loop.state.capacity
     assert (capacity.verified_at > 0, capacity.baseline_seconds) == (True, 0.5)
 
 
@@ -399,10 +399,10 @@ def test_runs_that_are_faster_in_fuller_pods_show_no_ceiling(running_before: flo
     loop = with_baseline(proven=1.0, pods=4)
     before = Measurement(loop.now - 75, 75, pods=2, running=running_before, queued=0, throughput=running_before / 1.5)
     trial = Trial(before, replicas=4, started_at=loop.now, replicas_before=2)
-    loop.memory = replace(loop.memory, capacity=replace(loop.memory.capacity, trial=trial))
+    loop.state = replace(loop.state, capacity=replace(loop.state.capacity, trial=trial))
     loop.ticks(30, in_flight=16.0, request_rate_60=32.0, service_time=0.5)
-    assert loop.memory.capacity.trial != trial
-    assert (loop.memory.capacity.ceiling is not None) is has_ceiling
+    assert loop.state.capacity.trial != trial
+    assert (loop.state.capacity.ceiling is not None) is has_ceiling
 
 
 def ceiling_after_trial(after: Measurement, median_seconds: float, error_ratio: float = 0.0) -> int | None:
@@ -410,7 +410,7 @@ def ceiling_after_trial(after: Measurement, median_seconds: float, error_ratio: 
     loop = with_baseline(proven=1.0, pods=28)
     buckets = ((2 * median_seconds, 1.0),)
     observation = replace(observe(in_flight=after.running, service_time=300.0), service_buckets=buckets)
-    ctx = build_context(loop.policy, loop.target, observation, loop.memory, loop.now)
+    ctx = build_context(loop.policy, loop.target, observation, loop.state, loop.now)
     before = Measurement(loop.now - 900, 400, pods=14, running=45, queued=0, throughput=0.1, error_ratio=error_ratio)
     trial = Trial(before, replicas=28, started_at=loop.now - 500, replicas_before=14)
     judged = judge(ctx, Capacity(baseline_seconds=60.0, proven_concurrency=1.0, trial=trial), trial, after)
@@ -445,7 +445,7 @@ def test_uneven_runs_do_not_hide_a_ceiling(
     agent: Agent, rate: Callable[[float], float], pods: int, seed: int, p95: int
 ) -> None:
     service = Service(agent, spec(replicas={"max": 60}), rate=rate, pods=pods, seed=seed, step=1.5).run(5400)
-    assert service.memory.capacity.ceiling is not None
+    assert service.state.capacity.ceiling is not None
     assert service.figures().failed_percent < 1
     assert service.figures().p95 < p95
 
@@ -460,7 +460,7 @@ class LateDecisions(Service):
 
 def test_the_ceiling_is_found_although_decisions_are_late() -> None:
     service = LateDecisions(replace(POOL), spec(), rate=lambda _: 4, pods=1)
-    assert service.run(1200).memory.capacity.ceiling in {3, 4, 5, 6}
+    assert service.run(1200).state.capacity.ceiling in {3, 4, 5, 6}
 
 
 def test_the_minute_in_which_an_outage_ended_is_not_measured() -> None:
@@ -471,12 +471,12 @@ def test_the_minute_in_which_an_outage_ended_is_not_measured() -> None:
     for seconds in range(0, 65, 5):
         loop.tick(in_flight=4.0, request_rate_60=max(8.0 * seconds / 60, 1.0))
     loop.ticks(12, in_flight=4.0, request_rate_60=8.0)
-    assert max(each.memory.capacity.baseline_seconds for each in loop.decisions) < 0.55
+    assert max(each.state.capacity.baseline_seconds for each in loop.decisions) < 0.55
 
 
 @pytest.mark.parametrize("interval", [5, 15, 120])
 def test_the_noise_of_a_measurement_follows_the_number_of_samples(interval: int) -> None:
     loop = Loop(replace(POLICY, interval_seconds=interval))
     decisions = [loop.tick(seconds=interval) for _ in range(20)]
-    first = next(each.memory.measurement for each in decisions if each.memory.measurement)
+    first = next(each.state.measurement for each in decisions if each.state.measurement)
     assert first.variance == pytest.approx(1 / (4 * 60) + 1 / (2 * 60 / interval))

@@ -13,10 +13,10 @@ from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.constraints.schedules import is_active, window
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.policy import Policy, ReplicaPolicy, Schedule
-from agentscaler.core.schedules import is_active, window
+from agentscaler.core.model.policy import Policy, ReplicaPolicy, Schedule
+from agentscaler.core.model.state import ControllerState
 from tests.effort import examples
 from tests.worlds import BUSY, NO_HOLD, POLICY, START, TARGET, Loop, blind, condition, observe
 

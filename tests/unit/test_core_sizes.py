@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.policy import Mode, Policy, WorkerPolicy
-from agentscaler.core.settings import Settings
-from agentscaler.core.target import Pod
+from agentscaler.core.model.policy import Mode, Policy, WorkerPolicy
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Pod
 from agentscaler.stored.stored_memory import decode, encode
 from tests.worlds import FLOOD, POLICY, START, TARGET, Loop, condition
 
@@ -36,7 +36,7 @@ def test_leaving_auto_mode_under_load_keeps_the_pods(mode: Mode) -> None:
     size = loop.target.replicas
     loop.policy = in_mode(mode)
     assert loop.tick(**FLOOD).settings.replicas == size
-    loop.memory = decode(encode(loop.memory))  # a restart of the operator
+    loop.state = decode(encode(loop.state))  # a restart of the operator
     assert loop.ticks(5).settings.replicas == size
 
 
@@ -45,10 +45,10 @@ def test_spec_replicas_written_outside_auto_applies_at_once_and_after_a_restart(
     loop = loaded()
     loop.policy = in_mode(mode)
     loop.tick()
-    loop.memory = decode(encode(loop.memory))
+    loop.state = decode(encode(loop.state))
     loop.policy = in_mode(mode, manual=3)  # while the operator was down
     assert loop.tick().settings.replicas == 3
-    loop.memory = decode(encode(loop.memory))
+    loop.state = decode(encode(loop.state))
     loop.target = replace(loop.target, replicas=6)  # changed outside the operator
     assert loop.tick().settings.replicas == 3
     loop.policy = in_mode(mode, manual=1)
@@ -87,7 +87,7 @@ def test_status_of_the_first_version_keeps_pods_and_replica_requests(manual: int
     """That version set `manual_heeded` for every owned Deployment, even in Auto mode."""
     old = {"settings": {"replicas": 12, "workers": 9}, "manual_replicas": manual, "manual_heeded": True}
     loop = Loop(in_mode(Mode.OFF, manual), replace(TARGET, replicas=12, ready_replicas=12), decode(old))
-    assert loop.memory.settings == Settings(12, 9)
+    assert loop.state.settings == Settings(12, 9)
     assert loop.ticks(3).settings.replicas == 12
     loop.target = replace(loop.target, replicas=9)  # changed outside the operator
     assert loop.tick().settings.replicas == then
@@ -159,7 +159,7 @@ def test_deployment_scaled_to_zero_stays_there_until_the_user_scales_it(adopted:
     reported = condition(decision, ConditionType.SCALING_ACTIVE)
     assert (reported.status, reported.reason) == (False, Reason.SCALED_TO_ZERO)
     assert "Scale it to 1 or more" in reported.message
-    loop.memory = decode(encode(loop.memory))
+    loop.state = decode(encode(loop.state))
     assert loop.tick().settings.replicas == 0
     stopped = replace(loop)
     loop.target = replace(loop.target, replicas=3, ready_replicas=3)
@@ -177,7 +177,7 @@ def test_an_adopted_deployment_that_is_found_at_zero_stays_there() -> None:
 def test_deployment_found_at_zero_with_earlier_settings_stays_there() -> None:
     """Its AgentDeployment was recreated."""
     found = ControllerState(settings=Settings(0, 4))
-    loop = Loop(target=replace(TARGET, replicas=0, ready_replicas=0, adopted=True), memory=found)
+    loop = Loop(target=replace(TARGET, replicas=0, ready_replicas=0, adopted=True), state=found)
     assert loop.ticks(3).settings.replicas == 0
 
 

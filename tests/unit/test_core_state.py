@@ -8,13 +8,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
-from agentscaler.core.policy import Mode, Policy, Schedule
-from agentscaler.core.schedules import apply_schedules
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.policy import Mode, Policy, Schedule
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from tests.effort import examples
 from tests.property.strategies import stories
 from tests.worlds import BUSY, POLICY, TARGET, Loop, blind, condition, without_hold
@@ -120,13 +120,13 @@ def test_request_is_applied_or_reported_as_pending(
     """With state in memory, a request is never forgotten, regardless of history and signals."""
     last, policy, *_, now = story[-1]
     bounds = replace(policy.replicas, manual=manual, schedules=(), external_target=None)
-    policy, size, memory = replace(policy, state_in_memory=True, replicas=bounds), last.settings.replicas, last.memory
+    policy, size, memory = replace(policy, state_in_memory=True, replicas=bounds), last.settings.replicas, last.state
     order = min(max(manual, bounds.min), bounds.max)
     for _, _, seen, observation, _, _ in story:
         now += 5.0
         target = replace(seen, replicas=size, ready_replicas=min(seen.ready_replicas, size))
         decision = decide(policy, target, replace(observation, evaluated_at=now), memory, now)
-        before, size, memory = size, decision.settings.replicas, decision.memory
+        before, size, memory = size, decision.settings.replicas, decision.state
         if size <= max(order, manual) or size > before:
             return  # it was applied (even above a lower maximum), or the load added pods
         assert limited(decision)[0]

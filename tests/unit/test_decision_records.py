@@ -12,12 +12,12 @@ from pydantic import TypeAdapter
 from agentscaler.controller.decide import with_decision
 from agentscaler.controller.report.reporter import record_of
 from agentscaler.controller.tracked_object import WorkItem
+from agentscaler.core.constraints.limits import Cause
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import BindingLimit
-from agentscaler.core.limits import Cause
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
-from agentscaler.core.settings import SettingName
+from agentscaler.core.model.decision import BindingLimit
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.status.facts import Inputs
 from agentscaler.stored import legacy_keys
@@ -40,7 +40,7 @@ def record(now: float = START, name: str = "one", observation: Observation | Non
         policy=POLICY,
         target=TARGET,
         observation=observation,
-        memory=memory,
+        state=memory,
         decision=decide(POLICY, TARGET, observation, memory, now),
     )
 

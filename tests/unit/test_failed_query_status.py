@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agentscaler.controller.write_progress import REPORT_AFTER_SECONDS
-from agentscaler.core.observation import Health
+from agentscaler.core.model.observation import Health
 from tests.unit.fake_cluster import FakeCluster
 
 

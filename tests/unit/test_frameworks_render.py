@@ -13,8 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api.spec import parse_spec
-from agentscaler.core.policy import Mode
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.frameworks import aiecs, derive, files, units
 from agentscaler.frameworks.adapter import Adapter, Feed, Format, Place, Setting, Unit
 from agentscaler.frameworks.errors import BrokenFile

@@ -10,8 +10,8 @@ from rich.console import Console
 from agentscaler.api.spec import parse_spec
 from agentscaler.catalog.metrics import Metrics
 from agentscaler.cli.explain import explained, from_status
-from agentscaler.core.observation import SignalName
-from agentscaler.core.policy import Mode, QuantileObjective, Range
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import Mode, QuantileObjective, Range
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.frameworks.signature import metrics_mismatch, names
 from agentscaler.policy.resolve import Resolved, resolve

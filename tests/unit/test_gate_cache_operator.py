@@ -10,9 +10,9 @@ import pytest
 from agentscaler.api.conditions import Condition, Reason
 from agentscaler.api.gate import Gate
 from agentscaler.controller.observe.gate_checks import MIN_AGREEING, GateHistory
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import Mode, Range
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import Mode, Range
+from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.kube.manifests.gate_sidecar import GateError
 from agentscaler.kube.read.live_state import LiveState
@@ -129,11 +129,11 @@ def test_full_cache_grows_one_step_each_time_it_fills() -> None:
 @pytest.mark.parametrize("agent_mebibytes", [300.0, 900.0])
 def test_cache_and_the_agents_memory_do_not_affect_each_other(agent_mebibytes: float) -> None:
     memory = {"memory_max_bytes": agent_mebibytes * MEBIBYTE, "memory_mean_bytes": agent_mebibytes * MEBIBYTE}
-    without = Loop(replace(POLICY, cache=replace(POLICY.cache, mode=Mode.OFF)), memory=ControllerState(learned=LEARNED))
-    caching = Loop(IN_SIDECAR, memory=ControllerState(learned=LEARNED))
+    without = Loop(replace(POLICY, cache=replace(POLICY.cache, mode=Mode.OFF)), state=ControllerState(learned=LEARNED))
+    caching = Loop(IN_SIDECAR, state=ControllerState(learned=LEARNED))
     expected, decision = (
         without.ticks(60, cache_bytes=0.0, **memory),
         caching.ticks(60, cache_bytes=250.0 * MEBIBYTE, **memory),
     )
-    assert (decision.settings.workers, decision.memory.learned) == (expected.settings.workers, expected.memory.learned)
+    assert (decision.settings.workers, decision.state.learned) == (expected.settings.workers, expected.state.learned)
     assert cache_bytes(decision) == 400 * MEBIBYTE

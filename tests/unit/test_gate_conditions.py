@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.api.gate import Gate
 from agentscaler.controller.observe.gate_checks import HISTORY_LENGTH, GateHistory
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.status.gate import usage_conditions, without_obsolete
 
 WITH_EGRESS = Gate.model_validate({"line": ["openai"]})

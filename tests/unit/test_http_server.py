@@ -7,8 +7,8 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from prometheus_client.parser import text_string_to_metric_families
 
-from agentscaler.core.observation import Health, SignalName
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.telemetry.http_server import Probes, application
 from agentscaler.telemetry.metrics import Telemetry
 

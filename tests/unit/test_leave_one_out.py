@@ -5,7 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from agentscaler.core import objectives, replicas
+from agentscaler.core.estimators import objectives
+from agentscaler.core.sizing import replicas
 from agentscaler.simulate import policies
 from agentscaler.simulate.engine.model import Workers
 from agentscaler.simulate.traces.recording import Trace
@@ -72,7 +73,7 @@ def test_the_shipped_configuration_runs_as_it_is() -> None:
 
 def test_constant_overrides_apply_in_the_core_and_are_undone() -> None:
     before = shipped()
-    with constants({"objectives.AIM": 0.5, "replicas.HOLD_SECONDS": 240.0}):
+    with constants({"estimators.objectives.AIM": 0.5, "sizing.replicas.HOLD_SECONDS": 240.0}):
         assert (objectives.AIM, replicas.HOLD_SECONDS) == (0.5, 240.0)
     assert shipped() == before
 
@@ -85,7 +86,7 @@ def test_every_mechanism_is_switched_off_by_constants_that_the_core_has() -> Non
 
 def test_constants_are_restored_after_an_exception() -> None:
     before = replicas.RESERVE
-    with pytest.raises(KeyError), constants({"replicas.RESERVE": 2.0}):
+    with pytest.raises(KeyError), constants({"sizing.replicas.RESERVE": 2.0}):
         raise KeyError
     assert before == replicas.RESERVE
 

@@ -12,8 +12,8 @@ import pytest
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Change, ControllerState, Lateness, Sample
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.settings import Breaker, Cache, Settings
+from agentscaler.core.model.state import Change, ControllerState, Lateness, Sample
 from agentscaler.stored import memory_versions, settings_file, stored_memory
 from agentscaler.stored.decision_records import from_json
 from tests.worlds import START, Loop, workers
@@ -51,7 +51,7 @@ def test_learned_values_of_a_running_service_are_migrated() -> None:
 
 def test_worker_caps_are_migrated() -> None:
     caps = {"worker_cap": 9, "kill_cap": {"workers": 5, "at": 1.0, "rest_seconds": 1.0}, "decided_at": START}
-    loop = Loop(memory=stored_memory.decode(caps))
+    loop = Loop(state=stored_memory.decode(caps))
     assert workers(loop.tick(worker_limit=9.0)) == 5
 
 
@@ -60,7 +60,7 @@ def test_last_minutes_of_a_version_3_record_are_migrated() -> None:
     last = {"work": work, "surged_at": START - 20, "opened_at": START - 5, "grown_since": START, "grown_run_bytes": 7.0}
     plain = json.loads((STORED / "record.json").read_text())
     third = {"last_minutes": last | {"peaks": work}, "cache_changed_at": START - 99}
-    memory = from_json(plain | {"memory_version": 3, "memory": third}).memory
+    memory = from_json(plain | {"memory_version": 3, "memory": third}).state
     assert [(each.running, each.surge) for each in memory.work] == [(9.0, True), (4.0, False)]
     assert (len(memory.peaks), memory.grown, memory.tuned_at) == (2, Sample(START, 7.0), START - 5)
 
@@ -75,7 +75,7 @@ def test_record_of_the_first_version_is_read_and_can_be_replayed() -> None:
     assert "memory_version" not in plain
     record = from_json(plain)
     known = stored_memory.decode(FIRST)
-    for memory in (record.memory, record.decision.memory):
+    for memory in (record.state, record.decision.state):
         assert stored_memory.decode(stored_memory.encode(memory)) == known
     assert decide(*record.inputs()).settings.replicas >= 1
 

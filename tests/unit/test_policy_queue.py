@@ -8,8 +8,8 @@ import pytest
 
 from agentscaler.api.spec import parse_spec
 from agentscaler.catalog.demand import BUILT_IN
-from agentscaler.core.policy import PodMetrics, QueuePolicy, RunningJobs
-from agentscaler.core.settings import Cache, SettingName, Settings
+from agentscaler.core.model.policy import PodMetrics, QueuePolicy, RunningJobs
+from agentscaler.core.model.settings import Cache, SettingName, Settings
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.policy.resolve import Resolved, resolve
 from tests.api_corpus import owned

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.decision import Decision
-from agentscaler.core.drain import idle_pods
+from agentscaler.core.estimators.drain import idle_pods
 from agentscaler.core.learn import build_context
-from agentscaler.core.target import Pod
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.target import Pod
 from tests.closed_loop import HOUR, Agent, Service, least_loaded
 from tests.worlds import FLOOD, POLICY, START, TARGET, Loop, condition, observe, without_hold
 
@@ -37,7 +37,7 @@ def after_a_burst(*, failed_probes: bool) -> Service:
 
 def test_failed_readiness_probes_do_not_count_as_startup_time() -> None:
     flapping, steady = after_a_burst(failed_probes=True), after_a_burst(failed_probes=False)
-    assert flapping.memory.learned.start_up_seconds == pytest.approx(30)
+    assert flapping.state.learned.start_up_seconds == pytest.approx(30)
     assert seconds_until_at_most(flapping, 2) <= seconds_until_at_most(steady, 2) + 60
 
 
@@ -47,7 +47,7 @@ def test_probe_failure_between_two_decisions_does_not_count_as_startup_time() ->
     for ready_at in (START + 30, START + 400):
         loop.now = ready_at
         loop.target = replace(TARGET, ready_replicas=1, pods=(Pod("a", START, ready_at), pending))
-        assert loop.tick().memory.learned.start_up_seconds == 30
+        assert loop.tick().state.learned.start_up_seconds == 30
 
 
 @pytest.mark.parametrize(
@@ -64,13 +64,13 @@ def test_a_long_wait_counts_as_startup_time_only_if_most_of_the_batch_waited(
         ready = [START + took + number / 1000 if took <= seconds else None for number, took in enumerate(batch)]
         loop.target = replace(TARGET, pods=tuple(Pod(str(number), START, at) for number, at in enumerate(ready)))
         loop.tick()
-    assert loop.memory.learned.start_up_seconds == pytest.approx(learned, abs=0.1)
+    assert loop.state.learned.start_up_seconds == pytest.approx(learned, abs=0.1)
 
 
 def test_slow_startup_is_learned_over_many_decisions() -> None:
     service = Service(Agent(per_run=30), UP_TO_20, rate=lambda _: 10, pods=1, step=1)
     service.start_up = 100
-    assert 65 <= service.run(240).memory.learned.start_up_seconds <= 100
+    assert 65 <= service.run(240).state.learned.start_up_seconds <= 100
 
 
 def test_pending_pods_are_removed_regardless_of_the_grace_period() -> None:
@@ -92,7 +92,7 @@ def test_only_pods_that_were_never_ready_count_as_idle(was_ready: bool, idle: in
     """Of five replicas two are busy, one is not ready, one is Pending and one could not be created."""
     pods = (Pod("a", 0, 30), Pod("b", 0, 30), Pod("c", 0, was_ready=was_ready), Pod("d", 0, problem="Unschedulable"))
     loop = Loop(target=replace(TARGET, replicas=5, pods=pods))
-    assert idle_pods(build_context(POLICY, loop.target, observe(in_flight=8.0), loop.memory, START)) == idle
+    assert idle_pods(build_context(POLICY, loop.target, observe(in_flight=8.0), loop.state, START)) == idle
 
 
 def with_two_of_six_stuck(problem: str, seconds: float) -> Decision:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.limits import Cause
+from agentscaler.core.constraints.limits import Cause
 from tests.worlds import FLOOD, TARGET, Loop, without_hold
 
 HOLDS = [({"workers_pending": True}, Cause.WAITING_FOR_REPORT), ({"pod_runs_unknown": True}, Cause.UNKNOWN_POD_RUNS)]
@@ -22,7 +22,7 @@ def six_pods(**hold: Any) -> Loop:
 def test_hold_is_the_named_cause_until_it_ends(hold: dict[str, bool], cause: Cause) -> None:
     loop = six_pods(**hold)
     decision = loop.ticks(40)
-    assert (decision.needed, decision.settings.replicas, decision.memory.changes) == (1, 6, ())
+    assert (decision.needed, decision.settings.replicas, decision.state.changes) == (1, 6, ())
     assert (decision.kept[0].limit, decision.reason) == (cause.label, cause.reason)
     assert cause.clause in decision.summary
     loop.target = six_pods().target

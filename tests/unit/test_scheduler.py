@@ -11,7 +11,7 @@ import pytest
 
 from agentscaler.controller import resolve, scheduler
 from agentscaler.controller.due_queue import DueQueue
-from agentscaler.core.observation import Health
+from agentscaler.core.model.observation import Health
 from agentscaler.status import document
 from tests.unit.fake_cluster import FakeCluster
 

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api import status as api
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.stored import settings_file
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "docs/tuning.schema.json").read_text())

@@ -10,7 +10,7 @@ import pytest
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.controller.apply.peer_health import TOLERANCE_SECONDS, track_peers
 from agentscaler.controller.write_progress import PeerProgress
-from agentscaler.core.observation import Health, Signal
+from agentscaler.core.model.observation import Health, Signal
 from agentscaler.kube.read.live_state import LiveState, PodFacts
 from agentscaler.status import conditions, sharing
 from tests.unit.test_status_document import inputs, live, outcome

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from agentscaler.controller.resolve import REQUIRED
-from agentscaler.core import queue
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.estimators import queue
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.evaluation.continuity import Continuity
 from tests.unit.test_core_queue import worker
 from tests.worlds import START

@@ -8,10 +8,10 @@ from math import inf
 import pytest
 
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import Mode, WorkerPolicy
-from agentscaler.core.target import Target
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import Mode, WorkerPolicy
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from agentscaler.signals.evaluation.derived import running_work, work_by_pod
 from agentscaler.signals.query.templates import ANSWERING, REQUEST_RATES
 from tests.worlds import POLICY, PROVEN, START, without_hold
@@ -96,8 +96,8 @@ class Waves:
                 self.ends += [self.now + self.run_seconds] * self.users
                 wave = self.now + self.run_seconds + self.rest_seconds
             self.now += 5
-            decision = decide(policy, self.target, self.observation(), self.memory, START + self.now)
-            self.memory, replicas = decision.memory, decision.settings.replicas
+            decision = decide(policy, self.target, self.observation(), self.state, START + self.now)
+            self.state, replicas = decision.state, decision.settings.replicas
             self.target = replace(self.target, replicas=replicas, ready_replicas=replicas)
             self.sizes.append((self.now, replicas))
 

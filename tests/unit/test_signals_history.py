@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.history import Past
 from agentscaler.signals.query.plan import plan

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from agentscaler.api.signals import Signals
 from agentscaler.catalog.metrics import Metric, MetricKind, Metrics
 from agentscaler.catalog.signals import CATALOGUE
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.preset import Preset
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.client.capabilities import ALL, LONG_BYTES

@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 import pytest
 
-from agentscaler.core.observation import Health, SignalName
-from agentscaler.core.settings import Breaker
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate import product
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import (

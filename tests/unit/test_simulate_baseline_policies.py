@@ -8,7 +8,7 @@ from typing import cast
 import numpy as np
 import pytest
 
-from agentscaler.core.target import Pod
+from agentscaler.core.model.target import Pod
 from agentscaler.simulate import policies
 from agentscaler.simulate.baselines.hpa import Hpa, hpa_cpu, hpa_inflight
 from agentscaler.simulate.baselines.keda import keda

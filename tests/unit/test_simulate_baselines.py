@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 import yaml
 
-from agentscaler.core.behavior import HPA_SCALE_DOWN, HPA_SCALE_UP
-from agentscaler.core.memory import Change, Sample
-from agentscaler.core.policy import PolicyType, ScalingPolicy, ScalingRules, SelectPolicy
+from agentscaler.core.constraints.behavior import HPA_SCALE_DOWN, HPA_SCALE_UP
+from agentscaler.core.model.policy import PolicyType, ScalingPolicy, ScalingRules, SelectPolicy
+from agentscaler.core.model.state import Change, Sample
 from agentscaler.simulate.baselines.hpa import Controller, limited, rate_limit
 from agentscaler.simulate.baselines.hpa_rule import (
     Group,

@@ -8,7 +8,7 @@ from math import factorial
 import numpy as np
 import pytest
 
-from agentscaler.core.settings import Breaker
+from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import (
     GIBIBYTE,

@@ -11,7 +11,7 @@ import pytest
 
 from agentscaler import core
 from agentscaler.core.decide import decide
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.simulate import product
 from agentscaler.simulate.engine.model import GIBIBYTE, Variant, Workers
 from agentscaler.simulate.run import Timeline, play, prepare

@@ -13,9 +13,9 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.api.status import AgentDeploymentStatus
 from agentscaler.controller.observe import blockers
 from agentscaler.core.decide import decide
-from agentscaler.core.memory import Capacity, Change, ControllerState
-from agentscaler.core.observation import Health, Observation, SignalName
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.observation import Health, Observation, SignalName
+from agentscaler.core.model.settings import Breaker, Cache, Settings
+from agentscaler.core.model.state import Capacity, Change, ControllerState
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.read.live_state import ConflictFacts, LiveState
 from agentscaler.kube.read.live_state_parser import pod_facts
@@ -86,7 +86,7 @@ def inputs(
 
 
 def outcome(made: Inputs, **changes: Any) -> Outcome:
-    memory = made.decision.memory if made.decision is not None else made.previous_state
+    memory = made.decision.state if made.decision is not None else made.previous_state
     return replace(Outcome(DELIVERED, memory, replicas=2), **changes)
 
 

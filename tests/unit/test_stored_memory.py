@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from agentscaler.core.memory import Change, ControllerState
+from agentscaler.core.model.state import Change, ControllerState
 from agentscaler.stored import stored_memory
 from tests.worlds import START, Loop
 
@@ -13,7 +13,7 @@ from tests.worlds import START, Loop
 def test_state_round_trips_without_transient_fields() -> None:
     loop = Loop(now=START - 5)
     loop.tick()
-    memory = replace(loop.memory, changes=(Change(START, 3),), cut_tokens=7.0)
+    memory = replace(loop.state, changes=(Change(START, 3),), cut_tokens=7.0)
     back = stored_memory.decode(json.loads(json.dumps(stored_memory.encode(memory))))
     assert memory.work
     assert memory.peaks

@@ -10,7 +10,7 @@ import pytest
 
 from agentscaler.controller.apply.pod_loads import loads_of, removal_of
 from agentscaler.controller.observe.pod_names import REMEMBERED_SECONDS, PodNames
-from agentscaler.core.target import PodLoad
+from agentscaler.core.model.target import PodLoad
 from agentscaler.kube.client.paths import Resource
 from agentscaler.kube.manifests.disruption_marks import RECORD, marks_of
 from agentscaler.kube.read.live_state import LiveState

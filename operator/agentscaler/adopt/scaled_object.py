@@ -9,7 +9,7 @@ from agentscaler.adopt.draft import Body, Draft, UnsupportedError, mapping, mapp
 from agentscaler.adopt.hpa import CUSTOM_METRIC, NO_RESOURCE_TARGET, carry_behavior
 from agentscaler.adopt.queues import QUEUES, Options
 from agentscaler.api.schedules import MAX_SCHEDULES
-from agentscaler.core.schedules import zone
+from agentscaler.core.constraints.schedules import zone
 
 _DEFAULT_MAX_REPLICAS: Final = 100
 _RESOURCES: Final = ("cpu", "memory")

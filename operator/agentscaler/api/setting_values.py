@@ -1,6 +1,6 @@
 """The single list of settings delivered to pods. `tuning.json`, its schema, the status and the gauges derive from it.
 
-To add a setting, add a field to `core.settings` and an entry below, then run `make generate`.
+To add a setting, add a field to `core.model.settings` and an entry below, then run `make generate`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class SettingValue:
     section: str
     key: str
     field: str
-    """Its attribute path in `core.settings.Settings`."""
+    """Its attribute path in `core.model.settings.Settings`."""
     unit: str
     bounds: tuple[int, int]
     meaning: str

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from agentscaler.catalog.metrics import Metrics, counter, gauge, histogram
-from agentscaler.core.observation import SignalName as S
+from agentscaler.core.model.observation import SignalName as S
 
 _REAL_CONTAINERS = (("container", "~.+"),)
 """Excludes the pod-level series, which have no container label. Each object selects its agent container from the

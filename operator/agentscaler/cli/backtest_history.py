@@ -12,7 +12,7 @@ import numpy as np
 
 from agentscaler.catalog.metrics import Metric
 from agentscaler.cli.cluster import CliError
-from agentscaler.core.observation import Observation, SignalName
+from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.client import capabilities
 from agentscaler.signals.client.errors import QueryError

@@ -15,8 +15,8 @@ from agentscaler.cli.comparison_output import bar, screen, table, writable, writ
 from agentscaler.cli.formatting import clock
 from agentscaler.cli.manifest import policy_of, read_manifest
 from agentscaler.cli.simulate_variant import routing_note
-from agentscaler.core.policy import Mode, Policy
-from agentscaler.core.wording import counted
+from agentscaler.core.model.policy import Mode, Policy
+from agentscaler.core.model.wording import counted
 from agentscaler.policy import choices
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query.request import SignalRequest, overrides_of

@@ -12,7 +12,7 @@ from agentscaler.api.spec import MAX_NAME_LENGTH, AgentDeploymentSpec
 from agentscaler.cli.cluster import CliError, Cluster
 from agentscaler.cli.manifest import policy_of, spec_of
 from agentscaler.controller.observe.pod_names import PodNames
-from agentscaler.core.policy import Policy
+from agentscaler.core.model.policy import Policy
 from agentscaler.kube.client.errors import KubeError
 from agentscaler.kube.client.paths import DEPLOYMENTS, PODS
 from agentscaler.kube.manifests.owned_objects import settings_name

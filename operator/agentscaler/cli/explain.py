@@ -14,10 +14,10 @@ from rich.text import Text
 
 from agentscaler.catalog.signals import ESSENTIAL
 from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
-from agentscaler.core.footprint import MIN_RUN_BYTES
-from agentscaler.core.memory import Capacity, ControllerState, PodLimit
-from agentscaler.core.routing import SEPARATE_QUEUES
-from agentscaler.core.wording import counted
+from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
+from agentscaler.core.estimators.routing import SEPARATE_QUEUES
+from agentscaler.core.model.state import Capacity, ControllerState, PodLimit
+from agentscaler.core.model.wording import counted
 from agentscaler.stored import stored_memory
 
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")

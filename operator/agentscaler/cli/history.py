@@ -38,8 +38,8 @@ from agentscaler.cli.formatting import (
     unix,
 )
 from agentscaler.cli.operator_records import records
-from agentscaler.core.settings import Settings
-from agentscaler.core.wording import counted
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.wording import counted
 from agentscaler.stored.settings_file import to_status
 
 _SETTINGS = TypeAdapter(Settings)

@@ -12,8 +12,8 @@ import yaml
 from agentscaler.api.crd import API_VERSION, KIND, NAME_RULES, ObjectName
 from agentscaler.api.spec import AgentDeploymentSpec, SpecError, parse_spec
 from agentscaler.cli.cluster import CliError
-from agentscaler.core.policy import Policy
-from agentscaler.core.schedules import zone
+from agentscaler.core.constraints.schedules import zone
+from agentscaler.core.model.policy import Policy
 from agentscaler.policy.resolve import resolve
 from agentscaler.yaml_files import decoded, documents, objects_in
 

@@ -11,7 +11,7 @@ from agentscaler.cli.cluster import CliError
 from agentscaler.cli.comparison_output import Bar, bar, contestants, screen, table, writable, write_report, write_rows
 from agentscaler.cli.simulate_options import DecimalMark, ServiceOptions, TraceOptions
 from agentscaler.cli.simulate_variant import agent_notes, for_trace, routing_note, variant_of
-from agentscaler.core.wording import counted
+from agentscaler.core.model.wording import counted
 from agentscaler.simulate.compare import Contestant, compare, hindsight, recording, traces
 from agentscaler.simulate.engine.model import Variant
 from agentscaler.simulate.engine.world import TooManyPodsError

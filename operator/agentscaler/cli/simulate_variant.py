@@ -8,7 +8,7 @@ from typing import Final
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.simulate_options import RoutingChoice, ServiceOptions
-from agentscaler.core.wording import pluralized
+from agentscaler.core.model.wording import pluralized
 from agentscaler.simulate.engine.model import (
     MEGABYTE,
     Dependency,

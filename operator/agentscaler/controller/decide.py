@@ -8,16 +8,16 @@ from typing import Any
 
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.controller.write_progress import recovered_tuning
-from agentscaler.core import values
+from agentscaler.core.constraints.limits import Cause
 from agentscaler.core.decide import decide
-from agentscaler.core.disruption import pods_at_risk
+from agentscaler.core.estimators.disruption import pods_at_risk
 from agentscaler.core.learn import build_context, restore
-from agentscaler.core.limits import Cause
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
-from agentscaler.core.policy import Mode, Policy
-from agentscaler.core.settings import SettingName, without
-from agentscaler.core.target import PodLoad, Removal, Target
+from agentscaler.core.model import values
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.policy import Mode, Policy
+from agentscaler.core.model.settings import SettingName, without
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import PodLoad, Removal, Target
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.live_state_parser import grace_seconds, limits
 from agentscaler.kube.watch.store import AgentDeploymentRecord

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Final
 
 from agentscaler.controller.tracked_object import TrackedObject
-from agentscaler.core.observation import SignalName
-from agentscaler.core.policy import Policy
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import Policy
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy import choices
 from agentscaler.policy.resolve import Resolved, resolve

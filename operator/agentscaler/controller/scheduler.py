@@ -10,7 +10,7 @@ from typing import Final
 from agentscaler.controller import tick_schedule
 from agentscaler.controller.due_queue import DueQueue
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
 from agentscaler.status.facts import Inputs, Outcome
 

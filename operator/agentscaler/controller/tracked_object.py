@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from agentscaler.controller.tick_schedule import Due
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.policy import Policy
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.defaults import DEFAULT_INTERVAL_SECONDS
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.resolve import Resolved

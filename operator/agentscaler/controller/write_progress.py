@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from agentscaler.core.limits import Cause
-from agentscaler.core.settings import Settings
+from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.model.settings import Settings
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.manifests.owned_objects import template_hash
 from agentscaler.kube.read.live_state import ConfigMapFacts, LiveState

@@ -17,41 +17,41 @@ Invariants, whatever the signals say:
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core import queue
-from agentscaler.core.behavior import MAX_PERIOD_SECONDS
-from agentscaler.core.breaker import tune_breaker
-from agentscaler.core.cache import tune_cache
-from agentscaler.core.context import DecisionContext, Knowledge
-from agentscaler.core.decision import Decision
-from agentscaler.core.drain import tokens_after
+from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
+from agentscaler.core.constraints.limits import Cause, limits
+from agentscaler.core.constraints.modes import apply_modes, clamp_to_ranges, manual_overrides
+from agentscaler.core.constraints.schedules import apply_schedules
+from agentscaler.core.estimators import queue
+from agentscaler.core.estimators.drain import tokens_after
+from agentscaler.core.estimators.startup import starting_pods
+from agentscaler.core.explanation.report import conditions, diagnose, hpa_replicas, reason_and_summary
 from agentscaler.core.learn import build_context
-from agentscaler.core.limits import Cause, limits
-from agentscaler.core.memory import Change, ControllerState
-from agentscaler.core.modes import apply_modes, clamp_to_ranges, manual_overrides
-from agentscaler.core.observation import Observation
-from agentscaler.core.pods import starting_pods
-from agentscaler.core.policy import Policy
-from agentscaler.core.proposal import Proposal, apply_limits
-from agentscaler.core.replicas import compute_replicas, slots
-from agentscaler.core.report import conditions, diagnose, hpa_replicas, reason_and_summary
-from agentscaler.core.schedules import apply_schedules
-from agentscaler.core.settings import SettingName, Settings
-from agentscaler.core.target import Target
-from agentscaler.core.values import replace
-from agentscaler.core.workers import compute_workers, effective_workers
+from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.settings import SettingName, Settings
+from agentscaler.core.model.state import Change, ControllerState
+from agentscaler.core.model.target import Target
+from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.breaker import tune_breaker
+from agentscaler.core.sizing.cache import tune_cache
+from agentscaler.core.sizing.proposal import Proposal, apply_limits
+from agentscaler.core.sizing.replicas import compute_replicas, slots
+from agentscaler.core.sizing.workers import compute_workers, effective_workers
 
 
-def decide(policy: Policy, target: Target, observation: Observation, memory: ControllerState, now: float) -> Decision:
+def decide(policy: Policy, target: Target, observation: Observation, state: ControllerState, now: float) -> Decision:
     """Decide all four settings of one object. This function raises no exceptions.
 
     Args:
         policy: The user's spec, with every default filled in.
         target: The live state of the Deployment.
         observation: All signals of this pass.
-        memory: The state that the object's last decision returned, or `ControllerState()` for a new object.
+        state: The state that the object's last decision returned, or `ControllerState()` for a new object.
         now: The time in Unix seconds.
     """
-    ctx = build_context(apply_schedules(policy, target.replicas, now), target, observation, memory, now)
+    ctx = build_context(apply_schedules(policy, target.replicas, now), target, observation, state, now)
     proposal = Proposal(ctx.live)
     if ctx.is_stopped:
         return _conclude(
@@ -72,7 +72,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
     breaker = clamp_to_ranges(proposal.settings.breaker, ctx.policy.breaker)
     recommended, work = replace(proposal.settings, cache=cache, breaker=breaker), ctx.work
     settings, diagnosis = apply_modes(ctx, recommended), diagnose(ctx)
-    memory = _next_state(ctx, settings)
+    state = _next_state(ctx, settings)
     kept = (*manual_overrides(ctx, recommended, settings, proposal.kept), *proposal.kept)
     # List replicas first, because users ask about them most often.
     proposal = replace(proposal, kept=tuple(sorted(kept, key=lambda each: each.knob is not SettingName.REPLICAS)))
@@ -84,8 +84,8 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         recommended=recommended,
         diagnosis=diagnosis,
         steps=proposal.steps,
-        conditions=conditions(ctx, proposal, memory),
-        memory=memory,
+        conditions=conditions(ctx, proposal, state),
+        state=state,
         reason=reason,
         summary=summary,
         needed=proposal.needed,
@@ -102,8 +102,8 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
 
 
 def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
-    memory, added, requested = ctx.memory, settings.replicas - ctx.target.replicas, ctx.memory.open_order
-    changes = tuple(change for change in memory.changes if ctx.now - change.at < MAX_PERIOD_SECONDS)
+    state, added, requested = ctx.state, settings.replicas - ctx.target.replicas, ctx.state.open_order
+    changes = tuple(change for change in state.changes if ctx.now - change.at < MAX_PERIOD_SECONDS)
     # A request for fewer replicas ends when it is reached or the load adds pods. Stateless pods need no request,
     # because they are removed automatically.
     is_open = (
@@ -111,10 +111,10 @@ def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
     )
     tuned = (settings.workers or 0) > (ctx.live.workers or 0) or settings.cache != ctx.live.cache
     return replace(
-        memory,
+        state,
         settings=settings,
         decided_at=ctx.now,
-        tuned_at=ctx.now if tuned else memory.tuned_at,
+        tuned_at=ctx.now if tuned else state.tuned_at,
         changes=(*changes, Change(ctx.now, added)) if added else changes,
         starting_pods=tuple(pod.name for pod in starting_pods(ctx)),
         cut_tokens=tokens_after(ctx, gone=-added),

@@ -2,43 +2,43 @@
 
 from __future__ import annotations
 
-from agentscaler.core import queue
-from agentscaler.core.capacity import after_clock_jump, learn_capacity
-from agentscaler.core.context import DecisionContext, Knowledge
-from agentscaler.core.fit import learn_kills
-from agentscaler.core.footprint import learn_footprint, watch_growth
-from agentscaler.core.memory import ControllerState, Sample, with_transient_fields
-from agentscaler.core.modes import requested_replicas, track_replica_requests
-from agentscaler.core.objectives import count_ended, count_late
-from agentscaler.core.observation import RATE_SECONDS, Health, Observation, SignalName
-from agentscaler.core.pods import learn_start_up
-from agentscaler.core.policy import Policy
-from agentscaler.core.provider import watch_provider
-from agentscaler.core.replicas import note_needs, note_outage
-from agentscaler.core.routing import learn_routing
-from agentscaler.core.settings import Settings
-from agentscaler.core.target import Target
-from agentscaler.core.values import replace
-from agentscaler.core.work import measure_work
+from agentscaler.core.constraints.modes import requested_replicas, track_replica_requests
+from agentscaler.core.estimators import queue
+from agentscaler.core.estimators.capacity import after_clock_jump, learn_capacity
+from agentscaler.core.estimators.fit import learn_kills
+from agentscaler.core.estimators.footprint import learn_footprint, watch_growth
+from agentscaler.core.estimators.load import measure_work
+from agentscaler.core.estimators.objectives import count_ended, count_late
+from agentscaler.core.estimators.provider import watch_provider
+from agentscaler.core.estimators.routing import learn_routing
+from agentscaler.core.estimators.startup import learn_start_up
+from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.observation import RATE_SECONDS, Health, Observation, SignalName
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.state import ControllerState, Sample, with_transient_fields
+from agentscaler.core.model.target import Target
+from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.replicas import note_needs, note_outage
 
 
 def build_context(
-    policy: Policy, target: Target, observation: Observation, memory: ControllerState, now: float
+    policy: Policy, target: Target, observation: Observation, state: ControllerState, now: float
 ) -> DecisionContext:
     """Return the context of one decision, with the controller state updated from this observation."""
     observation = observation.plausible()
-    gap = now - memory.decided_at if memory.decided_at else policy.interval_seconds
-    live = replace(memory.settings or Settings(0), replicas=target.replicas)
-    requested = requested_replicas(policy, memory)
+    gap = now - state.decided_at if state.decided_at else policy.interval_seconds
+    live = replace(state.settings or Settings(0), replicas=target.replicas)
+    requested = requested_replicas(policy, state)
     current = live if requested is None else replace(live, replicas=requested)
     value = {name: observation.value(name) for name in observation.signals}.get
-    known = _knowledge(policy, target, observation, memory)
+    known = _knowledge(policy, target, observation, state)
     ctx = DecisionContext(
-        policy, target, observation, memory, now, min(max(gap, 0.0), RATE_SECONDS), value, known, live, current
+        policy, target, observation, state, now, min(max(gap, 0.0), RATE_SECONDS), value, known, live, current
     )
-    ctx = replace(ctx, memory=_after_gap(gap, ctx))
+    ctx = replace(ctx, state=_after_gap(gap, ctx))
     for learn in (learn_start_up, learn_footprint, count_late):
-        ctx = replace(ctx, memory=replace(ctx.memory, learned=learn(ctx)))
+        ctx = replace(ctx, state=replace(ctx.state, learned=learn(ctx)))
     # The order matters: a replica request or the end of an outage discards past load, and the steps after
     # `measure_work` read its result.
     notes = (
@@ -52,12 +52,12 @@ def build_context(
         measure_work,
     )
     for note in (*notes, watch_growth, learn_routing, learn_capacity, note_needs):
-        ctx = replace(ctx, memory=note(ctx))
+        ctx = replace(ctx, state=note(ctx))
     return ctx
 
 
-def _knowledge(policy: Policy, target: Target, observation: Observation, memory: ControllerState) -> Knowledge:
-    if queue.is_only_source(policy, target, observation, memory):
+def _knowledge(policy: Policy, target: Target, observation: Observation, state: ControllerState) -> Knowledge:
+    if queue.is_only_source(policy, target, observation, state):
         return Knowledge.EXTERNAL if queue.has_lower_bound(policy, observation) else Knowledge.UNKNOWN
     if observation.value(SignalName.TARGETS) and observation.value(SignalName.TARGETS_UP) == 0:
         return Knowledge.DEAD
@@ -81,20 +81,18 @@ def _after_gap(gap: float, ctx: DecisionContext) -> ControllerState:
     The current replica count then counts as needed, as it does for an HPA without history. If the clock moved
     backwards, timestamps from its future are dropped or reset, so that they neither block nor allow anything.
     """
-    memory = ctx.memory
+    state = ctx.state
     if gap < 0:
-        kills = replace(memory.pod_limit, killed_at=min(memory.pod_limit.killed_at, ctx.now), cut_at=ctx.now)
-        memory = replace(
-            with_transient_fields(memory, ControllerState()), pod_limit=kills, changes=(), tuned_at=ctx.now
+        kills = replace(state.pod_limit, killed_at=min(state.pod_limit.killed_at, ctx.now), cut_at=ctx.now)
+        state = replace(with_transient_fields(state, ControllerState()), pod_limit=kills, changes=(), tuned_at=ctx.now)
+        state = replace(
+            state, capacity=after_clock_jump(state.capacity, ctx.now), routing=replace(state.routing, stuck=None)
         )
-        memory = replace(
-            memory, capacity=after_clock_jump(memory.capacity, ctx.now), routing=replace(memory.routing, stuck=None)
-        )
-        memory = replace(memory, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
+        state = replace(state, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
     interrupted = gap > max(2 * ctx.policy.interval_seconds, ctx.policy.window_seconds)
-    if interrupted or not memory.needs:
-        memory = replace(memory, needs=(*memory.needs, Sample(ctx.now, float(ctx.target.replicas))))
-    return replace(memory, known_since=None, partial_since=None) if interrupted else memory
+    if interrupted or not state.needs:
+        state = replace(state, needs=(*state.needs, Sample(ctx.now, float(ctx.target.replicas))))
+    return replace(state, known_since=None, partial_since=None) if interrupted else state
 
 
 def _note_knowledge(ctx: DecisionContext) -> ControllerState:
@@ -102,15 +100,15 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
 
     A starting or terminating pod is not scraped for a while, so partial metrics count as a gap only if they last.
     """
-    memory = ctx.memory
+    state = ctx.state
     in_part = ctx.knowledge is Knowledge.PARTIAL or queue.is_partial(ctx)
-    partial = (memory.partial_since or ctx.now) if in_part else None
-    passing = partial is not None and ctx.now - partial <= memory.learned.start_up_seconds + RATE_SECONDS
+    partial = (state.partial_since or ctx.now) if in_part else None
+    passing = partial is not None and ctx.now - partial <= state.learned.start_up_seconds + RATE_SECONDS
     complete = not in_part and not ctx.is_load_unknown
-    known = (memory.known_since or ctx.now) if complete or passing else None
-    blind = memory.blind_observations + 1 if ctx.is_load_unknown and ctx.target.replicas else 0
-    recalled = None if known is None else memory.recalled_since
-    return replace(memory, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
+    known = (state.known_since or ctx.now) if complete or passing else None
+    blind = state.blind_observations + 1 if ctx.is_load_unknown and ctx.target.replicas else 0
+    recalled = None if known is None else state.recalled_since
+    return replace(state, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
 
 
 def restore(
@@ -126,19 +124,19 @@ def restore(
     was `stored` in status. The settings `applied` in the pods take precedence over status, which may be one decision
     behind.
     """
-    memory = stored = replace(stored, settings=applied or stored.settings)
+    state = stored = replace(stored, settings=applied or stored.settings)
     for past in history:
         # Pods that started later must not count as missing from an earlier scrape.
         ready = min(target.ready_replicas, int(past.value(SignalName.PODS_REPORTING) or 0))
-        ctx = build_context(policy, replace(target, ready_replicas=ready, pods=()), past, memory, past.evaluated_at)
-        memory = replace(
-            with_transient_fields(stored, ctx.memory), decided_at=ctx.now, partial_since=ctx.memory.partial_since
+        ctx = build_context(policy, replace(target, ready_replicas=ready, pods=()), past, state, past.evaluated_at)
+        state = replace(
+            with_transient_fields(stored, ctx.state), decided_at=ctx.now, partial_since=ctx.state.partial_since
         )
     needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
     return replace(
-        with_transient_fields(stored, memory),
+        with_transient_fields(stored, state),
         needs=needs,
         measurement=None,
         known_since=None,
-        recalled_since=memory.known_since,
+        recalled_since=state.known_since,
     )

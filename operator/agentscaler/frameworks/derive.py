@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Final
 
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.settings import Settings
 from agentscaler.frameworks.adapter import Feed, Setting
 
 CHANGED_ENTRY: Final = 1.5

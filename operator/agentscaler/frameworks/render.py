@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.settings import Settings
 from agentscaler.frameworks import derive, files, units
 from agentscaler.frameworks.adapter import Adapter, Feed, Format, Setting, Value
 from agentscaler.frameworks.errors import BrokenFile

@@ -7,7 +7,7 @@ from typing import TypeVar
 from agentscaler.api import objectives, schedules, tuning
 from agentscaler.api.quantity import parse_size, parse_tolerance, percent_to_ratio
 from agentscaler.api.spec import AgentDeploymentSpec
-from agentscaler.core.policy import (
+from agentscaler.core.model.policy import (
     Behavior,
     BreakerPolicy,
     CachePolicy,

@@ -10,7 +10,7 @@ from pydantic.alias_generators import to_camel
 from agentscaler.api.gate import Gate
 from agentscaler.api.rules import Model
 from agentscaler.api.tuning import Tuning
-from agentscaler.core.policy import Range
+from agentscaler.core.model.policy import Range
 from agentscaler.frameworks import units
 from agentscaler.frameworks.adapter import Adapter, Feed
 from agentscaler.policy import gate_cache

@@ -9,8 +9,8 @@ from pydantic.alias_generators import to_snake
 
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.api.tuning import Replicas, Tuning, Workers
-from agentscaler.core.policy import JobPolicy, PodMetrics, Policy, QueuePolicy, RunningJobs
-from agentscaler.core.settings import SettingName
+from agentscaler.core.model.policy import JobPolicy, PodMetrics, Policy, QueuePolicy, RunningJobs
+from agentscaler.core.model.settings import SettingName
 from agentscaler.frameworks.preset import Preset
 from agentscaler.policy import choices
 

@@ -9,9 +9,9 @@ from typing import Any, Final
 from pydantic.alias_generators import to_snake
 
 from agentscaler.api.spec import AgentDeploymentSpec
-from agentscaler.core.policy import Policy
-from agentscaler.core.settings import SettingName, Settings
-from agentscaler.core.settings import describe as value_of
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.settings import SettingName, Settings
+from agentscaler.core.model.settings import describe as value_of
 from agentscaler.frameworks.preset import Preset
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.policy import choices, gate_cache, narrow, queue

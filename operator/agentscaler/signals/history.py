@@ -9,7 +9,7 @@ from typing import Final
 
 from agentscaler.catalog.metrics import Metrics
 from agentscaler.catalog.signals import CATALOGUE
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.endpoint import Call
 from agentscaler.signals.evaluation.derived import running_work

@@ -15,7 +15,7 @@ from typing import Final
 
 from agentscaler.catalog.metrics import Metrics
 from agentscaler.catalog.signals import CONTRACT
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.preset import Preset
 from agentscaler.signals.client.errors import InvalidOverride, QueryError
 from agentscaler.signals.client.servers import DEFAULT_INTERVAL_SECONDS

@@ -10,7 +10,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from agentscaler.core.wording import counted
+from agentscaler.core.model.wording import counted
 from agentscaler.simulate.engine.model import MEGABYTE, ServiceModel
 from agentscaler.simulate.engine.state import Floats
 from agentscaler.simulate.score import Row

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Any, Final
 
-from agentscaler.core import policy as core
+from agentscaler.core.model import policy as core
 from agentscaler.simulate import policies
 from agentscaler.simulate.baselines.clairvoyant import static_replicas
 from agentscaler.simulate.baselines.hpa import Hpa

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from agentscaler.core.settings import Breaker
+from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate.baselines.hpa import hpa_cpu, hpa_inflight
 from agentscaler.simulate.baselines.keda import keda
 from agentscaler.simulate.baselines.kpa import kpa

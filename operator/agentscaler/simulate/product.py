@@ -9,10 +9,9 @@ import numpy as np
 
 from agentscaler.catalog.signals import CATALOGUE
 from agentscaler.core.decide import decide
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState, Learned, Sample
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
-from agentscaler.core.policy import (
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.policy import (
     BreakerPolicy,
     CachePolicy,
     Mode,
@@ -23,8 +22,9 @@ from agentscaler.core.policy import (
     ReplicaPolicy,
     WorkerPolicy,
 )
-from agentscaler.core.settings import Breaker
-from agentscaler.core.target import Pod, Target
+from agentscaler.core.model.settings import Breaker
+from agentscaler.core.model.state import ControllerState, Learned, Sample
+from agentscaler.core.model.target import Pod, Target
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import MEGABYTE, RESILIENCE4J, Variant, Workers
 from agentscaler.simulate.engine.scrape import COUNTERS, View
@@ -95,7 +95,7 @@ class Agentscaler:
         )
     )
     decisions: list[Decision] = field(default_factory=list)
-    memory: ControllerState = field(default_factory=ControllerState)
+    state: ControllerState = field(default_factory=ControllerState)
     workers_max: int | None = None
     """Overrides `tuning.workers.max` of the policy."""
     replicas_max: int | None = None
@@ -116,8 +116,8 @@ class Agentscaler:
             cpu_limit_cores=variant.model.cpu_limit_cores if variant.model.cpu_limit_cores < inf else None,
             grace_seconds=variant.model.grace_seconds,
         )
-        self.memory = replace(
-            self.memory,
+        self.state = replace(
+            self.state,
             learned=replace(Learned(), start_up_seen_at=self.epoch),
             needs=(Sample(self.epoch, float(replicas)),),
         )
@@ -144,8 +144,8 @@ class Agentscaler:
         assert self.policy is not None
         target = self._read_target(view)
         observation = self._observe(view, now)
-        decision = decide(self.policy, target, observation, self.memory, self.epoch + now)
-        self.memory = decision.memory
+        decision = decide(self.policy, target, observation, self.state, self.epoch + now)
+        self.state = decision.state
         if self.keep:
             self.decisions.append(decision)
         settings = decision.settings

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from math import inf, isfinite
 
-from agentscaler.core.settings import Breaker
+from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate import policies
 from agentscaler.simulate.baselines.clairvoyant import clairvoyant_hours
 from agentscaler.simulate.engine import state as c

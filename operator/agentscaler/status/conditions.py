@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
-from agentscaler.core.pods import overdue_after_seconds
+from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.kube.client.errors import Problem, sentence
 from agentscaler.kube.manifests.gate_sidecar import CONTAINER
 from agentscaler.kube.read.workload import Workload

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.kube.manifests.owned_objects import gate_advice, mount_advice, patch_command, variable_advice
 from agentscaler.kube.read.live_state import BaseFacts

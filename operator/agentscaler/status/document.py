@@ -14,11 +14,11 @@ from functools import lru_cache
 from typing import Any, Final
 
 from agentscaler.catalog.signals import DEMAND_SIGNALS, ESSENTIAL, IN_STATUS
-from agentscaler.core import values
-from agentscaler.core.decision import Decision, Diagnosis
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Health, Observation
-from agentscaler.core.settings import SettingName, Settings
+from agentscaler.core.model import values
+from agentscaler.core.model.decision import Decision, Diagnosis
+from agentscaler.core.model.observation import Health, Observation
+from agentscaler.core.model.settings import SettingName, Settings
+from agentscaler.core.model.state import ControllerState
 from agentscaler.status import conditions
 from agentscaler.status.facts import Inputs, Outcome
 from agentscaler.status.gate import without_obsolete

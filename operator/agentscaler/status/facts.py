@@ -8,14 +8,14 @@ from enum import Enum, auto
 from typing import Any
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.decision import Decision
-from agentscaler.core.limits import Cause
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
-from agentscaler.core.policy import Policy
-from agentscaler.core.settings import Settings
-from agentscaler.core.target import Removal, Target
-from agentscaler.core.values import replace
+from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Removal, Target
+from agentscaler.core.model.values import replace
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.manifests.gate_peers import with_peer_args

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
-from agentscaler.core.queue import is_waking
+from agentscaler.core.estimators.queue import is_waking
 from agentscaler.status.facts import Inputs, Outcome
 
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Final
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
-from agentscaler.core.observation import SignalName
-from agentscaler.core.policy import Mode
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import Mode
 from agentscaler.kube.manifests.gate_peers import listen_port, service_name
 from agentscaler.kube.manifests.owned_objects import patch_command
 from agentscaler.status.facts import Inputs, PeerHealth, Peers

@@ -12,12 +12,12 @@ from typing import Any, Final
 
 from pydantic import ConfigDict, TypeAdapter, with_config
 
-from agentscaler.core.decision import Decision
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
-from agentscaler.core.policy import Policy
-from agentscaler.core.settings import Settings
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
 from agentscaler.stored import memory_versions
 from agentscaler.stored.json_text import JsonText
 from agentscaler.stored.legacy_keys import with_legacy_keys
@@ -29,7 +29,12 @@ MAX_TOTAL: Final = 10_000
 log = logging.getLogger(__name__)
 
 
-@with_config(ConfigDict(ser_json_inf_nan="strings"))
+def _key(field: str) -> str:
+    """Return the JSON key of a field. The controller state keeps the key that released versions wrote."""
+    return "memory" if field == "state" else field
+
+
+@with_config(ConfigDict(ser_json_inf_nan="strings", alias_generator=_key, serialize_by_alias=True))
 @dataclass(frozen=True, slots=True)
 class DecisionRecord:
     """One decision with all of its inputs."""
@@ -46,17 +51,17 @@ class DecisionRecord:
     policy: Policy
     target: Target
     observation: Observation
-    memory: ControllerState
+    state: ControllerState
     """The controller state that was passed to `decide`."""
     decision: Decision
     memory_version: int = memory_versions.VERSION
-    """The format version of `memory` and `decision.memory`."""
+    """The format version of `state` and `decision.state`."""
     held: str = ""
     """Why the decided replica count was not applied; empty if nothing prevented it."""
 
     def inputs(self) -> tuple[Policy, Target, Observation, ControllerState, float]:
         """Return the arguments of `decide`, in order."""
-        return self.policy, self.target, self.observation, self.memory, self.now
+        return self.policy, self.target, self.observation, self.state, self.now
 
 
 _ADAPTER: Final = TypeAdapter(DecisionRecord)

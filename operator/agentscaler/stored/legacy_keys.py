@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from agentscaler.core.decision import Decision
-from agentscaler.core.observation import Observation, SignalName
-from agentscaler.core.policy import Policy
-from agentscaler.core.target import Target
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.target import Target
 
 _LEGACY_DEFAULTS: Final = """{
     "manual_heeded": false, "base_workers": null, "rates_since": null, "shrunk_from": [], "action_tokens": 6.0,
@@ -58,7 +58,7 @@ def _forecast(policy: Policy, target: Target, observation: Observation, decision
         "arrival_rate": rate,
         "present_rate": rate,
         "service_seconds": service,
-        "lead_seconds": decision.memory.learned.start_up_seconds + policy.interval_seconds,
+        "lead_seconds": decision.state.learned.start_up_seconds + policy.interval_seconds,
         "wait_seconds": work.queued * service / max(decision.current.workers or 1, 1) / max(target.replicas, 1),
         "surge": work.surge,
         "certain": work.certain,

@@ -1,6 +1,6 @@
 """Migrations of the controller state from each stored format to the next. Objects and records keep it for years.
 
-Append a step to `STEPS` when a field in `core.memory` is renamed, dropped or split, or changes its type, unit or
+Append a step to `STEPS` when a field in `core.model.state` is renamed, dropped or split, or changes its type, unit or
 meaning. A new field with a default needs no step. Never reuse a retired name: after a rollback, an older operator reads
 the names that it knows, and the first version discards the whole state if a single value has another type.
 """

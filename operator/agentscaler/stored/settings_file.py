@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from agentscaler.api.quantity import format_size, parse_size
 from agentscaler.api.setting_values import SECTIONS, SETTING_VALUES
-from agentscaler.core.settings import Breaker, Cache, Settings
+from agentscaler.core.model.settings import Breaker, Cache, Settings
 
 _GETTERS: Final = {section: {v.key: attrgetter(v.field) for v in values} for section, values in SECTIONS.items()}
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
-from agentscaler.core.memory import TRANSIENT_FIELDS, ControllerState, with_transient_fields
+from agentscaler.core.model.state import TRANSIENT_FIELDS, ControllerState, with_transient_fields
 from agentscaler.stored import memory_versions
 
 MAX_CHANGES: Final = 40

@@ -20,8 +20,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from agentscaler import __version__
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, SignalName
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.settings import Settings
 from agentscaler.kube.client.errors import KubeError
 from agentscaler.telemetry.object_metrics import ObjectGauges
 from agentscaler.telemetry.object_problems import ObjectProblem, ProblemGauge

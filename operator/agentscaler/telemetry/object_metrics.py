@@ -10,7 +10,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from agentscaler.api.setting_values import SETTING_VALUES, Gauge
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.settings import Settings
 
 _GAUGES: Final = {
     "replicas": Gauge("replicas", "Desired number of replicas", "replicas"),

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.stored.decision_records import DecisionRecord
 
 _MEASURED = (Health.FRESH, Health.PARTIAL)

@@ -24,10 +24,10 @@ from agentscaler.controller.apply.settings_delivery import SettingsDelivery, unc
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
 from agentscaler.controller.apply.workers_variable import restart_for_workers
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.decision import Decision
-from agentscaler.core.limits import Cause
-from agentscaler.core.settings import Settings
-from agentscaler.core.values import replace
+from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, Problem, problem_of
 from agentscaler.kube.manifests.owned_objects import settings_name
@@ -86,7 +86,7 @@ class Actuator:
         assert decision is not None
         progress.wanted = decision.settings
         hold = (outcome.hold or _removal_hold(decision)) if decision.settings.replicas == outcome.replicas else None
-        revised = replace(outcome, state=decision.memory, hold=hold, removal=None)
+        revised = replace(outcome, state=decision.state, hold=hold, removal=None)
         return await self.prepare_scaling(inputs, revised, progress, runs_by_pod)
 
     @staticmethod
@@ -131,7 +131,7 @@ class Actuator:
         outcome = Outcome(
             delivered,
             # The state of an earlier decision may have been corrected since.
-            decision.memory if inputs.is_new_decision else inputs.previous_state,
+            decision.state if inputs.is_new_decision else inputs.previous_state,
             problem=delivered.problem,
             missed=delivered.missed,
             replicas=inputs.live_replicas,
@@ -204,7 +204,7 @@ def _not_scaled(inputs: Inputs, outcome: Outcome, scaled: Scaled) -> Outcome:
     before, decision = inputs.previous_state, inputs.decision
     assert decision is not None
     state = replace(
-        decision.memory,
+        decision.state,
         settings=replace(decision.settings, replicas=scaled.replicas),
         changes=before.changes,
         manual_replicas=before.manual_replicas,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.manifests.owned_objects import template_hash
 from agentscaler.kube.read.workload import Workload
 from agentscaler.status.facts import Inputs

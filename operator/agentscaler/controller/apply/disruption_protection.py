@@ -12,7 +12,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.api.disruption import DisruptionProtection
 from agentscaler.controller.apply.pod_loads import loads_of
 from agentscaler.controller.apply.scale import RunsByPod
-from agentscaler.core.target import PodLoad
+from agentscaler.core.model.target import PodLoad
 from agentscaler.kube.client.api import APPLY, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound
 from agentscaler.kube.client.paths import CONFIG_MAPS, PODS

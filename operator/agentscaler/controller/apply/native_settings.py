@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agentscaler.core.observation import Observation, SignalName
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler.core.model.settings import Settings
 from agentscaler.frameworks import derive
 from agentscaler.frameworks.adapter import Adapter
 from agentscaler.frameworks.errors import BrokenFile

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from agentscaler.controller.write_progress import PeerProgress
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.status.facts import Inputs, PeerHealth, Peers
 
 TOLERANCE_SECONDS: Final = 60.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from math import isfinite
 
-from agentscaler.core.target import PodLoad, Removal
+from agentscaler.core.model.target import PodLoad, Removal
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.workload import RemovalOrder, Workload
 from agentscaler.signals.evaluation.derived import SESSION_RUNS

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 
 from agentscaler.controller.apply.pod_loads import removal_of
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.limits import Cause
-from agentscaler.core.policy import Mode
-from agentscaler.core.target import Removal
+from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.target import Removal
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, Problem, problem_of
 from agentscaler.kube.client.paths import PODS

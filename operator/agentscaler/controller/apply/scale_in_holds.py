@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.status.facts import Delivered, Inputs
 
 

@@ -15,9 +15,9 @@ from agentscaler.api.conditions import Reason
 from agentscaler.controller.apply.native_settings import NativeFile, file_of, native
 from agentscaler.controller.apply.volume_refresh import MAX_REFRESHES
 from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, WriteProgress, recovered_tuning
-from agentscaler.core.observation import Health, SignalName
-from agentscaler.core.policy import Mode
-from agentscaler.core.settings import Settings
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.settings import Settings
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Problem, Refused, problem_of
 from agentscaler.kube.client.paths import CONFIG_MAPS

@@ -9,7 +9,7 @@ from typing import Final
 
 from agentscaler.api.conditions import Reason
 from agentscaler.api.gate import Gate
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.kube.manifests.owned_objects import gate_advice
 from agentscaler.status.facts import Evidence, Inputs
 

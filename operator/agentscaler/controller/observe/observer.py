@@ -12,9 +12,9 @@ from agentscaler.controller.observe.gate_checks import GateHistory, with_gate_pr
 from agentscaler.controller.observe.pod_names import PodNames
 from agentscaler.controller.observe.wrong_framework import FrameworkCheck
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
-from agentscaler.core import values
-from agentscaler.core.memory import ControllerState
-from agentscaler.core.observation import Observation
+from agentscaler.core.model import values
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.targets import Targets
 from agentscaler.signals.collector import Collector, PendingDepartures

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.signature import metrics_mismatch
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.request import SignalRequest

@@ -9,7 +9,7 @@ from agentscaler.controller.report.problems import problems_of
 from agentscaler.controller.report.status_writer import StatusWriter
 from agentscaler.controller.report.totals import Totals
 from agentscaler.controller.tracked_object import TrackedObject
-from agentscaler.core.values import replace
+from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
@@ -58,7 +58,7 @@ class Reporter:
             self._telemetry.record_settings(record.namespace, record.name, decision.settings)
         if decision is not None and inputs.is_new_decision:
             self._telemetry.decided(str(decision.reason))
-            if tracked.decision is not None and (previous := tracked.decision.memory.decided_at):
+            if tracked.decision is not None and (previous := tracked.decision.state.decided_at):
                 self._telemetry.delayed(inputs.now - previous - tracked.interval_seconds)
             if not tracked.is_unapplied:  # Otherwise this decision repeats that of the previous pass.
                 self._records.add(record_of(inputs, outcome.held(decision)))
@@ -108,7 +108,7 @@ def record_of(inputs: Inputs, held: str = "") -> DecisionRecord:
         policy=inputs.policy,
         target=inputs.target,
         observation=inputs.observation,
-        memory=inputs.previous_state,
+        state=inputs.previous_state,
         decision=inputs.decision,
         held=held,
     )

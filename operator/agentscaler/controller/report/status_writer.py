@@ -7,7 +7,7 @@ from typing import Any
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.values import replace
+from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Problem, problem_of
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS

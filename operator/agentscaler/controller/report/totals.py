@@ -6,7 +6,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from agentscaler.catalog.signals import DEMAND_SIGNALS
-from agentscaler.core.observation import Health, SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.status.facts import Inputs
 from agentscaler.telemetry.metrics import Telemetry
 

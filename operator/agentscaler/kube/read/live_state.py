@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.target import Pod, Target
+from agentscaler.core.model.target import Pod, Target
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.manifests.disruption_marks import UNMARKED, Marks
 from agentscaler.kube.manifests.gate_sidecar import has_inbound

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from agentscaler.catalog.signals import DEMAND_SIGNALS, ESSENTIAL
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 
 LASTING_SECONDS: Final = 45.0
 """A signal whose query has failed for this long is reported as an error."""

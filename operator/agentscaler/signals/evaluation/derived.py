@@ -12,7 +12,7 @@ from math import inf
 from typing import Final
 
 from agentscaler.catalog.signals import QUEUE_SIGNALS
-from agentscaler.core.observation import Health, Signal, SignalName
+from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.signals.evaluation.readings import Reading
 from agentscaler.signals.query.templates import ANSWERING, BACKGROUND, REQUEST_RATES
 

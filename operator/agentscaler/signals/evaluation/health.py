@@ -8,7 +8,7 @@ from math import isfinite, isnan
 from typing import Final
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.client.errors import QueryError, TimedOut, Unreachable
 from agentscaler.signals.evaluation.derived import derive
 from agentscaler.signals.evaluation.readings import Kind, Reading

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from agentscaler.catalog.metrics import OF_CONTAINERS, OF_GATES
 from agentscaler.catalog.signals import CATALOGUE, QUEUE_SIGNALS, carried_by
-from agentscaler.core.observation import SignalName as S
+from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.errors import QueryError, TooManyQueries
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query import external

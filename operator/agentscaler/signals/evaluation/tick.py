@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from agentscaler.catalog.metrics import Metrics
-from agentscaler.core.observation import Observation
+from agentscaler.core.model.observation import Observation
 from agentscaler.signals.client.errors import QueryError
 from agentscaler.signals.evaluation import distribution, health
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from agentscaler.catalog.metrics import Metric
-from agentscaler.core.observation import SignalName as S
+from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query.promql import OBJECT, Dialect, as_label, one_of
 

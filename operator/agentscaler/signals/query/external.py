@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from agentscaler.catalog.demand import BUILT_IN, EXPORTER, DemandTemplate
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.signals.client.capabilities import ALL, LONG_BYTES, Capabilities
 from agentscaler.signals.client.errors import InvalidDemand, QueryError, TooManyQueries
 from agentscaler.signals.client.placeholders import Part, parse

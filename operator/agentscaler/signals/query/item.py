@@ -8,7 +8,7 @@ from functools import wraps
 from typing import Concatenate, Final, ParamSpec
 
 from agentscaler.catalog.metrics import Metrics
-from agentscaler.core.observation import SignalName as S
+from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query.promql import OBJECT, Dialect, tagged
 
 P = ParamSpec("P")

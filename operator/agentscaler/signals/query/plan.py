@@ -11,7 +11,7 @@ from agentscaler.api.signals import KINDS
 from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.catalog.metrics import OF_CONTAINERS, OF_GATES, Metrics
 from agentscaler.catalog.signals import CATALOGUE
-from agentscaler.core.observation import SignalName as S
+from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.capabilities import ALL, Capabilities
 from agentscaler.signals.client.errors import InvalidOverride, QueryError, TooManyQueries
 from agentscaler.signals.client.servers import Server

@@ -9,7 +9,7 @@ from typing import Final
 
 from agentscaler.api.signals import OVERRIDABLE, Signals
 from agentscaler.catalog.metrics import Metric, MetricKind
-from agentscaler.core.observation import SignalName
+from agentscaler.core.model.observation import SignalName
 
 FIELDS: Final[Mapping[str, str]] = {
     name: "successful_duration" if name == "latency" else re.sub(r"(?<=[a-z])(?=[A-Z\d])", "_", name).lower()

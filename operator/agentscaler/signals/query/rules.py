@@ -15,7 +15,7 @@ from typing import Final
 
 from agentscaler.catalog.metrics import gauge
 from agentscaler.catalog.signals import CATALOGUE, CONTRACT
-from agentscaler.core.observation import SignalName as S
+from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.capabilities import ALL, RULE
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query import templates

@@ -8,7 +8,7 @@ from typing import Final
 
 from agentscaler.catalog.metrics import Metric, MetricKind, Metrics
 from agentscaler.catalog.signals import CATALOGUE, carried_by
-from agentscaler.core.observation import SignalName as S
+from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query import containers
 from agentscaler.signals.query.item import BUCKETS, Item, along, quantile_row, window_row
 from agentscaler.signals.query.promql import Dialect

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from math import ceil
 
-from agentscaler.core.behavior import HPA_SCALE_DOWN, HPA_SCALE_UP
-from agentscaler.core.memory import Change, Sample
-from agentscaler.core.policy import PolicyType, ScalingRules, SelectPolicy
+from agentscaler.core.constraints.behavior import HPA_SCALE_DOWN, HPA_SCALE_UP
+from agentscaler.core.model.policy import PolicyType, ScalingRules, SelectPolicy
+from agentscaler.core.model.state import Change, Sample
 from agentscaler.simulate.baselines.hpa_rule import (
     CPU_INITIALIZATION_SECONDS,
     READINESS_DELAY_SECONDS,

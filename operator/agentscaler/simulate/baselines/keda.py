@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from math import isfinite
 
-from agentscaler.core.behavior import HPA_SCALE_DOWN
-from agentscaler.core.memory import Sample
+from agentscaler.core.constraints.behavior import HPA_SCALE_DOWN
+from agentscaler.core.model.state import Sample
 from agentscaler.simulate.baselines.hpa import IN_FLIGHT_TARGET, MAX_REPLICAS, RATE_SECONDS, SYNC_SECONDS, Controller
 from agentscaler.simulate.baselines.hpa_rule import average_value_replicas
 from agentscaler.simulate.engine.model import Variant

@@ -8,7 +8,7 @@ from math import inf, log
 
 import numpy as np
 
-from agentscaler.core.settings import Breaker
+from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate.engine.state import Floats
 
 MEGABYTE = 1e6

@@ -7,7 +7,7 @@ from math import ceil, floor, inf, nan
 
 import numpy as np
 
-from agentscaler.core.target import Pod
+from agentscaler.core.model.target import Pod
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.state import Floats, State
 

@@ -8,7 +8,7 @@ from zlib import crc32
 
 import numpy as np
 
-from agentscaler.core.settings import Breaker
+from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM, begin, resize
 from agentscaler.simulate.engine.kernel import advance

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from agentscaler.core.wording import counted
+from agentscaler.core.model.wording import counted
 from agentscaler.simulate.report.figures import SLO_PERCENT, Row, Span, colours, course, pareto
 from agentscaler.simulate.report.page import Cell, figure, heading, note, page, table
 from agentscaler.simulate.steps import Steps, losses

@@ -15,7 +15,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from agentscaler.core.wording import counted
+from agentscaler.core.model.wording import counted
 
 Floats = NDArray[np.float64]
 

@@ -1,0 +1,1 @@
+"""What the operator infers from the signals: load, memory use, capacity, routing and the provider's health."""

@@ -1,0 +1,210 @@
+"""The memory model of a pod: a base plus an amount per run, fitted as a line through the measured memory.
+
+Two effects put memory above that line. An occasional large run fills one pod, which is called the tail. Runs that have
+grown in general fill all pods.
+"""
+
+from __future__ import annotations
+
+from math import sqrt
+from typing import NamedTuple
+
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
+from agentscaler.core.model.state import LASTING_SECONDS, ControllerState, Learned, MemoryResponse, Moments, Sample
+from agentscaler.core.model.values import replace
+
+MIN_SAMPLES, MIN_SPREAD_RUNS, MIN_RUN_BYTES = 8.0, 0.4, 1024.0
+"""A line needs this many samples and this standard deviation of the runs per pod, so a few scrapes or a steady load
+give none. A slope below this many bytes per run is noise."""
+TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
+"""Half-life of the memory reserve for a large run, so that an old outlier keeps no pods. The worker cap from OOM kills
+is also lifted after this time without another reduction."""
+GROWN_FACTOR, GROWN_HALF_LIFE_SECONDS = 1.25, 20.0
+"""Runs have grown if pods use this multiple of what the line predicts. Workers then shrink and pods are added, before a
+pod exceeds its objective. The larger estimate decays with this half-life."""
+DRIFT_SAMPLES = 16.0
+"""Weight of one scrape, in samples, for the size of a run, which changes sooner than the base does. Without it, runs
+that grow slowly would flatten the line, and the next burst would cause OOM kills."""
+MIN_RESPONSES, UNRESPONSIVE = 3.0, 0.5
+"""Memory does not follow runs if, over this many samples, it moved by less than this share of what was expected."""
+RESPONSE_HALF_LIFE_SECONDS, RESPONSE_HALF_LIFE_RISE = 180.0, 0.1
+"""Those samples lose half of their weight in this time, and whenever memory rises by this share."""
+MEMORY_LAG_SECONDS = 15.0
+"""cAdvisor samples memory at its own pace, so a sample can be about this much older than the count of runs."""
+
+
+class Line(NamedTuple):
+    """The bytes that a pod uses without runs and cache, and the bytes per run."""
+
+    base: float
+    run: float
+
+
+def load_varies(moments: Moments) -> bool:
+    """Return whether the runs per pod have varied enough to estimate the memory per run."""
+    return moments.n > 0 and (moments.xx - moments.x * moments.x / moments.n) / moments.n >= MIN_SPREAD_RUNS**2
+
+
+def fitted_line(learned: Learned) -> Line | None:
+    """Return the least-squares line, or None without enough data. Under a steady load, only the base is updated."""
+    moments, slope = learned.memory, learned.run_bytes
+    if load_varies(moments):
+        slope = max(
+            (moments.xy - moments.x * moments.y / moments.n) / (moments.xx - moments.x * moments.x / moments.n),
+            MIN_RUN_BYTES,
+        )
+    known = moments.n >= MIN_SAMPLES and slope >= MIN_RUN_BYTES
+    return Line(max((moments.y - slope * moments.x) / moments.n, 0.0), slope) if known else None
+
+
+def steepest_line(ctx: DecisionContext, line: Line) -> Line:
+    """Return the steepest line that noise or late memory samples may hide. Both lines meet at the usual concurrency.
+
+    A late sample belongs to other runs than those counted, which flattens the line the more the shorter runs are. It
+    leaves the spread of memory intact, so the ratio of the two spreads bounds the true slope.
+    """
+    moments, slope = ctx.state.learned.memory, ctx.state.learned.run_bytes or line.run
+    xx = moments.xx - moments.x * moments.x / moments.n
+    xy = moments.xy - moments.x * moments.y / moments.n
+    yy = moments.yy - moments.y * moments.y / moments.n
+    unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (moments.n - 2.0)
+    more = NOISE_SIGMAS * sqrt(unexplained / max(moments.n * MIN_SPREAD_RUNS**2, xx))
+    if load_varies(moments) and (run_seconds := ctx.value(SignalName.SERVICE_TIME)):
+        late = (slope + more) * (1.0 + MEMORY_LAG_SECONDS / run_seconds)
+        more += max(min(late, sqrt(max(yy, 0.0) / xx)) - slope, 0.0)
+    return Line(line.base - more * moments.x / moments.n, line.run + more)
+
+
+def learn_footprint(ctx: DecisionContext) -> Learned:
+    """Update the memory model with the current memory use of the pods."""
+    mean, worst = ctx.value(SignalName.MEMORY_MEAN_BYTES), ctx.value(SignalName.MEMORY_MAX_BYTES)
+    running, busiest = ctx.value(SignalName.IN_FLIGHT), ctx.value(SignalName.IN_FLIGHT_MAX)
+    learned, pods, cache = ctx.state.learned, ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
+    if mean is None or worst is None or running is None or busiest is None or cache is None or pods < 1:
+        return learned
+    x, y = running / pods, max(mean - cache, 0.0)
+    learned = _rotate_line(learned, x, y)
+    moments, decay = learned.memory, 0.5 ** (ctx.elapsed / LASTING_SECONDS)
+    sums = Moments(
+        moments.n * decay + 1,
+        moments.x * decay + x,
+        moments.y * decay + y,
+        moments.xx * decay + x * x,
+        moments.xy * decay + x * y,
+        moments.yy * decay + y * y,
+    )
+    line = fitted_line(replace(learned, memory=sums))
+    above = worst - cache - line.base - _current_run_bytes(ctx, line) * busiest if line else 0.0
+    tail = max(learned.memory_excess_bytes * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), above)
+    learned = replace(learned, memory=sums, run_bytes=line.run if line else 0.0, memory_excess_bytes=tail)
+    return replace(learned, memory_response=_update_response(ctx, busiest, worst - cache))
+
+
+def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryResponse:
+    """Record how memory and concurrency have changed since the previous sample."""
+    old = ctx.state.learned.memory_response
+    at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
+    peak = max(old.peak_runs * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), runs)
+    then, runs_then, held_then = old.last or (at, runs, held)
+    count, run_squares, byte_squares = old.samples, old.run_squares, old.byte_squares
+    runs_moved, bytes_moved = runs - runs_then, held - held_then
+    if at > then:
+        # Evidence holds for the level at which it was seen: runs that have grown may respond differently.
+        risen = max(bytes_moved, 0.0) / max(held, 1.0)
+        fade = 0.5 ** (min(at - then, RATE_SECONDS) / RESPONSE_HALF_LIFE_SECONDS + risen / RESPONSE_HALF_LIFE_RISE)
+        run_squares = fade * run_squares + runs_moved * runs_moved
+        count, byte_squares = fade * count + 1, fade * byte_squares + bytes_moved * bytes_moved
+    return MemoryResponse(
+        count, run_squares, byte_squares, old.last if old.last and at == then else (at, runs, held), peak
+    )
+
+
+def unresponsive_run(ctx: DecisionContext, expected_bytes: float) -> float | None:
+    """Return the most bytes that the end of a run has been seen to free, if that is far less than expected.
+
+    Changes between scrapes are immune to what misleads the line: a heap or page cache that grows slowly, memory that
+    is never returned, and new pods that hold less than old ones.
+    """
+    response = ctx.state.learned.memory_response
+    if response.samples < MIN_RESPONSES or response.run_squares < 1.0:
+        return None
+    seen = sqrt(response.byte_squares / response.run_squares)
+    return max(seen, MIN_RUN_BYTES) if seen < UNRESPONSIVE * expected_bytes else None
+
+
+def _rotate_line(learned: Learned, runs: float, held: float) -> Learned:
+    """Rotate the line about its base toward the current memory use, as if all earlier runs had been resized.
+
+    Runs that grow slowly get fewer workers and more pods, so a pod uses as much memory with three runs as it did with
+    eight. The samples alone would then suggest that runs use no memory, and that any number of them fits.
+    """
+    moments, line = learned.memory, fitted_line(learned)
+    if line is None or runs < 1:
+        return learned
+    times = min(max(held / (line.base + line.run * runs), 1.0 / GROWN_FACTOR), GROWN_FACTOR)
+    more = line.run * (times - 1.0) * DRIFT_SAMPLES / (moments.n + DRIFT_SAMPLES)
+    sums = Moments(
+        moments.n,
+        moments.x,
+        moments.y + more * moments.x,
+        moments.xx,
+        moments.xy + more * moments.xx,
+        moments.yy + more * (2.0 * moments.xy + more * moments.xx),
+    )
+    return replace(learned, memory=sums, run_bytes=line.run + more)
+
+
+def _cache_bytes(ctx: DecisionContext) -> float | None:
+    """Return the cache size, 0 without a cache, or None if it is not reported and would be charged to the runs."""
+    if ctx.policy.cache.in_sidecar:
+        return 0.0
+    return ctx.value(SignalName.CACHE_BYTES) if SignalName.CACHE_BYTES in ctx.observation.signals else 0.0
+
+
+def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
+    """Return the bytes per run: the current value if runs have grown, which the line learns slowly, else its slope.
+
+    One large run fills only one pod, but raises the mean of a few pods. The other pods therefore have to show the
+    growth too.
+    """
+    mean, running = ctx.amount(SignalName.MEMORY_MEAN_BYTES), ctx.amount(SignalName.IN_FLIGHT)
+    pods, cache = ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
+    if cache is None or not 1 <= pods <= running:
+        return line.run
+    worst = ctx.value(SignalName.MEMORY_MAX_BYTES) or mean
+    busiest = ctx.value(SignalName.IN_FLIGHT_MAX) or running / pods
+    groups = [(pods, running, mean * pods)]
+    if running - busiest >= pods - 1 > 0:
+        groups.append((pods - 1, running - busiest, mean * pods - worst))
+    grown = all(held > GROWN_FACTOR * ((line.base + cache) * count + line.run * runs) for count, runs, held in groups)
+    run = (mean - line.base - cache) / (running / pods)
+    return run if grown and unresponsive_run(ctx, run - line.run) is None else line.run
+
+
+def watch_growth(ctx: DecisionContext) -> ControllerState:
+    """Track whether runs have grown. The estimate decays, because a scrape with few runs cannot disprove it.
+
+    Memory and runs may come from different scrapes, and then a spike or a lull looks like larger runs. Unless a pod is
+    above its objective, memory is therefore divided by at least the usual number of runs, and the growth has to be
+    confirmed one interval later.
+    """
+    line, last = fitted_line(ctx.state.learned), ctx.state.grown
+    if line is None:
+        return replace(ctx.state, grown=None)
+    run = _current_run_bytes(ctx, line)
+    running = ctx.amount(SignalName.IN_FLIGHT)
+    urgent = ctx.bytes_above_objective > 0
+    if running and ctx.work is not None and not (urgent or ctx.work.queued):
+        run *= running / max(running, min(ctx.work.lasting, ctx.serving_pods * ctx.applied_workers))
+    since, fading = last.at if last else ctx.now, grown_run_bytes(ctx) * 0.5 ** (ctx.elapsed / GROWN_HALF_LIFE_SECONDS)
+    if max(run, fading) <= line.run:
+        undecided = last is not None and running < ctx.serving_pods and ctx.now - since < RATE_SECONDS
+        return replace(ctx.state, grown=Sample(since, 0.0) if undecided else None)
+    lasts = ctx.scraped_at > since and round(ctx.now - since) >= ctx.policy.interval_seconds
+    return replace(ctx.state, grown=Sample(since, max(run, fading) if urgent or lasts or fading else 0.0))
+
+
+def grown_run_bytes(ctx: DecisionContext) -> float:
+    """Return the bytes per run while runs are confirmed to be larger than the line predicts, else 0."""
+    return ctx.state.grown.value if ctx.state.grown else 0.0

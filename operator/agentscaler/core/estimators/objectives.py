@@ -1,0 +1,67 @@
+"""Tracking of the objectives: how many runs wait too long, and how fast failed runs use up the error budget.
+
+The budget has two windows, like a burn-rate alert. The long one shows that the failures matter, and the short one that
+they continue. Neither one failed run in a quiet minute nor an outage that has ended is a reason to keep pods.
+"""
+
+from __future__ import annotations
+
+from math import exp
+
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import LASTING_SECONDS, ControllerState, Ended, Lateness, Learned
+from agentscaler.core.model.values import replace
+
+LATENESS_SECONDS = 24 * 3600.0
+"""Half-life of the count of late runs, so that the bursts of a day are still remembered after the night."""
+AIM, PRIOR_SECONDS = 0.7, 3600.0
+"""Share of the allowed late runs that the operator aims for, which leaves the rest for unforeseen load. The count
+starts as if that aim had been met for this long, so that one bad first minute does not dominate it."""
+CAUTION = 2.0
+"""The largest factor by which headroom grows after many late runs. It shrinks by the same factor if no run is late,
+which makes a smooth load cheaper."""
+
+
+def caution(ctx: DecisionContext) -> float:
+    """Return the ratio of late runs to the aim. It is 1 at first, and without a queue-wait objective or metric."""
+    wait, lateness = ctx.policy.objectives.queue_wait, ctx.state.learned.lateness
+    if wait is None or not lateness.seconds:
+        return 1.0
+    aim, prior = AIM * (1.0 - wait.quantile), PRIOR_SECONDS * lateness.runs / lateness.seconds
+    aimed_at = aim * (lateness.runs + prior)
+    return max(1.0 / CAUTION, (lateness.late + aim * prior) / aimed_at) if aimed_at > 0 else 1.0
+
+
+def count_late(ctx: DecisionContext) -> Learned:
+    """Count the runs that started since the last decision, except in a provider outage, when headroom does not help.
+
+    If no histogram bucket ends at the objective, the share of late runs is estimated from the quantile. It is zero
+    below the objective, and follows a power-law tail above it. That underestimates it if a backlog made many runs late.
+    """
+    learned, objective, share = ctx.state.learned, ctx.policy.objectives.queue_wait, ctx.value(SignalName.LATE_RATIO)
+    rate, wait = ctx.value(SignalName.REQUEST_RATE_60), ctx.value(SignalName.QUEUE_WAIT)
+    if objective is None or rate is None or wait is None or ctx.state.replicas_before_outage:
+        return learned
+    if share is None:
+        ratio = wait / objective.target_seconds
+        share = min((1.0 - objective.quantile) * ratio * ratio, 0.5) if ratio > 1.0 else 0.0
+    old, fade, runs = learned.lateness, 0.5 ** (ctx.elapsed / LATENESS_SECONDS), rate * ctx.elapsed
+    lateness = Lateness(old.runs * fade + runs, old.late * fade + share * runs, old.seconds * fade + ctx.elapsed)
+    return replace(learned, lateness=lateness)
+
+
+def budget_burns(ctx: DecisionContext) -> bool:
+    """Return whether more runs fail than the objective allows, both in the metrics window and over about an hour."""
+    objective, ended = ctx.policy.objectives.error_ratio, ctx.state.ended
+    if objective is None or ctx.amount(SignalName.ERROR_RATIO) <= objective:
+        return False
+    return ended.failed > objective * ended.runs or ended.runs == 0
+
+
+def count_ended(ctx: DecisionContext) -> ControllerState:
+    """Count the runs that have completed since the last decision."""
+    old, elapsed = ctx.state.ended, min(ctx.elapsed, 2.0 * ctx.policy.interval_seconds)
+    fade, runs = exp(-elapsed / LASTING_SECONDS), ctx.amount(SignalName.REQUEST_RATE_60) * elapsed
+    failed = runs * min(ctx.amount(SignalName.ERROR_RATIO), 1.0)
+    return replace(ctx.state, ended=Ended(fade * old.runs + runs, fade * old.failed + failed))

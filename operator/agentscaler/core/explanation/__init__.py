@@ -1,0 +1,1 @@
+"""The diagnosis, conditions and summary of a decision. Nothing here affects scaling."""

@@ -1,0 +1,279 @@
+"""The state that `decide` carries between passes for one object, as plain values that can be serialized."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from agentscaler.core.model.measurement import Measurement
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.values import replace
+
+RECENT_SECONDS, LASTING_SECONDS = 900.0, 3600.0
+"""The horizon of recent events, and the approximate time over which long-term sums decay. A partial provider failure
+counts as normal after the first. Failed runs are weighed against the error budget of the second."""
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One applied change of the replica count. The amount is positive for a scale-out."""
+
+    at: float
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """A value with its timestamp."""
+
+    at: float
+    value: float
+
+
+@dataclass(frozen=True, slots=True)
+class Moments:
+    """Exponentially decayed sums of pairs (x, y), from which a regression line and its variance follow."""
+
+    n: float = 0.0
+    x: float = 0.0
+    y: float = 0.0
+    xx: float = 0.0
+    xy: float = 0.0
+    yy: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Lateness:
+    """Started runs, and those that missed the queue-wait target, as sums that decay over about a day."""
+
+    runs: float = 0.0
+    late: float = 0.0
+    seconds: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """Completed runs, and those that failed, as sums that decay over about an hour."""
+
+    runs: float = 0.0
+    failed: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Work:
+    """The load at one scrape, in runs. Each run occupies one worker."""
+
+    running: float
+    queued: float
+    lasting: float
+    """The sustained load: the mean of the last scrapes, or a significant jump above it. It excludes the backlog of a
+    surge, which new pods clear."""
+    ahead: float
+    """The load expected when new pods are ready. It exceeds `lasting` only during a surge and while its runs last."""
+    surge: bool
+    """Whether the queue takes longer to drain than the queue-wait objective allows."""
+    certain: bool
+    """False if part of the load was not reported. The values are then lower bounds, and only justify scale-out."""
+    at: float = 0.0
+    pods: float = 1.0
+    """The pods that reported these runs."""
+    busiest: float = 0.0
+    """Runs in flight in the busiest pod, or 0 if that is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryResponse:
+    """How far the highest memory use moves between scrapes when the highest concurrency does, as decayed sums."""
+
+    samples: float = 0.0
+    run_squares: float = 0.0
+    byte_squares: float = 0.0
+    last: tuple[float, float, float] | None = None
+    """The previous sample: its time, the runs of the busiest pod, and the bytes of the largest one."""
+    peak_runs: float = 0.0
+    """The highest recent concurrency of any pod."""
+
+
+@dataclass(frozen=True)
+class Learned:
+    """Long-term properties of the service."""
+
+    start_up_seconds: float = 30.0
+    """Time from a pod's creation until it is ready. The estimate moves slowly and errs high."""
+    start_up_seen_at: float = 0.0
+    """Ready time of the newest pod that has been counted."""
+    lateness: Lateness = Lateness()
+    memory: Moments = Moments()
+    """x: runs in flight per pod, y: bytes per pod without its cache."""
+    run_bytes: float = 0.0
+    """The last estimate of the memory per run, used while the load is too steady to measure it; 0 if unknown."""
+    memory_excess_bytes: float = 0.0
+    """The tail: a slowly decaying maximum of how far the largest pod was above the memory line."""
+    memory_response: MemoryResponse = MemoryResponse()
+
+
+@dataclass(frozen=True)
+class PodLimit:
+    """The worker cap that OOM kills have caused."""
+
+    most_workers: float = 1000.0
+    """The cap. Each kill lowers it by a share, and completed runs raise it again."""
+    may_lose: float = 0.0
+    """The kill budget: the runs that OOM kills may still cost before the cap is lowered."""
+    killed_at: float = 0.0
+    cut_at: float = 0.0
+    """`killed_at` is the time of the last counted kill, and `cut_at` that of the last kill that lowered the cap."""
+
+
+@dataclass(frozen=True)
+class Trial:
+    """Pods that were added to a slow service to see whether they help."""
+
+    before: Measurement
+    replicas: int
+    started_at: float
+    replicas_before: int = 0
+    """The replicas before this trial and those that led to it."""
+    unprovoked: bool = False
+    """Whether runs became slow although the pods had no more load than just before."""
+    workers: int | None = None
+    """A temporary cap that makes the gate queue, and so close the connections of clients that avoid the new pods."""
+    ready_at: float = 0.0
+    best_goodput: float = 0.0
+    """The most successful runs per second that a pod delivered before this trial and those that led to it."""
+
+
+@dataclass(frozen=True)
+class Capacity:
+    """What the pods have been seen to deliver. A time or duration of 0 means none."""
+
+    image: str = ""
+    """The image of the agent that this was learned for."""
+    baseline_seconds: float = 0.0
+    """Mean time of a run that does not wait inside the agent."""
+    usual_seconds: float = 0.0
+    """The mean baseline of about the last hour, or since the last trial for slow runs."""
+    dispersion: float = 1.0
+    """The variance of measured run time, as a multiple of what steady random arrivals would cause."""
+    doubtful: bool = False
+    """Whether the service was overloaded before the baseline was known, so that the baseline may include waiting."""
+    proven_concurrency: float = 0.0
+    """The highest mean concurrency of a pod at which runs kept that speed."""
+    verified_at: float = 0.0
+    """Start of the last measurement in which runs kept that speed."""
+    verified_goodput: float = 0.0
+    """Successful runs per second and pod in that measurement."""
+    ceiling: int | None = None
+    """The concurrency above which a pod only gets slower."""
+    latency_concurrency: float | None = None
+    """The mean concurrency that pods are sized for to meet the latency objective."""
+    bottleneck: int | None = None
+    """The replica count beyond which pods added no throughput, while that lasts."""
+    unreachable: bool = False
+    """Whether more pods were seen not to help a missed latency objective."""
+    trial: Trial | None = None
+    released: Sample | None = None
+    """When a trial ended without effect, and the replicas before it. Failing runs do not keep the added pods."""
+    trial_at: float = 0.0
+    """The earliest time of the next trial for slow runs."""
+    latency_trial_at: float = 0.0
+    """The earliest time of the next trial for the latency objective."""
+    latency_pause: float = 0.0
+    retest_at: float = 0.0
+    retest_interval: float = 0.0
+    retesting: bool = False
+    """Whether the ceiling and the latency concurrency are relaxed, which lasts until runs get slow again."""
+
+
+@dataclass(frozen=True)
+class Routing:
+    """What is known about how the load balancer spreads runs."""
+
+    stranded_share: float = 0.0
+    """Of recent scrapes with a full pod next to idle workers, the share in which a queue grew."""
+    stuck: Sample | None = None
+    """Since when a long queue has stood next to idle pods, and its length at that time."""
+    uneven: bool = False
+    """Whether that has lasted too long to be chance."""
+    scraped_at: float = 0.0
+
+
+@dataclass(frozen=True)
+class ControllerState:
+    """The state carried from one decision to the next. It is stored in status, except for `TRANSIENT_FIELDS`.
+
+    Field names are stored too, so renaming one needs a migration step in `stored/memory_versions.py`.
+    """
+
+    settings: Settings | None = None
+    """The settings of the last decision; None before the first one."""
+    decided_at: float = 0.0
+    tuned_at: float = 0.0
+    """When workers were last added or the cache was changed. The pods take a while to show the effect."""
+    changes: tuple[Change, ...] = ()
+    learned: Learned = Learned()
+    pod_limit: PodLimit = PodLimit()
+    capacity: Capacity = Capacity()
+    routing: Routing = Routing()
+    ended: Ended = Ended()
+    cut_tokens: float = 0.0
+    """The number of runs that scale-in may currently interrupt."""
+
+    manual_replicas: int | None = None
+    """The last processed `spec.replicas`. When that field changes, scaling restarts once from the new count."""
+    manual_is_law: bool = False
+    """Whether the user wrote `spec.replicas` for a mode other than Auto, so that it is applied as is. The API server's
+    default and a value left over from Auto mode do not count, so switching the mode keeps the current pods."""
+    open_order: int | None = None
+    """A lower replica count that the user requested for stateful pods, and that the load has not allowed yet."""
+    stopped: bool = False
+    """Whether the Deployment was scaled to zero by hand. It stays there until the user sets another count."""
+    reporting_image: str | None = None
+    """The image of a queue worker whose pods have exported their runs; None if they never have."""
+
+    known_since: float | None = None
+    partial_since: float | None = None
+    """Since when the load has been known without interruption (`known_since`), or only in part; otherwise None."""
+    recalled_since: float | None = None
+    """Since when Prometheus had data at the last restart, which shows that rates cover their full window. It is None
+    after the next gap."""
+    blind_observations: int = 0
+    """The number of consecutive observations without even a lower bound of the load."""
+    upstream_bad_since: float | None = None
+    upstream_calm_since: float | None = None
+    """Since when the provider has been failing (`upstream_bad_since`), or has been seen healthy; otherwise None."""
+    replicas_before_outage: int = 0
+    """The replicas that the load needed before a failing provider began to distort it; 0 without an outage."""
+
+    work: tuple[Work, ...] = ()
+    peaks: tuple[Sample, ...] = ()
+    """The worker slots that the load needed. Each sample applies until the time of the next one."""
+    needs: tuple[Sample, ...] = ()
+    """Replica counts that are stabilized like `peaks`. They come from external demand, the latency objective, hanging
+    calls, a changed `spec.replicas`, or the count found at startup."""
+    called_at: float = 0.0
+    """When a call to the provider last completed."""
+    grown: Sample | None = None
+    """Since when pods have used more memory than their runs explain, and the bytes per run (0 until confirmed)."""
+    starting_pods: tuple[str, ...] = ()
+    """Names of the pods that had never been ready at the last decision."""
+    measurement: Measurement | None = None
+    """The measurement of capacity that is in progress."""
+
+
+TRANSIENT_FIELDS = (
+    "known_since",
+    "recalled_since",
+    "work",
+    "peaks",
+    "needs",
+    "called_at",
+    "grown",
+    "starting_pods",
+    "measurement",
+)
+"""The fields that are not stored. After a restart, they are rebuilt from Prometheus or start empty."""
+
+
+def with_transient_fields(state: ControllerState, source: ControllerState) -> ControllerState:
+    """Return `state` with the transient fields of `source`."""
+    return replace(state, **{name: getattr(source, name) for name in TRANSIENT_FIELDS})

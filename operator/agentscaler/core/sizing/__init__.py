@@ -1,0 +1,1 @@
+"""The value that the load needs for each of the four settings."""

@@ -1,0 +1,85 @@
+"""Circuit breaker tuning: tighten it while the model provider fails, and reset it after the provider recovers."""
+
+from __future__ import annotations
+
+from math import ceil
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.constraints.modes import clamp_to_ranges
+from agentscaler.core.estimators import provider
+from agentscaler.core.estimators.provider import DEGRADED_SHARE, DOWN_SHARE, MIN_CALLS, MIN_FAILURES
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.settings import Breaker, SettingName
+from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.proposal import Proposal
+
+RECOVERY_SECONDS = 120.0
+"""Time for which the provider must be healthy before the breaker is reset, so that intermittent failures change it only
+once."""
+WAIT_SHARE_OF_OUTAGE = 0.05
+"""The wait in the open state grows with the age of an outage, up to this share of it. That bounds how long an open
+breaker delays recovery."""
+
+
+def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
+    """Make the breaker open sooner while most calls fail, and stay open longer the longer the outage lasts.
+
+    Only failed calls count, not rejected ones. The initial window holds few calls, because the usual library default of
+    100 calls never fills at an agent's call rate.
+    """
+    policy, since = ctx.policy.breaker, ctx.state.upstream_bad_since
+    if policy.mode is Mode.OFF or ctx.is_paused or not ctx.has_setting(SettingName.CIRCUIT_BREAKER):
+        return proposal
+    threshold, wait = policy.failure_rate_threshold_percent, policy.wait_duration_in_open_state_seconds
+    percent, seconds = threshold.start(50) if threshold else None, wait.start(30) if wait else None
+    first = Breaker(percent, seconds, int(RATE_SECONDS), MIN_CALLS, permitted_calls_in_half_open_state=1)
+    current = replace(
+        first, **{name: value for name, value in vars(proposal.settings.breaker).items() if value is not None}
+    )
+    proposal = proposal.set("first", SettingName.CIRCUIT_BREAKER, current, Reason.INITIAL, "initial values")
+    start = replace(current, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)
+    if since is None:
+        if start == current or ctx.now - (ctx.state.upstream_calm_since or ctx.now) < RECOVERY_SECONDS:
+            return proposal
+        start = replace(start, permitted_calls_in_half_open_state=1)
+        return _propose(
+            proposal, start, Reason.UPSTREAM_RECOVERED, "the model provider has been healthy for two minutes"
+        )
+    failing = provider.failure_shares(ctx)[0]
+    if failing >= DEGRADED_SHARE and provider.most_calls_succeed(ctx):
+        # If a third of the calls fail, a window of 30 calls exceeds the usual threshold by chance.
+        mild = replace(start, failure_rate_threshold_percent=threshold.max if threshold else None)
+        return _propose(proposal, mild, Reason.UPSTREAM_FAILING, "most calls still succeed, so the threshold is raised")
+    # Rejections by open breakers show that most calls fail sooner than the one-minute rates do.
+    if failing < (
+        DEGRADED_SHARE if provider.breakers_reject(ctx, ctx.now - since + ctx.policy.interval_seconds) else DOWN_SHARE
+    ):
+        return proposal
+    return _propose(
+        proposal,
+        _tightened(ctx, current, ctx.now - since),
+        Reason.UPSTREAM_FAILING,
+        "the provider is failing, so the breaker opens sooner",
+    )
+
+
+def _tightened(ctx: DecisionContext, current: Breaker, age: float) -> Breaker:
+    """Return the breaker settings for an outage. It still takes several failures to open the breaker.
+
+    One trial call is enough to detect recovery. Under rate limiting there are more, because a single lucky call would
+    close the breaker.
+    """
+    percent, seconds = current.failure_rate_threshold_percent, current.wait_duration_in_open_state_seconds
+    percent = percent and min(percent, ceil(100 * MIN_FAILURES / (current.minimum_number_of_calls or MIN_CALLS)))
+    # Rates lag by a minute, so a closed breaker is the earlier sign that the outage has ended.
+    if seconds and ctx.value(SignalName.BREAKER_STATE) != 0 and age * WAIT_SHARE_OF_OUTAGE >= 2 * seconds:
+        seconds *= 2
+    tight = replace(current, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)
+    trials = MIN_FAILURES if provider.is_throttled(ctx) else 1
+    return clamp_to_ranges(replace(tight, permitted_calls_in_half_open_state=trials), ctx.policy.breaker)
+
+
+def _propose(proposal: Proposal, breaker: Breaker, reason: Reason, why: str) -> Proposal:
+    return proposal.set("tune-breaker", SettingName.CIRCUIT_BREAKER, breaker, reason, f"{why} ({breaker})")

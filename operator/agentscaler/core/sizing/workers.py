@@ -1,0 +1,91 @@
+"""The concurrency limit per pod: the most runs that safely fit, reached in steps. An idle worker costs nothing."""
+
+from __future__ import annotations
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.estimators.capacity import worker_cap
+from agentscaler.core.estimators.fit import fit, fit_with_outlier
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
+from agentscaler.core.model.policy import Mode, WorkerPolicy
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.wording import counted
+from agentscaler.core.sizing.proposal import Proposal
+
+MIN_GAIN, MIN_GAIN_WITH_RESTART = 1.08, 1.25
+"""Workers are only raised if this multiple of the current workers fits, so that the setting settles. The second factor
+applies if the change needs a restart, so that pods are not rolled for a few more workers."""
+STEP, SURGE_STEP = 1.35, 2.0
+"""Factor by which workers grow in one step, one run time or at most a minute apart. The memory use of each step is seen
+before the next, because an agent may have no memory check of its own. During a surge, the second factor applies with
+each scrape."""
+DEFAULT_WORKERS = 8
+"""The workers that a pod is assumed to have if neither the user nor the agent specifies them."""
+
+
+def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
+    """Grow workers toward the most runs that safely fit. Only limits lower them, and missing metrics hold them."""
+    policy, work = ctx.policy.workers, ctx.work
+    if policy.mode is Mode.OFF:
+        return proposal
+    if proposal.settings.workers is None and not ctx.is_paused and (start := policy.initial or ctx.applied_workers):
+        proposal = proposal.set(
+            "first", SettingName.WORKERS, min(max(start, policy.min), policy.max), Reason.INITIAL, "initial values"
+        )
+    current, fits = proposal.settings.workers, fit(ctx, conservative=True)
+    if work is None or fits is None or current is None or ctx.target.worker_gate:  # which sees no run to learn from
+        return proposal
+    fits = min(fits, worker_cap(ctx) or fits)
+    why = _explain_growth(fits, policy)
+    fits = min(max(fits, policy.min), policy.max)
+    min_gain = MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN
+    # One run time is enough to see the effect of a step, but only once the pods have applied it.
+    settle_seconds = ctx.value(SignalName.SERVICE_TIME) if effective_workers(ctx, current) == current else None
+    pause = 0.0 if work.surge else min(settle_seconds or RATE_SECONDS, RATE_SECONDS)
+    # Runs may have grown, which is not confirmed yet.
+    unsure = ctx.state.grown is not None and not ctx.state.grown.value
+    # After a scale-in, a pod's runs rise before its memory samples do, so runs look smaller than they are.
+    scaled_in = any(each.amount < 0 and ctx.now - each.at < RATE_SECONDS for each in ctx.state.changes)
+    may_grow = ctx.scraped_at > ctx.state.tuned_at + pause and not unsure and (work.surge or not scaled_in)
+    step = max(int((SURGE_STEP if work.surge else STEP) * current), current + 1) if may_grow else current
+    # A recommendation is not applied, so it does not grow in steps.
+    wanted = min(fits, step) if policy.mode is Mode.AUTO else fits
+    return (
+        proposal.set("plan", SettingName.WORKERS, wanted, Reason.ECONOMY, why)
+        if fits >= min_gain * current
+        else proposal
+    )
+
+
+def _explain_growth(fits: int, policy: WorkerPolicy) -> str:
+    """Name the value that workers grow toward. A bound from the spec is not presented as a measurement."""
+    if fits >= policy.max:
+        return f"nothing was found that limits a pod below the maximum of {counted(policy.max, 'worker')}"
+    if fits < policy.min:
+        return f"the minimum is {counted(policy.min, 'worker')}"
+    return f"a pod has room for {counted(fits, 'concurrent run')}"
+
+
+def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
+    """Return the workers to size replicas for. Workers that have not reached the pods yet do not count."""
+    policy, reported = ctx.policy.workers, ctx.value(SignalName.WORKER_LIMIT)
+    fixed = policy.mode is Mode.OFF or (policy.mode is Mode.RECOMMEND and ctx.policy.replicas.mode is Mode.AUTO)
+    found = (None if fixed else workers) or ctx.applied_workers or policy.initial or DEFAULT_WORKERS
+    return max(min(found, int(reported or found), worker_cap(ctx) or found), 1)
+
+
+def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
+    """Return the runs per pod that sustained load is sized for: its workers, or fewer to leave memory for a large run.
+
+    The reserve never goes below `workers.initial`. It is based on a single pod, and OOM kills show whether that value
+    is too high.
+    """
+    each, policy = effective_workers(ctx, workers), ctx.policy.workers
+    fits = fit_with_outlier(ctx) if policy.mode is Mode.AUTO else None
+    return each if fits is None else min(each, max(fits, policy.initial or DEFAULT_WORKERS, policy.min))
+
+
+def background_runs_per_pod(ctx: DecisionContext) -> int:
+    """Return the background runs that one pod is sized for. The tuned workers do not apply to them."""
+    policy = ctx.policy.workers
+    return max(min(policy.initial or DEFAULT_WORKERS, policy.max), 1)
