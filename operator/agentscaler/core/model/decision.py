@@ -88,6 +88,10 @@ class Decision:
     """True if the user requested this count, by `spec.replicas` or a schedule, and it does not follow from load."""
     from_queue: bool | None = None
     """True if no pod exports its runs and the count follows the queue. A scale-in then needs no per-pod numbers."""
+    horizon_seconds: int | None = None
+    """The horizon with which the pods should count cohorts; None for their default."""
+    preferred_runs: int | None = None
+    """The concurrency from which a pod should offer new runs to its peers; None if that is its number of workers."""
 
     @property
     def changed(self) -> bool:

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from agentscaler.core.model.cohort import Cohort
+
 RATE_SECONDS = 60.0
 """The window of the shortest rates."""
 NOISE_SIGMAS = 2.0
@@ -120,6 +122,10 @@ class Observation:
     """Why signals are not trusted, as (`Reason` value, message) pairs for the MetricsAvailable condition."""
     rate_seconds: float = RATE_SECONDS
     """The window of the shortest rates, which is longer than usual if Prometheus scrapes rarely."""
+    cohort: Cohort | None = None
+    """The newest cohort, which may repeat or overlap an earlier one; None if it is unknown."""
+    counts_cohorts: bool | None = None
+    """Whether any pod exports the cohort counters; None if that is unknown."""
 
     def plausible(self) -> Observation:
         """Return the observation with absurdly large signals marked Invalid, and absurdly small ones set to zero."""
