@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
 import os
 import signal
 from collections.abc import AsyncIterator, Callable
@@ -114,6 +115,13 @@ class Pod(Gate):
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             while await self.value(name) <= value:  # noqa: ASYNC110 (the state is in another process)
                 await asyncio.sleep(0.05)
+
+    async def tune(self, **sections: dict[str, int]) -> None:
+        generation = await self.value("agent_tuning_applied_generation") + 1
+        new = self.directory / "new"
+        new.write_text(json.dumps({"generation": generation, **sections}))
+        new.rename(self.directory / "tuning.json")
+        await self.reaches("agent_tuning_applied_generation", generation)
 
     async def ready(self) -> None:
         await until(self._client, f"{self.admin_url}/readyz", 200)

@@ -206,6 +206,9 @@ class InboundProxy:
                         # Not a failure: many clients close a stream at its last event, before the agent does.
                         return Written(status=response.status)
                     raise
+                finally:
+                    if exchange.progress.abandoned:
+                        run.abandon()
                 if handled.status >= 500:
                     run.fail()
                 return self._last(handled)

@@ -35,9 +35,13 @@ class Progress:
         sessions: The open MCP sessions with the HTTP+SSE transport, which all requests share.
         target: The path and query of the request.
         close: Closes the client's connection.
+
+    Attributes:
+        abandoned: Whether the request is a run whose client is known to have left before the result.
     """
 
     def __init__(self, work: Work, sessions: dict[str, SseSession], target: str, close: Callable[[], None]) -> None:
+        self.abandoned = False
         self._work = work
         self._sessions = sessions
         self._target = target
@@ -162,6 +166,7 @@ class Progress:
             return
         # A server stops an ordinary stream when it cannot write. MCP, A2A and LangGraph continue by design.
         if not self._status or self._awaits_result or _LANGGRAPH_RUN.search(self._path):
+            self.abandoned = True
             self._work.run_abandoned(self._work.clock() - self._sent_at)
         else:
             self.completed()  # many clients close a stream at its last event

@@ -11,6 +11,7 @@ from agentscaler_runtime.runtime import Run, Runtime
 from agentscaler_runtime.settings import (
     CacheSettings,
     CircuitBreakerSettings,
+    MeasurementSettings,
     ProviderSettings,
     Settings,
     WorkerSettings,
@@ -26,6 +27,7 @@ __all__ = [
     "CircuitBreaker",
     "CircuitBreakerSettings",
     "CircuitOpenError",
+    "MeasurementSettings",
     "Metrics",
     "Provider",
     "ProviderSettings",

@@ -84,7 +84,24 @@ class Middleware:
             if socket:
                 await self._socket(scope, receive, send, stack)
             else:
-                await self._app(scope, request.receive, self._wrap_send(scope, run, send))
+                await self._http(scope, request.receive, self._wrap_send(scope, run, send), run)
+
+    async def _http(self, scope: Message, receive: Receive, send: Send, run: Run) -> None:
+        responded = False
+
+        async def watched_receive() -> Message:
+            message = await receive()
+            # A later disconnect proves nothing, because many clients close a stream at its last event.
+            if message["type"] == "http.disconnect" and not responded:
+                run.abandon()
+            return message
+
+        async def watched_send(message: Message) -> None:
+            nonlocal responded
+            responded = True
+            await send(message)
+
+        await self._app(scope, watched_receive, watched_send)
 
     async def _socket(self, scope: Message, receive: Receive, send: Send, worker: AsyncExitStack) -> None:
         activity = HandlerActivity()

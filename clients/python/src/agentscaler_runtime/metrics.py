@@ -14,7 +14,10 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.multiprocess import MultiProcessCollector
 from prometheus_client.registry import Collector
 
+from agentscaler_runtime.cohort_metrics import CohortCollector, SharedCohortCounters
+from agentscaler_runtime.cohorts import Cohorts
 from agentscaler_runtime.memory import resident_bytes
+from agentscaler_runtime.settings import MeasurementSettings
 
 CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4
 BUCKETS_SECONDS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 120, 300, 600)
@@ -41,6 +44,7 @@ class Metrics:
 
     Attributes:
         registry: The registry that holds the metrics.
+        cohorts: The source of the cohort counters.
     """
 
     def __init__(self, registry: CollectorRegistry | None = None, *, of_process: bool = True) -> None:
@@ -102,6 +106,9 @@ class Metrics:
             self.upstream_calls.labels(outcome)
         for kind in ("429", "5xx", "timeout"):
             self.upstream_errors.labels(kind)
+        self.cohorts = Cohorts(MeasurementSettings().horizon_seconds)
+        self.registry.register(CohortCollector(self.cohorts))
+        self._shared_cohorts = None if self._shared is None else SharedCohortCounters(self.cohorts, self._shared)
         if self._shared is not None:
             self._share_process_metrics()
 
@@ -139,17 +146,23 @@ class Metrics:
         self._cpu_seconds.inc(max(0.0, used - self._cpu_seconds_reported))  # a forked process starts at zero
         self._cpu_seconds_reported = used
 
+    def share_cohorts(self) -> None:
+        """Write this process's cohort counters to the shared directory. Do nothing in single-process mode."""
+        if self._shared_cohorts is not None:
+            self._shared_cohorts.write()
+
     def _say_nothing(self) -> None:
         for gauge in self._followed:
             gauge.set(math.inf if gauge is self.applied_generation else 0)
 
     def render(self) -> bytes:
         """Return the response body for a scrape, in the format of `CONTENT_TYPE`."""
-        if self._shared is None:
+        if self._shared_cohorts is None:
             return generate_latest(_WithoutCreated(self.registry))
         together = CollectorRegistry()
         MultiProcessCollector(together, str(self._shared))  # type: ignore[no-untyped-call]  # theirs
-        return generate_latest(together)
+        with self._shared_cohorts.reading():
+            return generate_latest(together)
 
     def _share_process_metrics(self) -> None:
         """Export CPU and memory summed over all processes. The client library measures only one."""

@@ -50,6 +50,7 @@ class Run:
     def __init__(self, queue_wait_seconds: float) -> None:
         self.queue_wait_seconds = queue_wait_seconds
         self._failed = False
+        self._abandoned = False
 
     def fail(self) -> None:
         """Count the run as an error without raising, for example because it returned an error response."""
@@ -59,6 +60,15 @@ class Run:
     def failed(self) -> bool:
         """Whether the run was marked as failed."""
         return self._failed
+
+    def abandon(self) -> None:
+        """Record that the client left before the result. The run keeps its status, but does not count as fast."""
+        self._abandoned = True
+
+    @property
+    def abandoned(self) -> bool:
+        """Whether the run was marked as abandoned."""
+        return self._abandoned
 
 
 class Runtime:
@@ -134,6 +144,7 @@ class Runtime:
         self._entered = False
         self.metrics = Metrics(registry, of_process=not runs_elsewhere)
         self.metrics.follow(self.metrics.applied_generation, lambda: self._generation)
+        self.metrics.cohorts.retune(self._settings.measurement.horizon_seconds)
         self.cache = Cache(self._settings.cache, self.metrics)
         self.breaker = CircuitBreaker(
             self._settings.circuit_breaker, self.metrics, classify=classify, window_calls=breaker_window_calls
@@ -258,6 +269,7 @@ class Runtime:
         outer = reservation_of_run.get()
         reservation_of_run.set(reservation)
         run = Run(wait_seconds)
+        admitted = self.metrics.cohorts.start(self._running_elsewhere)
         status = "error"
         try:
             yield run
@@ -266,6 +278,7 @@ class Runtime:
             reservation_of_run.set(outer)
             self.breaker.cancel_reservation(reservation)
             self.metrics.count_run(status, time.monotonic() - arrived_at)
+            self.metrics.cohorts.finish(admitted, succeeded=status == "success" and not run.abandoned)
             self._limiter.release()
 
     def reserve_worker(self) -> bool:
@@ -287,12 +300,14 @@ class Runtime:
         """
         started_at = time.monotonic()
         self._limiter.take()
+        admitted = self.metrics.cohorts.start(self._running_elsewhere)
         status = "error"
         try:
             yield
             status = "success"
         finally:
             self.metrics.count_run(status, time.monotonic() - started_at)
+            self.metrics.cohorts.finish(admitted, succeeded=status == "success")
             self._limiter.release()
 
     def should_close_connection(self, run: Run) -> bool:
@@ -361,6 +376,10 @@ class Runtime:
         """Return the response body for a scrape. Its content type is `CONTENT_TYPE`."""
         return self.metrics.render()
 
+    @property
+    def _running_elsewhere(self) -> int:
+        return 0 if self._pod is None else self._pod.running_elsewhere
+
     async def _admit(self, admission: Admission) -> tuple[float, Reservation | None]:
         try:
             if not admission.reserved:  # a rejection here would not release the reserved worker
@@ -407,10 +426,11 @@ class Runtime:
         self.cache.sweep()
         self._routes.expire()
         self._calls.resize(self._calls_of(self._settings))
-        running = self._limiter.running + (self._pod.running_elsewhere if self._pod is not None else 0)
+        running = self._limiter.running + self._running_elsewhere
         self._gate.measure(running)
         self._limiter.pump()
         self.metrics.refresh()
+        self.metrics.share_cohorts()
         shut_since = self._gate.shut_since
         if shut_since is None or not self._limiter.waiting:
             return
@@ -461,6 +481,7 @@ class Runtime:
             self.breaker.retune(settings.circuit_breaker)
             self._routes.retune(settings.circuit_breaker)
             self._calls.resize(self._calls_of(settings))
+            self.metrics.cohorts.retune(settings.measurement.horizon_seconds)
             self._limiter.resize(settings.workers.max_concurrent)
         except BaseException:
             self._file.forget()  # so that the next poll returns the same settings again

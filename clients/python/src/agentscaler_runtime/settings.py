@@ -31,9 +31,11 @@ class WorkerSettings(_Section):
 
     Attributes:
         max_concurrent: Maximum number of concurrent runs.
+        preferred_concurrent: Number of runs from which a gate with a shared queue offers new runs to its peers first.
     """
 
     max_concurrent: int = _bounded(8, 1, 10_000)
+    preferred_concurrent: int = _bounded(10_000, 1, 10_000)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -80,6 +82,17 @@ class ProviderSettings(_Section):
 
 
 @dataclass(frozen=True, kw_only=True)
+class MeasurementSettings(_Section):
+    """The measurement of run speeds.
+
+    Attributes:
+        horizon_seconds: Time from the admission of a run until the cohort counters include it.
+    """
+
+    horizon_seconds: int = _bounded(60, 1, 86_400)
+
+
+@dataclass(frozen=True, kw_only=True)
 class Settings:
     """All settings of one agent process.
 
@@ -88,9 +101,11 @@ class Settings:
         cache: Cache limits.
         circuit_breaker: Circuit breaker settings.
         providers: Limits for calls to model providers.
+        measurement: The measurement of run speeds.
     """
 
     workers: WorkerSettings = WorkerSettings()
     cache: CacheSettings = CacheSettings()
     circuit_breaker: CircuitBreakerSettings = CircuitBreakerSettings()
     providers: ProviderSettings = ProviderSettings()
+    measurement: MeasurementSettings = MeasurementSettings()

@@ -8,6 +8,7 @@ from agentscaler_runtime.errors import TuningError
 from agentscaler_runtime.settings import (
     CacheSettings,
     CircuitBreakerSettings,
+    MeasurementSettings,
     ProviderSettings,
     Settings,
     WorkerSettings,
@@ -16,7 +17,7 @@ from agentscaler_runtime.settings import (
 MAX_BYTES = 64 * 1024  # the operator writes less than 1 KiB
 GENERATION_MAX = 2**53 - 1  # the largest integer that every JSON parser represents exactly
 
-_S = TypeVar("_S", WorkerSettings, CacheSettings, CircuitBreakerSettings, ProviderSettings)
+_S = TypeVar("_S", WorkerSettings, CacheSettings, CircuitBreakerSettings, ProviderSettings, MeasurementSettings)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -47,7 +48,7 @@ def parse(content: bytes, defaults: Settings) -> Tuning:
     if len(content) > MAX_BYTES:
         raise TuningError(f"the file is larger than {MAX_BYTES} bytes")
     document = _document(content)
-    known = {"generation", "workers", "cache", "circuitBreaker", "providers"}
+    known = {"generation", "workers", "cache", "circuitBreaker", "providers", "measurement"}
     unknown = [key for key in document if key not in known]
     if "generation" not in document:
         raise TuningError("generation is missing")
@@ -59,6 +60,7 @@ def parse(content: bytes, defaults: Settings) -> Tuning:
         cache=_section("cache", document, defaults.cache, unknown),
         circuit_breaker=_section("circuitBreaker", document, defaults.circuit_breaker, unknown),
         providers=_section("providers", document, defaults.providers, unknown),
+        measurement=_section("measurement", document, defaults.measurement, unknown),
     )
     return Tuning(generation=generation, settings=settings, unknown_keys=tuple(unknown))
 

@@ -1,0 +1,172 @@
+"""The cohort counters."""
+
+import asyncio
+import json
+import math
+import tracemalloc
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from prometheus_client import CollectorRegistry
+
+from agentscaler_runtime import MeasurementSettings, RejectedError, Runtime, Settings, WorkerSettings
+from agentscaler_runtime.asgi import Message, Middleware, Receive, Send
+from agentscaler_runtime.cohort_metrics import CohortCollector, SharedCohortCounters
+from agentscaler_runtime.cohorts import LEVELS, Admitted, Cohorts
+from clients.python.tests.support import Clock, sample, settle, until
+
+CASES = json.loads((Path(__file__).parents[2] / "testdata" / "cohorts.json").read_text())["cases"]
+
+
+def check(cohorts: Cohorts, speeds: dict[str, list[float]]) -> None:
+    registry = CollectorRegistry()
+    registry.register(CohortCollector(cohorts))
+    for level in map(str, LEVELS):
+        logs, labels = [math.log(each) for each in speeds.get(level, [])], {"concurrency": level}
+        assert registry.get_sample_value("agent_cohort_runs_total", labels) == len(logs), level
+        assert registry.get_sample_value("agent_cohort_log_speed_total", labels) == pytest.approx(sum(logs)), level
+    squares = sum(math.log(each) ** 2 for level in speeds.values() for each in level)
+    assert registry.get_sample_value("agent_cohort_log_speed_squares_total") == pytest.approx(squares)
+
+
+def on_clock(runtime: Runtime) -> Clock:
+    clock = Clock()
+    runtime.metrics.cohorts = Cohorts(60, clock)
+    return clock
+
+
+@pytest.mark.parametrize("steps", CASES.values(), ids=list(CASES))
+def test_shared_case(steps: list[dict[str, Any]]) -> None:
+    clock = Clock()
+    cohorts = Cohorts(60, clock)
+    runs: list[Admitted] = []
+    for step in steps:
+        clock.now = step["at"]
+        match step:
+            case {"start": count}:
+                runs += [cohorts.start() for _ in range(count)]
+            case {"succeed": run} | {"fail": run}:
+                cohorts.finish(runs[run], succeeded="succeed" in step)
+            case {"horizon": seconds}:
+                cohorts.retune(seconds)
+            case _:
+                check(cohorts, step["expect"])
+
+
+def test_memory_is_bounded_without_scrapes() -> None:
+    clock = Clock()
+    cohorts = Cohorts(3600, clock)
+    tracemalloc.start()
+    try:
+        for _ in range(15_000):
+            cohorts.finish(cohorts.start(), succeeded=True)
+            clock.now += 1
+        used_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert used_bytes < 2**20
+    clock.now += 3700
+    check(cohorts, {"1": [1000] * 15_000})
+
+
+async def test_only_a_run_that_succeeds_for_its_client_is_fast(tmp_path: Path) -> None:
+    async with Runtime(settings_directory=tmp_path) as runtime:
+        clock = on_clock(runtime)
+        with runtime.unqueued_run(), suppress(ConnectionError):
+            async with runtime.run() as failed, runtime.run() as abandoned, runtime.run():
+                failed.fail()
+                abandoned.abandon()
+                clock.now += 10
+            async with runtime.run():
+                clock.now += 10
+                raise ConnectionError
+        clock.now += 61
+        check(runtime.metrics.cohorts, {"1": [3], "2": [1, 1], "3": [1], "4": [6]})
+        assert sample(runtime.metrics, "agent_requests_total", status="success") == 3
+
+
+async def test_the_queue_and_reserved_workers_affect_neither_level_nor_speed(tmp_path: Path) -> None:
+    defaults = Settings(workers=WorkerSettings(max_concurrent=1))
+    async with Runtime(settings_directory=tmp_path, defaults=defaults, queue_size=2) as runtime:
+        clock, go = on_clock(runtime), asyncio.Event()
+
+        async def run() -> None:
+            async with runtime.run():
+                await go.wait()
+
+        assert runtime.reserve_worker()
+        runs = [asyncio.create_task(run()) for _ in range(2)]
+        await settle()
+        with pytest.raises(RejectedError):
+            await run()
+        clock.now += 100
+        runtime.limiter.resize(3)
+        await settle()
+        clock.now += 12
+        go.set()
+        await asyncio.gather(*runs)
+        clock.now += 49
+        check(runtime.metrics.cohorts, {"1": [5], "2": [5]})
+
+
+async def test_the_horizon_comes_from_the_file_or_else_from_the_defaults(tmp_path: Path) -> None:
+    (tmp_path / "tuning.json").write_text('{"generation": 1, "measurement": {"horizonSeconds": 5}}')
+    runtime = Runtime(
+        settings_directory=tmp_path, defaults=Settings(measurement=MeasurementSettings(horizon_seconds=9))
+    )
+    clock = on_clock(runtime)
+    async with runtime:
+        async with runtime.run():
+            clock.now += 1
+        clock.now += 4.1
+        check(runtime.metrics.cohorts, {"1": [5]})
+        (tmp_path / "tuning.json").write_text('{"generation": 2}')
+        await until(lambda: runtime.applied_generation == 2, "the file is applied")
+        async with runtime.run():
+            clock.now += 1
+        clock.now += 8.1
+        check(runtime.metrics.cohorts, {"1": [5, 9]})
+
+
+@pytest.mark.parametrize(("responds_first", "speed"), [(False, 1), (True, 6)])
+async def test_an_asgi_client_abandons_a_run_by_leaving_before_the_response(
+    tmp_path: Path, responds_first: bool, speed: float
+) -> None:
+    async def app(_: Message, receive: Receive, send: Send) -> None:
+        if responds_first:
+            await send({"type": "http.response.start", "status": 200})
+        clock.now += 10
+        await receive()
+
+    async def disconnect() -> Message:
+        return {"type": "http.disconnect"}
+
+    async with Runtime(settings_directory=tmp_path) as runtime:
+        clock = on_clock(runtime)
+        scope = {"type": "http", "method": "POST", "path": "/"}
+        await Middleware(app, runtime)(scope, disconnect, asyncio.Queue[Message]().put)
+        clock.now += 60
+        check(runtime.metrics.cohorts, {"1": [speed]})
+
+
+def test_no_process_writes_its_counters_during_a_scrape(tmp_path: Path) -> None:
+    clock = Clock()
+    cohorts = Cohorts(60, clock)
+    writer, reader = SharedCohortCounters(cohorts, tmp_path), SharedCohortCounters(Cohorts(60), tmp_path)
+    run = cohorts.start()
+    clock.now += 60 / math.e**2
+    cohorts.finish(run, succeeded=True)
+    clock.now += 60
+
+    def written() -> list[float]:
+        counters = (*writer._levels[0], writer._squares)
+        return [next(iter(each.collect())).samples[0].value for each in counters]
+
+    with reader.reading():
+        writer.write()
+        assert written() == [0, 0, 0]
+    for _ in range(2):
+        writer.write()
+        assert written() == pytest.approx([1, 2, 4])
