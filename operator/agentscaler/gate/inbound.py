@@ -144,7 +144,7 @@ class InboundProxy:
         return None
 
     async def _share(self, exchange: _Exchange, group: Group) -> web.StreamResponse:
-        """Execute a run in this pod, or at the first peer that reserves a worker while the run waits."""
+        """Execute a run in this pod, or at a peer that reserves a worker when the run arrives or while it waits."""
         if exchange.session is not None and group.obligations.refuses_sessions:
             self._runtime.metrics.rejected.labels(RejectReason.DRAINING.value).inc()
             return _rejection(RejectedError(RejectReason.DRAINING, 1))
@@ -154,16 +154,22 @@ class InboundProxy:
         else:  # a WebSocket would tie up both gates for its whole life
             movable = exchange.session is None and not exchange.socket
             admission = Admission(movable=movable, on_hand_over=exchange.granted)
+        grant = None
         try:
+            if admission.movable and group.early_offers.hold_worker():
+                grant = exchange.grant = await group.early_offers.search()
+                admission = replace(admission, waited_seconds=time.monotonic() - began, reserved=grant is None)
             while True:
-                try:
-                    with group.obligations.local_run():
-                        return await self._run(exchange, admission)
-                except HandedOverError as handed:
-                    grant = cast("Grant", handed.destination)
+                if grant is None:
+                    try:
+                        with group.obligations.local_run():
+                            return await self._run(exchange, admission)
+                    except HandedOverError as handed:
+                        grant = cast("Grant", handed.destination)
                 with suppress(NotSentError):
                     forwarded = Forwarded(time.monotonic() - began, grant.ticket)
                     return await self._forward(exchange, group, grant.peer, forwarded)
+                grant = None
                 admission = replace(admission, waited_seconds=time.monotonic() - began, returning=True)
         finally:
             # The oldest run is the one that moves, and its client is the most likely to give up on the way.

@@ -6,6 +6,7 @@ anything, so two gates that call each other cannot block.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -55,7 +56,9 @@ class Endpoint:
     def _reply(self, call: Call, subject: str) -> Reply:
         if call is Call.RELEASE:
             self._reservations.release(subject)
-        ticket = self._reservations.reserve() if call is Call.OFFER and self._status().accepting else ""
+        ticket = ""
+        if call is Call.OFFER and self._status().accepting:
+            ticket = self._reservations.reserve(float(subject) if subject.isdecimal() else math.inf)
         owns = call is Call.LOCATE and self._sessions.owns(Session(subject))
         return replace(self._status(), ticket=ticket, owns=owns)
 

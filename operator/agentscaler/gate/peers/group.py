@@ -11,6 +11,7 @@ from agentscaler.gate.address import Address
 from agentscaler.gate.agent import Agent
 from agentscaler.gate.peers.discovery import Discovery
 from agentscaler.gate.peers.drain import Obligations
+from agentscaler.gate.peers.early_offers import EarlyOffers
 from agentscaler.gate.peers.endpoint import Endpoint
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.locator import Locator
@@ -65,7 +66,15 @@ class Group:
         self.obligations = Obligations(sessions, session_drain_seconds, lambda: runtime.draining_since)
         self.metrics = PeerMetrics(runtime.metrics.registry, members, lambda: discovery.failing)
         self.metrics.forwarded_runs.set_function(lambda: self.obligations.forwarded_runs)
-        self.offers = Offers(runtime.limiter, members, link, tasks, self.metrics)
+        self.offers = Offers(
+            runtime.limiter,
+            members,
+            link,
+            tasks,
+            self.metrics,
+            preferred=lambda: runtime.settings.workers.preferred_concurrent,
+        )
+        self.early_offers = EarlyOffers(runtime, members, self.offers, tasks)
         link.on_change = self._changed
 
     async def __aenter__(self) -> Self:
@@ -116,7 +125,8 @@ class Group:
         return self._runtime.ready and self._agent.listens and self.readiness.ready
 
     def _status(self) -> Reply:
-        return Reply(self._members.own_id, accepting=self._accepting(), free=self.is_free)
+        runs = self._runtime.running + self._runtime.limiter.waiting
+        return Reply(self._members.own_id, accepting=self._accepting(), free=self.is_free, runs=runs)
 
     def _changed(self, peer: Peer) -> None:
         self.discovery.wake()

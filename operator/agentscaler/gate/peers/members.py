@@ -57,6 +57,10 @@ class Peer:
         check_at: When the next hello is due.
         checked_at: When the last hello was sent.
         failures: Number of calls in a row that did not show it ready.
+        conditional_offers: Whether it accepts an offer only below the number of runs that the offer names.
+        runs: The number of runs that it last reported.
+        free: Whether it had a free worker then. A new gate is assumed to be idle.
+        reported_at: When it last reported its runs.
     """
 
     address: Address
@@ -68,6 +72,10 @@ class Peer:
     check_at: float = -math.inf
     checked_at: float = -math.inf
     failures: int = 0
+    conditional_offers: bool = False
+    runs: int = 0
+    free: bool = True
+    reported_at: float = -math.inf
 
     def check_soon(self) -> None:
         """Bring the next hello forward. Anyone can cause this, so hellos keep a minimum distance."""
@@ -132,6 +140,7 @@ class Members:
         elif not peer.listed and peer.id not in {"", result.id}:  # the address now belongs to another pod
             self._remove(peer)
         elif result.knows_sender:
+            _note_load(peer, result, now)
             peer.id, peer.state, peer.silent_since, peer.failures = result.id, State.READY, None, 0
             peer.check_at = math.inf
         else:
@@ -150,6 +159,14 @@ class Members:
     def _remove(self, peer: Peer) -> None:
         peer.state, peer.silent_since = State.UNREACHABLE, None  # for requests that still refer to it
         del self._peers[peer.address]
+
+
+def _note_load(peer: Peer, reply: Reply, now: float) -> None:
+    peer.conditional_offers = reply.conditional_offers
+    if reply.runs is not None:
+        peer.runs, peer.free, peer.reported_at = reply.runs, reply.free, now
+    elif peer.state is not State.READY:  # it may have restarted
+        peer.runs, peer.free = 0, True
 
 
 def _retry(peer: Peer, state: State, now: float) -> None:

@@ -7,16 +7,18 @@ offer names no run, so the rate of declined offers does not depend on the length
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 import time
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.metrics import PeerMetrics
-from agentscaler.gate.peers.protocol import Call
+from agentscaler.gate.peers.protocol import Call, Reply
 from agentscaler.gate.peers.tasks import Tasks
 from agentscaler_runtime.limiter import WorkerLimiter
 
@@ -41,11 +43,22 @@ def pause_seconds(declined_seconds: float) -> float:
 
 
 class Offers:
-    """Hands queued runs over to peers. It does nothing while the queue is empty."""
+    """Hands queued runs over to peers. It does nothing while the queue is empty.
+
+    `preferred` returns `workers.preferredConcurrent`.
+    """
 
     def __init__(
-        self, limiter: WorkerLimiter, members: Members, link: Link, tasks: Tasks, metrics: PeerMetrics
+        self,
+        limiter: WorkerLimiter,
+        members: Members,
+        link: Link,
+        tasks: Tasks,
+        metrics: PeerMetrics,
+        *,
+        preferred: Callable[[], float] = lambda: math.inf,
     ) -> None:
+        self._preferred = preferred
         self._limiter = limiter
         self._members = members
         self._link = link
@@ -53,6 +66,8 @@ class Offers:
         self._metrics = metrics
         self._queued = asyncio.Event()
         self._turns: deque[Peer] = deque()
+        self._promising: list[Peer] = []
+        """The peers that are likely to have free workers, with the latest addition first."""
         self._asked: set[Peer] = set()
 
     def start(self) -> None:
@@ -62,9 +77,13 @@ class Offers:
 
     def prefer(self, peer: Peer) -> None:
         """Ask a peer first, because it is likely to have free workers."""
-        if peer in self._turns:
-            self._turns.remove(peer)
-        self._turns.appendleft(peer)
+        self._promising = [peer, *(each for each in self._promising if each is not peer and each.state is State.READY)]
+
+    async def ask(self, peer: Peer, *, fewer_than: int | None = None) -> Reply | None:
+        """Send one offer. With `fewer_than`, the peer accepts only if it has fewer runs."""
+        reply = await self._link.call(peer, Call.OFFER, "" if fewer_than is None else str(fewer_than))
+        self._metrics.offers.labels("failed" if reply is None else "accepted" if reply.ticket else "declined").inc()
+        return reply
 
     def release(self, grant: Grant) -> None:
         """Return a worker that no run will use. The peer ignores this if the run has reached it."""
@@ -88,17 +107,30 @@ class Offers:
         while len(tried) < PEERS_PER_ROUND and self._limiter.has_movable and (peer := self._next(tried)):
             tried.add(peer)
             self._asked.add(peer)
+            if peer in self._promising:
+                self._promising.remove(peer)
             done, _ = await asyncio.wait([self._tasks.start(self._offer(peer))], timeout=_REPLY_SECONDS)
             if any(each.exception() is None and each.result() for each in done):
                 return True
         return False
 
     def _next(self, tried: set[Peer]) -> Peer | None:
+        """Return the least loaded of the promising peers, or else the next of all peers."""
+
+        def usable(peer: Peer) -> bool:
+            return peer.state is State.READY and peer not in self._asked and peer not in tried
+
+        best = min(filter(usable, self._promising), key=lambda each: each.runs, default=None)
+        if best is not None and (tried or best.runs < self._preferred()):
+            return best
+        # Before a peer is filled beyond the preferred number, one other peer can show that it has fewer runs.
+        return self._next_turn(lambda each: usable(each) and each not in self._promising) or best
+
+    def _next_turn(self, usable: Callable[[Peer], bool]) -> Peer | None:
         """Go through the peers in random order, so that a single free one is found within one pass."""
         for _ in range(2):
             while self._turns:
-                peer = self._turns.popleft()
-                if peer.state is State.READY and peer not in self._asked and peer not in tried:
+                if usable(peer := self._turns.popleft()):
                     return peer
             ready = self._members.ready()
             self._turns.extend(random.sample(ready, len(ready)))
@@ -106,10 +138,9 @@ class Offers:
 
     async def _offer(self, peer: Peer) -> bool:
         try:
-            reply = await self._link.call(peer, Call.OFFER)
+            reply = await self.ask(peer)
         finally:
             self._asked.discard(peer)
-        self._metrics.offers.labels("failed" if reply is None else "accepted" if reply.ticket else "declined").inc()
         if reply is None or not reply.ticket:
             return False
         grant = Grant(peer, reply.ticket)

@@ -37,7 +37,7 @@ class Call(StrEnum):
     HELLO = "/.agentscaler/hello"
     """Asks for the peer's ID. The subject is the sender's ID and port. Only this call needs no key."""
     OFFER = "/.agentscaler/offer"
-    """Asks the peer to reserve a worker."""
+    """Asks the peer to reserve a worker. With a number as the subject, it does so only if it has fewer runs."""
     RELEASE = "/.agentscaler/release"
     """Returns a reserved worker. The subject is its ticket."""
     LOCATE = "/.agentscaler/locate"
@@ -58,6 +58,9 @@ class Reply:
         owns: Whether its pod owns the session.
         accepting: Whether its agent is listening and ready, and its pod is not draining.
         free: Whether it has a free worker and no queue.
+        runs: The number of its runs, including queued runs and reserved workers. None in the reply to a hello, and from
+            older gates.
+        conditional_offers: Whether it reads the subject of an offer. Older gates do not.
     """
 
     id: str
@@ -66,6 +69,8 @@ class Reply:
     owns: bool = False
     accepting: bool = False
     free: bool = False
+    runs: int | None = None
+    conditional_offers: bool = True
 
     def encode(self) -> bytes:
         """Return the response body."""
@@ -80,10 +85,10 @@ class Reply:
             return None
         match value:
             case {"agentscaler": version, "id": str(gate), "ticket": str(ticket)} if version == VERSION and gate:
-                knows, owns, accepting, free = (
-                    value.get(each) is True for each in ("knows_sender", "owns", "accepting", "free")
-                )
-                return cls(gate, knows, ticket, owns, accepting, free)
+                flags = ("knows_sender", "owns", "accepting", "free", "conditional_offers")
+                knows, owns, accepting, free, conditional = (value.get(each) is True for each in flags)
+                runs = value.get("runs")
+                return cls(gate, knows, ticket, owns, accepting, free, runs if type(runs) is int else None, conditional)
         return None
 
 

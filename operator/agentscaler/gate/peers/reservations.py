@@ -7,6 +7,7 @@ while no run waits here, so a peer cannot overtake the queue.
 from __future__ import annotations
 
 import asyncio
+import math
 import secrets
 from typing import Final
 
@@ -24,9 +25,12 @@ class Reservations:
         self._seconds = seconds
         self._expiry: dict[str, asyncio.TimerHandle] = {}
 
-    def reserve(self) -> str:
-        """Reserve a worker and return its ticket, or an empty string if a run could not start now."""
-        if not self._runtime.reserve_worker():
+    def reserve(self, fewer_than: float = math.inf) -> str:
+        """Reserve a worker and return its ticket.
+
+        The result is empty if a run could not start now, or if this pod already has `fewer_than` runs.
+        """
+        if self._runtime.running >= fewer_than or not self._runtime.reserve_worker():
             return ""
         ticket = secrets.token_hex(16)
         self._expiry[ticket] = asyncio.get_running_loop().call_later(self._seconds, self.release, ticket)

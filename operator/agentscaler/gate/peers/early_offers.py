@@ -1,0 +1,128 @@
+"""The search for a less busy peer for a new run, when this pod has reached `workers.preferredConcurrent`.
+
+Invariant: the run holds a local worker during the search. If no peer takes it, it starts here without queuing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from agentscaler.gate.peers.members import Members, Peer
+from agentscaler.gate.peers.offers import MAX_PAUSE_SECONDS, PEERS_PER_ROUND, Grant, Offers
+from agentscaler.gate.peers.tasks import Tasks
+from agentscaler_runtime import Runtime
+
+SEARCH_SECONDS: Final = 0.1
+"""The longest delay of a run, for all of its offers together."""
+DECLINED_SECONDS: Final = 1.0
+"""How long a peer gets no early offer after it has declined one or has reported enough runs."""
+
+
+class EarlyOffers:
+    """Offers runs that could start in this pod to peers with fewer runs than the preferred number."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        members: Members,
+        offers: Offers,
+        tasks: Tasks,
+        *,
+        search_seconds: float = SEARCH_SECONDS,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._runtime = runtime
+        self._members = members
+        self._offers = offers
+        self._tasks = tasks
+        self._search_seconds = search_seconds
+        self._clock = clock
+        self._open: Counter[Peer] = Counter()
+        """The offers that await a reply. They count as runs of the peer, so that a burst is spread."""
+        self._late: set[Peer] = set()
+        self._failed_at = -math.inf
+
+    def hold_worker(self) -> bool:
+        """Take a local worker if a new run should be offered first. The caller must then await `search` at once."""
+        preferred = self._runtime.settings.workers.preferred_concurrent
+        if self._runtime.running < preferred or self._best(preferred) is None:
+            return False
+        return self._runtime.reserve_worker()
+
+    async def search(self) -> Grant | None:
+        """Exchange the held worker for one at a peer. If the result is None, the caller still holds the local one."""
+        keeps_worker = False
+        try:
+            grant = await self._ask_peers()
+            keeps_worker = grant is None
+            return grant
+        finally:
+            if not keeps_worker:
+                self._runtime.limiter.release()
+
+    async def _ask_peers(self) -> Grant | None:
+        preferred = self._runtime.settings.workers.preferred_concurrent
+        until = self._clock() + self._search_seconds
+        for _ in range(PEERS_PER_ROUND):
+            if (seconds := until - self._clock()) <= 0 or (peer := self._best(preferred)) is None:
+                break
+            self._open[peer] += 1
+            # The call is never canceled, because its result shows the health of the peer.
+            offer = self._tasks.start(self._offer(peer, preferred))
+            try:
+                await asyncio.wait([offer], timeout=seconds)
+            except asyncio.CancelledError:
+                offer.add_done_callback(self._release)
+                raise
+            if not offer.done():
+                self._late.add(peer)
+                offer.add_done_callback(self._release)
+                break
+            if (grant := _grant_of(offer)) is not None:
+                return grant
+        self._failed_at = self._clock()
+        return None
+
+    async def _offer(self, peer: Peer, preferred: int) -> Grant | None:
+        try:
+            reply = await self._offers.ask(peer, fewer_than=preferred)
+        finally:
+            self._open -= Counter([peer])
+            self._late.discard(peer)
+        if reply is not None and reply.ticket:
+            return Grant(peer, reply.ticket)
+        peer.free = False  # its status does not show every reason to decline, such as an open circuit breaker
+        return None
+
+    def _release(self, offer: asyncio.Task[Grant | None]) -> None:
+        if (grant := _grant_of(offer)) is not None:
+            self._offers.release(grant)
+
+    def _best(self, preferred: int) -> Peer | None:
+        """Return the least loaded peer that may have room."""
+        now = self._clock()
+        # The pause limits the offers to busy peers, whatever the number of peers and runs.
+        may_ask_again = now >= self._failed_at + MAX_PAUSE_SECONDS
+
+        def may_have_room(peer: Peer) -> bool:
+            if not peer.conditional_offers or peer in self._late:
+                return False
+            if peer.free and peer.runs + self._open[peer] < preferred:
+                return True
+            return may_ask_again and now >= peer.reported_at + DECLINED_SECONDS and self._open[peer] < preferred
+
+        def load(peer: Peer) -> tuple[float, float]:
+            # Among the peers that had no room, the one with the oldest report is the most likely to have some now.
+            has_room = peer.free and peer.runs < preferred
+            return (peer.runs if has_room else preferred) + self._open[peer], peer.reported_at
+
+        return min(filter(may_have_room, self._members.ready()), key=load, default=None)
+
+
+def _grant_of(offer: asyncio.Task[Grant | None]) -> Grant | None:
+    return None if offer.cancelled() or offer.exception() is not None else offer.result()

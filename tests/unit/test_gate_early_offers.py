@@ -1,0 +1,185 @@
+"""The choice of a peer by its load, for new runs above the preferred concurrency and for queued runs."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import cast
+
+import pytest
+from prometheus_client import CollectorRegistry
+
+from agentscaler.gate.address import Address
+from agentscaler.gate.peers.early_offers import DECLINED_SECONDS, EarlyOffers
+from agentscaler.gate.peers.link import Link
+from agentscaler.gate.peers.members import Members, Peer
+from agentscaler.gate.peers.metrics import PeerMetrics
+from agentscaler.gate.peers.offers import MAX_PAUSE_SECONDS, PEERS_PER_ROUND, Offers
+from agentscaler.gate.peers.protocol import Call, Reply
+from agentscaler.gate.peers.tasks import Tasks
+from agentscaler_runtime import Runtime, Settings, WorkerSettings
+from agentscaler_runtime.limiter import Admission, HandedOverError
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, Clock, settle, until
+
+PREFERRED, LIMIT = 4, 20
+
+
+class Gate:
+    """A gate that has the preferred number of runs. It is also the link to its simulated peers."""
+
+    def __init__(self, runtime: Runtime, tasks: Tasks) -> None:
+        self.runtime, self.tasks, self.members, self.clock = runtime, tasks, Members("self"), Clock()
+        self.runs: dict[str, int] = {}
+        self.breakers_open = False
+        self.calls: list[Call] = []
+        self.may_reply = asyncio.Event()
+        self.may_reply.set()
+        metrics = PeerMetrics(CollectorRegistry(), self.members, bool)
+        link = cast("Link", self)
+        self.offers = Offers(runtime.limiter, self.members, link, tasks, metrics, preferred=lambda: PREFERRED)
+        self.wait_for_replies(WAIT_TIMEOUT_SECONDS)
+        for _ in range(PREFERRED):
+            runtime.limiter.take()
+
+    def wait_for_replies(self, seconds: float) -> None:
+        self.early = EarlyOffers(
+            self.runtime, self.members, self.offers, self.tasks, search_seconds=seconds, clock=self.clock
+        )
+
+    def add(self, name: str, runs: int, *, conditional_offers: bool = True) -> Peer:
+        self.runs[name] = runs
+        self.members.add(Address(name, 80), 0)
+        peer = self.members.at(Address(name, 80))
+        assert peer is not None
+        self.members.record(peer, Reply(name, conditional_offers=conditional_offers), self.clock())
+        return peer
+
+    async def call(self, peer: Peer, call: Call, subject: str = "") -> Reply:
+        self.calls.append(call)
+        await asyncio.sleep(0)
+        await self.may_reply.wait()
+        accepts = call is Call.OFFER and self.runs[peer.id] < int(subject or LIMIT) and not self.breakers_open
+        runs = self.runs[peer.id] = self.runs[peer.id] + accepts - (call is Call.RELEASE)
+        reply = Reply(peer.id, ticket="ticket" * accepts, free=runs < LIMIT, runs=runs)
+        self.members.record(peer, reply, self.clock())
+        return reply
+
+    async def place(self) -> str:
+        """Return the pod of a new run. A local run ends at once."""
+        if not self.early.hold_worker():
+            return "self"
+        if (grant := await self.early.search()) is not None:
+            return grant.peer.id
+        self.runtime.limiter.release()
+        return "self"
+
+    async def queue(self, count: int) -> None:
+        self.runtime.limiter.resize(PREFERRED)
+        self.offers.start()
+        for _ in range(count):
+            with pytest.raises(HandedOverError):
+                await self.runtime.limiter.acquire(Admission(movable=True))
+
+
+@pytest.fixture
+async def gate(tmp_path: Path) -> AsyncIterator[Gate]:
+    defaults = Settings(workers=WorkerSettings(max_concurrent=LIMIT, preferred_concurrent=PREFERRED))
+    async with Runtime(settings_directory=tmp_path, defaults=defaults, runs_elsewhere=True) as runtime:
+        yield (made := Gate(runtime, Tasks()))
+        await made.tasks.stop()
+
+
+async def test_no_offer_is_sent_without_peers_to_older_peers_or_below_the_preferred_number(gate: Gate) -> None:
+    assert await gate.place() == "self"
+    gate.add("older", 0, conditional_offers=False)
+    assert await gate.place() == "self"
+    gate.add("b", 0)
+    gate.runtime.limiter.release()
+    assert (await gate.place(), gate.calls) == ("self", [])
+
+
+async def test_a_burst_fills_the_peers_to_the_preferred_number_with_one_offer_per_moved_run(gate: Gate) -> None:
+    gate.add("b", 0)
+    gate.add("c", 0)
+    assert sorted(await asyncio.gather(*(gate.place() for _ in range(10)))) == [*"bbbbcccc", "self", "self"]
+    assert (len(gate.calls), gate.runtime.running) == (8, PREFERRED)
+
+
+async def test_the_least_loaded_peer_gets_the_run(gate: Gate) -> None:
+    gate.add("b", 2)
+    gate.add("c", 0)
+    assert [await gate.place() for _ in range(3)] == ["b", "c", "c"]  # the first reply reveals the load of b
+
+
+@pytest.mark.parametrize("breakers_open", [False, True])
+async def test_a_peer_that_declined_is_left_alone_for_a_while(gate: Gate, breakers_open: bool) -> None:
+    gate.breakers_open = breakers_open
+    gate.add("b", 0 if breakers_open else PREFERRED)
+    assert {await gate.place() for _ in range(50)} == {"self"}
+    assert len(gate.calls) == 1
+    gate.runs["b"], gate.breakers_open = 0, False
+    gate.add("new", PREFERRED - 1)
+    assert [await gate.place() for _ in range(2)] == ["new", "self"]
+    gate.clock.now += DECLINED_SECONDS
+    assert await gate.place() == "b"
+
+
+async def test_offers_to_many_busy_peers_are_limited_and_still_find_the_free_one(gate: Gate) -> None:
+    for number in range(60):
+        gate.add(str(number), PREFERRED)
+    for _ in range(20):
+        await gate.place()
+    gate.calls.clear()
+    gate.runs["59"] = PREFERRED - 1
+    places = []
+    for _ in range(600):
+        gate.clock.now += 0.01
+        places.append(await gate.place())
+    assert places.count("59") == 1
+    assert len(gate.calls) <= PEERS_PER_ROUND * (6 / MAX_PAUSE_SECONDS + 1)
+
+
+async def test_a_silent_peer_delays_one_run_which_keeps_its_worker(gate: Gate) -> None:
+    gate.add("b", 0)
+    gate.wait_for_replies(0.01)
+    gate.may_reply.clear()
+    assert gate.early.hold_worker()
+    assert (await gate.early.search(), gate.runtime.running) == (None, PREFERRED + 1)
+    assert not gate.early.hold_worker()
+    gate.may_reply.set()
+    await until(lambda: Call.RELEASE in gate.calls and not gate.runs["b"], "the late reservation is released")
+    assert gate.early.hold_worker()
+
+
+async def test_both_workers_are_released_if_the_client_leaves_during_the_search(gate: Gate) -> None:
+    gate.add("b", 0)
+    gate.may_reply.clear()
+    run = asyncio.create_task(gate.place())
+    await settle()
+    assert gate.runtime.running == PREFERRED + 1
+    run.cancel()
+    gate.may_reply.set()
+    await until(lambda: Call.RELEASE in gate.calls and not gate.runs["b"], "the reservation is released")
+    assert gate.runtime.running == PREFERRED
+
+
+async def test_queued_runs_are_spread_over_new_peers(gate: Gate) -> None:
+    for name in "bcd":
+        gate.offers.prefer(gate.add(name, 0))
+    await gate.queue(18)
+    assert gate.runs == {"b": 6, "c": 6, "d": 6}
+
+
+async def test_queued_runs_find_an_idle_peer_before_they_fill_a_busy_one(gate: Gate) -> None:
+    gate.offers.prefer(gate.add("b", 0))
+    gate.add("c", 0)
+    await gate.queue(2 * PREFERRED)
+    assert gate.runs == {"b": PREFERRED, "c": PREFERRED}
+
+
+@pytest.mark.parametrize("more", [{}, {"runs": "3", "conditional_offers": 1}, {"runs": True}])
+def test_the_reply_of_an_older_gate_has_no_load(more: dict[str, object]) -> None:
+    reply = Reply.decode(json.dumps({"agentscaler": 1, "id": "b", "ticket": "", "free": True, **more}).encode())
+    assert reply == Reply("b", knows_sender=False, free=True, runs=None, conditional_offers=False)
