@@ -45,6 +45,8 @@ class Server:
     broken: bool = False
     refused: int = 0
     """The number of requests received while `broken` was set."""
+    lost_responses: int = 0
+    """The number of coming writes to the Lease that are applied, but whose response is a timeout."""
     written: list[tuple[str, dict[str, str]]] = field(default_factory=list)
     gate: asyncio.Event = field(default_factory=asyncio.Event)
     """Responses wait until this event is set."""
@@ -71,6 +73,9 @@ class Server:
             return web.json_response({"reason": "AlreadyExists"}, status=409)
         self.spec = body["spec"]
         self.version += 1
+        if self.lost_responses:
+            self.lost_responses -= 1
+            return web.json_response({}, status=504)
         return self._response()
 
     def _response(self) -> web.Response:

@@ -9,8 +9,8 @@ from contextlib import AsyncExitStack
 import pytest
 
 from agentscaler.kube.client.api import KubeApi
-from agentscaler.kube.client.connection import load_configuration
-from agentscaler.kube.client.errors import NotLeader
+from agentscaler.kube.client.connection import Body, Request, load_configuration
+from agentscaler.kube.client.errors import NotLeader, Unavailable
 from agentscaler.kube.client.lease import LEASE_SECONDS, Candidate, Lease, Result
 from agentscaler.kube.client.paths import CONFIG_MAPS, LEASES
 from agentscaler.kube.shards.election import Shards
@@ -83,6 +83,54 @@ async def test_silent_member_is_removed_unless_it_has_just_renewed(join: Join, c
     assert [await alive.attempt() for _ in range(2)] == [Result.HELD, Result.HELD]
     await alive.release()
     assert await single.attempt() is Result.HELD, "the last member left, so the Lease is free at once"
+
+
+@pytest.mark.parametrize(("renews", "result"), [(False, Result.HELD), (True, Result.TAKEN)])
+async def test_expired_member_prevents_the_release_only_if_it_renews(
+    join: Join, clock: Clock, renews: bool, result: Result
+) -> None:
+    silent, last, single = join("silent", 4), join("last", 4), join("single", 1)
+    for each in (silent, last):
+        await each.attempt()
+    clock.now += LEASE_SECONDS
+    await last.attempt()  # It may now take the shards. Only its next renewal would remove the annotation.
+    assert set(last.members) == {"last"}
+    if renews:
+        await silent.attempt()
+    await last.release()
+    assert await single.attempt() is result
+
+
+@pytest.mark.parametrize("lost", [1, 2], ids=["renewal", "renewal and departure"])
+async def test_last_member_releases_the_lease_after_lost_responses(
+    join: Join, monkeypatch: pytest.MonkeyPatch, lost: int
+) -> None:
+    member, single = join("member", 4), join("single", 1)
+    assert await member.attempt() is Result.HELD
+    call, losses = member._connection.call, iter(range(lost))
+
+    def lose_response(request: Request) -> Body:
+        response = call(request)
+        if request.method == "PATCH" and next(losses, None) is not None:
+            raise Unavailable("no response", access=request.access)
+        return response
+
+    monkeypatch.setattr(member._connection, "call", lose_response)
+    assert await member.attempt() is Result.FAILED
+    await member.release()
+    assert await single.attempt() is Result.HELD
+
+
+async def test_member_does_not_release_a_lease_whose_annotations_were_deleted(
+    cluster: ControlPlane, namespace: str, join: Join
+) -> None:
+    leaving, staying, single = join("leaving", 4), join("staying", 4), join("single", 1)
+    for each in (leaving, staying):
+        await each.attempt()
+    edit = {"metadata": {"annotations": None}}
+    cluster.request("PATCH", LEASES.path(namespace, "main"), edit, "application/merge-patch+json").raise_for_status()
+    await leaving.release()
+    assert await single.attempt() is Result.TAKEN
 
 
 async def test_members_survive_manual_changes_to_the_lease(cluster: ControlPlane, namespace: str, join: Join) -> None:

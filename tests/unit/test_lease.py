@@ -10,7 +10,7 @@ import pytest
 
 from agentscaler.kube.client.errors import NotLeader, Unavailable
 from agentscaler.kube.client.leadership import MAX_WRITE_SECONDS
-from agentscaler.kube.client.lease import LEASE_SECONDS
+from agentscaler.kube.client.lease import LEASE_SECONDS, Result
 from agentscaler.kube.client.paths import access
 from tests.lease_world import OTHER, PATH, World, lease_world, until, write
 
@@ -203,3 +203,40 @@ async def test_expiry_is_observed_before_the_lease_is_wanted(world: World) -> No
         assert (world.terms, world.lease.holder) == (0, "other")
         world.wanted = True
         await world.until(1)
+
+
+@pytest.mark.parametrize("earlier_attempts", [0, 1], ids=["acquisition", "renewal"])
+async def test_lease_is_released_after_a_write_without_a_response(world: World, earlier_attempts: int) -> None:
+    for _ in range(earlier_attempts):
+        assert await world.lease.attempt() is Result.HELD
+    world.server.lost_responses = 1
+    assert await world.lease.attempt() is Result.FAILED
+    assert world.server.spec["holderIdentity"] == world.lease.candidate.identity
+    world.stop.set()
+    await world.election.run(world.stop, world.lead)
+    assert world.server.spec["holderIdentity"] == ""
+
+
+async def test_release_is_repeated_after_a_conflict(world: World) -> None:
+    assert await world.lease.attempt() is Result.HELD
+    world.server.version += 1  # as by a renewal that timed out and was applied late
+    await world.lease.release()
+    assert world.server.spec["holderIdentity"] == ""
+
+
+@pytest.mark.parametrize("lost_responses", [0, 1])
+async def test_release_leaves_the_lease_of_a_successor_alone(world: World, lost_responses: int) -> None:
+    world.server.lost_responses = lost_responses
+    await world.lease.attempt()
+    world.server.renewed_by_other(**OTHER)
+    await world.lease.release()
+    assert world.server.spec["holderIdentity"] == "other"
+
+
+async def test_release_gives_up_during_an_outage(world: World, caplog: pytest.LogCaptureFixture) -> None:
+    assert await world.lease.attempt() is Result.HELD
+    world.server.broken = True
+    for _ in range(2):
+        await world.lease.release()
+    assert world.server.refused == 3
+    assert caplog.messages.count("the Lease could not be released") == 1

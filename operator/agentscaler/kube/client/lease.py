@@ -29,6 +29,7 @@ from agentscaler.kube.client.paths import LEASES, Access
 LEASE_SECONDS: Final = 8.0
 """How long candidates wait for a holder that has stopped renewing."""
 _TIMEOUT_SECONDS: Final = (1.0, 1.5)  # (connect, read): two attempts fit into the renew deadline
+_RELEASE_ATTEMPTS: Final = 3
 _OWN_NAMESPACE: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 logger = logging.getLogger(__name__)
@@ -101,6 +102,8 @@ class Lease:
         self._connection = Connection(candidate.configuration, connections=1, timeout_seconds=_TIMEOUT_SECONDS)
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="lease")
         self._own: Body | None = None
+        # `_own` is unknown after a write that failed or was cancelled, but the Lease may still name this process.
+        self._may_hold = False
         self._seen: Body = {}
         self._seen_at = 0.0
         self._logged_failure = ""
@@ -114,6 +117,7 @@ class Lease:
                 lease = await self._read()
                 if not self._is_free(lease):
                     return Result.TAKEN
+            self._may_hold = True
             self._own = await self._hold(lease)
         except Conflict:
             return Result.FAILED  # another replica wrote first; the next attempt shows which
@@ -134,21 +138,32 @@ class Lease:
 
     async def release(self) -> None:
         """Release the Lease if it is ours, so that a candidate takes over at once instead of waiting for expiry."""
-        lease, self._own = self._own, None
-        if lease is None:
+        if self._own is None and not self._may_hold:
             return
-        try:
-            await self._give_up(lease)
-        except KubeError as error:
-            logger.warning("the Lease could not be released", extra={"lease": self.path, "error": str(error)})
-        else:
-            self.holder = ""
-            logger.info("released the leader Lease", extra={"lease": self.path})
+        self._may_hold = False
+        for attempt in range(1, _RELEASE_ATTEMPTS + 1):
+            try:
+                await self._release_once()
+            except KubeError as error:
+                if attempt == _RELEASE_ATTEMPTS:
+                    logger.warning("the Lease could not be released", extra={"lease": self.path, "error": str(error)})
+            else:
+                return
 
     def close(self) -> None:
         """Close the connection."""
         self._thread.shutdown(wait=True)
         self._connection.close()
+
+    async def _release_once(self) -> None:
+        lease, self._own = self._own, None
+        if lease is None:
+            lease = await self._read()
+            if lease is None or self.holder != self._identity:
+                return
+        await self._give_up(lease)
+        self.holder = ""
+        logger.info("released the leader Lease", extra={"lease": self.path})
 
     async def _hold(self, lease: Body | None) -> Body:
         return await self._write(lease, self._identity)

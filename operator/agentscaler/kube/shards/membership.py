@@ -70,11 +70,16 @@ class Membership(Lease):
             changes += [{"op": "test", "path": _pointer(key), "value": text}, {"op": "remove", "path": _pointer(key)}]
         return await self._patch(changes)
 
-    async def _give_up(self, lease: Body) -> None:  # noqa: ARG002 (other members have written since)
-        """Leave. Only the last member releases the Lease, because any other may still be writing."""
-        left = await self._patch([{"op": "remove", "path": _pointer(self._key)}])
-        if not any(key.startswith(_MEMBER) for key in _annotations(left)):
-            await self._write(left, "", {key: text for key, text in _annotations(left).items() if key != _COUNT})
+    async def _give_up(self, lease: Body) -> None:
+        """Leave. Only the last live member releases the Lease, because any other may still be writing."""
+        if self._key in _annotations(lease):
+            lease = await self._patch([{"op": "remove", "path": _pointer(self._key)}])
+        self._note_members(lease)
+        # Without the count, the annotations were edited and may not list every member.
+        if _COUNT in _annotations(lease) and self._heartbeats.keys() == self._expired.keys():
+            # If an expired member has renewed since, this write conflicts.
+            kept = {key: text for key, text in _annotations(lease).items() if key not in {_COUNT, *self._expired}}
+            await self._write(lease, "", kept)
 
     async def _patch(self, changes: list[dict[str, str]]) -> Body:
         """Change the Lease if the members still hold it. Unlike updates, their patches do not conflict."""
