@@ -30,7 +30,7 @@ NOT_SIMULATED = {
 
 
 def test_the_simulator_has_every_signal_that_the_core_reads(monkeypatch: pytest.MonkeyPatch) -> None:
-    sources = "".join(path.read_text() for path in Path(core.__file__).parent.glob("*.py"))
+    sources = "".join(path.read_text() for path in Path(core.__file__).parent.rglob("*.py"))
     read = {SignalName[name] for name in re.findall(r"\bSignalName\.([A-Z_0-9]+)", sources)}
     given: set[SignalName] = set()
 

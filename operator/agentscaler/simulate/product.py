@@ -9,6 +9,7 @@ import numpy as np
 
 from agentscaler.catalog.signals import CATALOGUE
 from agentscaler.core.decide import decide
+from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import (
@@ -28,6 +29,7 @@ from agentscaler.core.model.target import Pod, Target
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import MEGABYTE, RESILIENCE4J, Variant, Workers
 from agentscaler.simulate.engine.scrape import COUNTERS, View
+from agentscaler.simulate.engine.state import Floats
 from agentscaler.simulate.engine.world import Orders
 
 EPOCH = 1_000_000.0
@@ -102,6 +104,9 @@ class Agentscaler:
     """Overrides `tuning.replicas.max` of the policy."""
     latency_seconds: float | None = None
     """Adds an objective for the 95th percentile of latency to the policy."""
+    counts_cohorts: bool = True
+    """Whether the pods export the cohort counters."""
+    first_ceiling_seconds: float | None = field(default=None, init=False)
 
     def begin(self, variant: Variant, replicas: int) -> None:
         """Start with the initial replica count in the scale-in stabilization window."""
@@ -124,6 +129,8 @@ class Agentscaler:
         self._buckets: tuple[tuple[float, float], ...] = ()
         self._buckets_at = -BUCKETS_SECONDS
         self._changing = True
+        self._counted: Floats | None = None
+        self._counted_at = 0.0
 
     def _with_overrides(self, policy: Policy) -> Policy:
         if not self.tune_breaker:
@@ -146,11 +153,20 @@ class Agentscaler:
         observation = self._observe(view, now)
         decision = decide(self.policy, target, observation, self.state, self.epoch + now)
         self.state = decision.state
+        if self.first_ceiling_seconds is None and self.state.capacity.ceiling is not None:
+            self.first_ceiling_seconds = now
         if self.keep:
             self.decisions.append(decision)
         settings = decision.settings
         breaker = settings.breaker if settings.breaker != Breaker() else None
-        return Orders(settings.replicas, settings.workers, settings.cache.max_bytes, breaker)
+        return Orders(
+            settings.replicas,
+            settings.workers,
+            settings.cache.max_bytes,
+            breaker,
+            decision.horizon_seconds,
+            decision.preferred_runs,
+        )
 
     def _read_target(self, view: View) -> Target:
         """Return the target. As in a cluster, pods are listed only while it is changing."""
@@ -199,7 +215,20 @@ class Agentscaler:
         signals[SignalName.SERVICE_TIME] = self._service(view, at)
         if now - self._buckets_at >= BUCKETS_SECONDS:
             self._buckets, self._buckets_at = _distribution(view), now
-        return Observation(self.epoch + now, signals, self._buckets)
+        # As in a cluster, it is unknown whether the pods have the counters while none of them reports.
+        counts = None if busy is None else bool(self.counts_cohorts)
+        cohort = self._cohort(view, now) if self.counts_cohorts else None
+        return Observation(self.epoch + now, signals, self._buckets, cohort=cohort, counts_cohorts=counts)
+
+    def _cohort(self, view: View, now: float) -> Cohort | None:
+        """Return the increase of the cohort counters since the previous pass."""
+        before, start = self._counted, self._counted_at
+        self._counted, self._counted_at = view.cohort_counters(), now
+        if before is None:
+            return None
+        rows = (self._counted - before).tolist()
+        levels = tuple(Level(level, runs, logs) for level, (runs, logs, _) in zip(LEVELS, rows, strict=False) if runs)
+        return Cohort(self.epoch + start, self.epoch + now, levels, sum(row[c.COHORT_SQUARES] for row in rows))
 
     def _errors(self, view: View, at: float) -> Signal:
         assert self.policy is not None

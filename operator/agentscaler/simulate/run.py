@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf, isfinite
 
 from agentscaler.core.model.settings import Breaker
@@ -12,8 +12,9 @@ from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import RESILIENCE4J, Variant, Workers
 from agentscaler.simulate.engine.state import Floats
 from agentscaler.simulate.engine.workload import Workload, draw
-from agentscaler.simulate.engine.world import Orders, World
+from agentscaler.simulate.engine.world import World
 from agentscaler.simulate.policies import Policy
+from agentscaler.simulate.product import Agentscaler
 from agentscaler.simulate.score import Actions, Row, score
 from agentscaler.simulate.traces.recording import Trace
 
@@ -96,7 +97,7 @@ def simulate(case: Case, policy: str | Policy, timeline: Timeline | None = None,
     """
     chosen = policies.make(policy, **parameters) if isinstance(policy, str) else policy
     world, actions, hours = play(case, chosen, timeline)
-    return score(
+    row = score(
         world,
         actions,
         policy=chosen.name,
@@ -104,6 +105,11 @@ def simulate(case: Case, policy: str | Policy, timeline: Timeline | None = None,
         clairvoyant_hours=case.clairvoyant_hours,
         hindsight_hours=case.hindsight_hours,
     )
+    if isinstance(chosen, Agentscaler):
+        return replace(
+            row, first_ceiling_seconds=chosen.first_ceiling_seconds, last_ceiling=chosen.state.capacity.ceiling
+        )
+    return row
 
 
 def play(case: Case, policy: Policy, timeline: Timeline | None = None) -> tuple[World, Actions, float]:
@@ -125,7 +131,7 @@ def play(case: Case, policy: Policy, timeline: Timeline | None = None) -> tuple[
             timeline.note(world, view.ready_replicas)
         orders = policy.act(view, now)
         if variant.workers is Workers.FROZEN and not getattr(policy, "fixed_pair", False):
-            orders = Orders(orders.replicas, None, orders.cache_bytes, orders.breaker)
+            orders = replace(orders, workers=None)
         world.order(orders)
         if orders.replicas != replicas:
             changes.append((now, orders.replicas - replicas))

@@ -103,6 +103,10 @@ class Row:
     """Runs that timed out, failed, were rejected or were lost with their pod."""
     mean_pods: float = 0.0
     """Starting and draining pods included. This field and the three above leave out the variant's warm-up."""
+    first_ceiling_seconds: float | None = None
+    """When the operator first set a concurrency ceiling; None if it never did, and for other policies."""
+    last_ceiling: int | None = None
+    """The operator's concurrency ceiling at the end."""
 
     def published(self) -> dict[str, Any]:
         """Return the row as it appears in JSON output."""

@@ -28,6 +28,7 @@ _CACHED = (
     "routing.py",
     "breaker.py",
     "caches.py",
+    "cohorts.py",
     "lifecycle.py",
     "pods.py",
     "kernel.py",

@@ -7,6 +7,7 @@ import numpy as np
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.breaker import admits, breaker_state
 from agentscaler.simulate.engine.caches import shrink_cache
+from agentscaler.simulate.engine.cohorts import change_horizon, scrape_cohorts
 from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.lifecycle import conclude, pass_time, share_dependency
 from agentscaler.simulate.engine.memory import reported_memory
@@ -121,6 +122,7 @@ def scrape(s: State, t: float) -> None:
         if s.pod_ints[p, c.STATUS] == c.STARTING:
             continue
         pass_time(s, p, t)
+        scrape_cohorts(s, p, t)
         runs = s.pod_ints[p, c.BUSY]
         pods += 1
         busy += runs
@@ -159,6 +161,8 @@ def apply_settings(s: State, t: float) -> None:
     """Apply the pending settings to all pods."""
     s.world[c.SETTINGS_AT] = np.inf
     s.ints[c.WORKERS] = s.ints[c.NEW_WORKERS]
+    s.ints[c.PREFERRED_RUNS] = s.ints[c.NEW_PREFERRED_RUNS]
+    change_horizon(s, t)
     for n in range(c.BREAKER_FIELDS):
         s.breaker[n] = s.new_breaker[n]
     s.world[c.CACHE_LIMIT_MB] = s.world[c.NEW_CACHE_MB]

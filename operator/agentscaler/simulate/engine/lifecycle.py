@@ -146,6 +146,7 @@ def remove_pod(s: State, p: int, t: float) -> None:
 def _begin(s: State, p: int, t: float) -> None:
     s.pod_ints[p, c.STATUS] = c.STARTING
     s.pod_ints[p, c.BUSY] = 0
+    s.pod_ints[p, c.UNCOUNTED] = 0
     s.pod_ints[p, c.BUSY_SCRAPED] = UNKNOWN
     s.pod_ints[p, c.BUSY_BEFORE] = UNKNOWN
     s.pods[p, c.READY_AT] = t + s.start_up[s.ints[c.STARTS] % len(s.start_up)]

@@ -130,6 +130,8 @@ class ServiceModel:
     first_headroom: float = 1.3
     pool_size: int | None = None
     """Runs that make progress at a time in one pod. Further runs wait inside the agent and count as in flight."""
+    pool_period_seconds: tuple[float, float] = (0.0, inf)
+    """The pool limits the agent only between these two times."""
     usable_cores: float = inf
     """Cores that the agent can use, whatever its CPU limit: 1 for a single Python or Node.js process."""
     timeout_seconds: float = inf
@@ -208,6 +210,9 @@ class Variant:
     """Keep-alive connections of all clients together, with pinned routing. 100 is the size of aiohttp's pool."""
     close_when_queued: bool = False
     """With pinned routing: a gate that has a queue answers `Connection: close`, and the client reconnects."""
+    peers: bool = False
+    """With a shared queue: a run reaches a random pod, whose gate hands it to a peer only if the pod is full or has its
+    preferred number of runs. Otherwise the least loaded pod takes every run, which satisfies any preferred number."""
     cache_bytes: int = 0
     """Initial cache size of each pod. 0: caches are not simulated."""
     cache_item_mb: float = 0.065536

@@ -7,6 +7,7 @@ import numpy as np
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.breaker import record_call
 from agentscaler.simulate.engine.caches import look_up
+from agentscaler.simulate.engine.cohorts import note_admission
 from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.lifecycle import (
     become_ready,
@@ -90,6 +91,12 @@ def _set_times(s: State, p: int, k: int) -> None:
 
 
 @inlined
+def _pool_size(s: State, t: float) -> float:
+    """Return how many runs can make progress in one pod at `t`."""
+    return float(s.constants[c.POOL_SIZE]) if s.constants[c.POOL_FROM] <= t < s.constants[c.POOL_UNTIL] else np.inf
+
+
+@inlined
 def _activate(s: State, p: int, k: int, t: float) -> None:
     """Give run `k` a place in the agent's pool: it calls the provider and uses CPU from now on."""
     r = s.slot_ints[p, k, c.REQUEST]
@@ -117,12 +124,13 @@ def start_run(s: State, p: int, r: int, t: float) -> None:
     s.counters[p, c.STARTED] += 1
     k = s.pod_ints[p, c.BUSY]
     s.pod_ints[p, c.BUSY] = k + 1
+    note_admission(s, p, r)
     trial = s.pod_ints[p, c.BREAKER] != c.CLOSED
     if trial:
         s.pod_ints[p, c.TRIALS_SENT] += 1
     s.slot_ints[p, k, c.REQUEST] = r
     s.slot_ints[p, k, c.TRIAL] = trial
-    if s.pod_ints[p, c.ACTIVE] < s.constants[c.POOL_SIZE]:
+    if s.pod_ints[p, c.ACTIVE] < _pool_size(s, t):
         _activate(s, p, k, t)
     else:
         s.slot_ints[p, k, c.OUTCOME] = c.NOT_SENT
@@ -172,7 +180,7 @@ def end_run(s: State, p: int, k: int, t: float, fate: int) -> None:
     s.pods[p, c.PAGE_CACHE_MB] += s.constants[c.PAGE_CACHE_PER_RUN]
     close_if_queued(s, p, r)
     free_slot(s, p, k)
-    if s.pod_ints[p, c.ACTIVE] < min(s.pod_ints[p, c.BUSY], s.constants[c.POOL_SIZE]):
+    while s.pod_ints[p, c.ACTIVE] < min(s.pod_ints[p, c.BUSY], _pool_size(s, t)):
         _activate(s, p, oldest_run(s, p, True), t)
 
 

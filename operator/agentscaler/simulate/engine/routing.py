@@ -48,6 +48,15 @@ def _random_ready(s: State, uniform: float) -> int:
     return NO_POD
 
 
+@compiled
+def _among_peers(s: State, least: int, r: int, t: float) -> int:
+    """Return the random pod that receives request `r`, or the least loaded pod if the first one hands the run over."""
+    p = _random_ready(s, request_draw(s, r))
+    runs, preferred = s.pod_ints[p, c.BUSY], s.ints[c.PREFERRED_RUNS]
+    full = runs >= s.ints[c.WORKERS] or not admits(s, p, t)
+    return least if full or s.pod_ints[least, c.BUSY] < preferred <= runs else p
+
+
 @inlined
 def _connection(s: State, r: int) -> int:
     """Return the keep-alive connection that carries request `r`."""
@@ -96,6 +105,8 @@ def route(s: State, r: int, t: float) -> int:
     routing = s.constants[c.ROUTING]
     if routing <= c.ROUTE_LEAST_LOADED:
         p = _least_loaded(s, t, routing == c.ROUTE_LEAST_LOADED)
+        if p >= 0 and s.constants[c.PEERS] > 0:
+            p = _among_peers(s, p, r, t)
     else:
         p = _random_ready(s, request_draw(s, r)) if routing == c.ROUTE_RANDOM else _connected_pod(s, r)
         # A Service does not know about circuit breakers, so it does not try another pod.

@@ -7,6 +7,7 @@ from math import ceil, floor, inf, nan
 
 import numpy as np
 
+from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.target import Pod
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.state import Floats, State
@@ -36,6 +37,7 @@ HISTOGRAMS = {
 }
 """First bucket's column; `latency` counts successful runs only."""
 _GAUGE = {name: column for column, name in enumerate(c.GAUGES)}
+_LEVEL_STARTS = np.array([0, *(level + 1 for level in LEVELS if level < c.MAX_WORKERS)])
 EXTRAPOLATED = 1.1
 """Prometheus extrapolates a rate to the edge of its window if that is within this many sample intervals."""
 
@@ -143,6 +145,13 @@ class View:
         """Compute `histogram_quantile`. Return NaN without observations, and None with fewer than two samples."""
         counts = self.increases(histogram, window_seconds)
         return None if counts is None else histogram_quantile(q, counts)
+
+    def cohort_counters(self) -> Floats:
+        """Return the cohort counters of all pods, with one row for each of the `LEVELS` that a pod can reach.
+
+        Unlike the other values, they are between zero and one scrape interval old, depending on the pod.
+        """
+        return np.add.reduceat(self._s.cohorts, _LEVEL_STARTS)
 
     @property
     def live(self) -> LiveStats | None:

@@ -81,8 +81,11 @@ CLOSED, HALF_OPEN, OPEN = range(3)
     BUSY_SCRAPED,
     BUSY_BEFORE,
     ACTIVE,  # The runs among BUSY that are not waiting for the agent's pool.
+    UNCOUNTED,  # The admitted runs that are in no cohort yet. `State.behind` links them, oldest first.
+    UNCOUNTED_HEAD,
+    UNCOUNTED_TAIL,
     POD_INTS,
-) = range(16)
+) = range(19)
 
 # Times of a running request on its pod's clock.
 REPLY, PEAK_ON, PEAK_OFF, END, SLOT_TIMES = range(5)
@@ -96,6 +99,9 @@ CACHE_HITS, CACHE_MISSES, CACHE_EVICTIONS = range(9, 12)
 DURATION = 12
 SUCCESS_DURATION = DURATION + N_BUCKETS
 POD_COUNTERS = SUCCESS_DURATION + N_BUCKETS
+
+# Cohort counters: runs, and the sums of the logarithms of their speeds and of the squares of those.
+COHORT_RUNS, COHORT_LOGS, COHORT_SQUARES, COHORT_COUNTERS = range(4)
 
 # Counters of the deployment's queue.
 REJECTED_BREAKER, REJECTED, WAIT_SUM, QUEUE_WAIT = range(4)
@@ -139,8 +145,10 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     TOKENS_FRESH,
     TOKENS_CACHED,
     DEPENDENCY_SPEED,
+    HORIZON,
+    NEW_HORIZON,
     WORLD_FLOATS,
-) = range(17)
+) = range(19)
 
 # The world, integers.
 (
@@ -172,8 +180,10 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     ACTIVE_N,
     ABANDONED_N,
     DRAWN,
+    PREFERRED_RUNS,
+    NEW_PREFERRED_RUNS,
     WORLD_INTS,
-) = range(29)
+) = range(31)
 
 # Constants of one run.
 (
@@ -197,7 +207,10 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     SECONDS_PER_TOKEN,
     STICKY,
     CLOSE_WHEN_QUEUED,
+    PEERS,
     POOL_SIZE,
+    POOL_FROM,
+    POOL_UNTIL,
     TIMEOUT,
     RETAINS_MEMORY,
     PAGE_CACHE_PER_RUN,
@@ -207,8 +220,9 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     DEPENDENCY_LIMIT,
     DEPENDENCY_FROM,
     DEPENDENCY_UNTIL,
+    MAX_SPEED,
     CONSTANTS,
-) = range(31)
+) = range(35)
 
 # Settings of a breaker. A window of 0 seconds counts the last `MIN_CALLS` calls instead.
 THRESHOLD, OPEN_FOR, WINDOW, MIN_CALLS, TRIALS, BREAKER_FIELDS = range(6)
@@ -241,7 +255,9 @@ class State(NamedTuple):
     latency: NDArray[np.float32]
     """Seconds from arrival to the response; NaN unless the run succeeded."""
     behind: NDArray[np.int32]
-    """The next request in the same queue."""
+    """The next request in the same queue or, after admission, among the uncounted runs of the same pod."""
+    met: NDArray[np.int16]
+    """The runs in the request's pod just after its admission, itself included."""
     outage_begin: Floats
     outage_end: Floats
     outage_share: Floats
@@ -277,6 +293,8 @@ class State(NamedTuple):
     queue_counters: Floats
     totals: Floats
     """Sums of the pods' counters, as far as Prometheus has scraped them."""
+    cohorts: Floats
+    """The scraped cohort counters of all pods, with one row for each value of `met`."""
     rows: Floats
     """Ring buffer of the latest scrapes."""
     seconds: Floats
@@ -317,6 +335,7 @@ def empty(
         wait=np.full(n, np.nan, np.float32),
         latency=np.full(n, np.nan, np.float32),
         behind=np.full(n, -1, np.int32),
+        met=np.zeros(n, np.int16),
         outage_begin=outages[0],
         outage_end=outages[1],
         outage_share=outages[2],
@@ -345,6 +364,7 @@ def empty(
         new_breaker=np.zeros(BREAKER_FIELDS),
         queue_counters=np.zeros(QUEUE_COUNTERS),
         totals=np.zeros(POD_COUNTERS),
+        cohorts=np.zeros((MAX_WORKERS + 1, COHORT_COUNTERS)),
         rows=np.zeros((rows, ROW)),
         seconds=np.zeros(SECONDS_KEPT),
     )

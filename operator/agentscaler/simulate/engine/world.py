@@ -8,6 +8,7 @@ from zlib import crc32
 
 import numpy as np
 
+from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, MAX_SPEED
 from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM, begin, resize
@@ -29,12 +30,16 @@ class TooManyPodsError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Orders:
-    """The settings that a policy requests. None leaves a setting unchanged."""
+    """The settings that a policy requests. None leaves the workers, the cache or the breaker unchanged."""
 
     replicas: int
     workers: int | None = None
     cache_bytes: int | None = None
     breaker: Breaker | None = None
+    horizon_seconds: int | None = None
+    """None: the pods' default."""
+    preferred_runs: int | None = None
+    """None: the worker limit."""
 
 
 class World:
@@ -77,6 +82,8 @@ class World:
         self._scale_in = SCALE_IN[scale_in]
         ints, world = self.state.ints, self.state.world
         ints[c.WORKERS] = ints[c.NEW_WORKERS] = variant.model.workers
+        ints[c.PREFERRED_RUNS] = ints[c.NEW_PREFERRED_RUNS] = c.MAX_WORKERS
+        world[c.HORIZON] = world[c.NEW_HORIZON] = DEFAULT_HORIZON_SECONDS
         self.breaker = breaker
         world[c.CACHE_LIMIT_MB] = world[c.NEW_CACHE_MB] = variant.cache_bytes / MEGABYTE
         if breaker is not None:
@@ -125,8 +132,15 @@ class World:
             self.breaker = new[1]
             if self.breaker is not None:
                 s.new_breaker[:] = _breaker(self.breaker)
-            if not isfinite(s.world[c.SETTINGS_AT]):
-                s.world[c.SETTINGS_AT] = self.now + self.variant.model.delivery_seconds
+            self._deliver()
+        horizon, preferred = orders.horizon_seconds or DEFAULT_HORIZON_SECONDS, orders.preferred_runs or c.MAX_WORKERS
+        if horizon != s.world[c.NEW_HORIZON] or preferred != s.ints[c.NEW_PREFERRED_RUNS]:
+            s.world[c.NEW_HORIZON], s.ints[c.NEW_PREFERRED_RUNS] = horizon, preferred
+            self._deliver()
+
+    def _deliver(self) -> None:
+        if not isfinite(self.state.world[c.SETTINGS_AT]):
+            self.state.world[c.SETTINGS_AT] = self.now + self.variant.model.delivery_seconds
 
     def billed_seconds(self) -> float:
         """Return the pod-seconds so far, counting each pod from its creation to its removal."""
@@ -166,7 +180,10 @@ def _constants(variant: Variant) -> Floats:
     values[c.THROTTLED_AFTER] = model.throttled_after_seconds
     values[c.ROUTING] = list(Routing).index(variant.routing)
     values[c.CLOSE_WHEN_QUEUED] = float(variant.close_when_queued)
+    values[c.PEERS] = float(variant.peers and variant.routing is Routing.SHARED)
     values[c.POOL_SIZE] = model.pool_size or inf
+    values[c.POOL_FROM], values[c.POOL_UNTIL] = model.pool_period_seconds
+    values[c.MAX_SPEED] = MAX_SPEED
     values[c.RETAINS_MEMORY] = float(model.retains_memory)
     values[c.PAGE_CACHE_PER_RUN] = model.page_cache_mb_per_run
     values[c.RECLAIM_ABOVE] = model.page_cache_share * values[c.MEM_LIMIT]
