@@ -71,13 +71,13 @@ class Bench:
         for version in self.versions if part.headline else ():
             alone = [replace(group, entries=(replace(OURS, label=version.label),)) for group in groups]
             with version.in_new_processes():
-                theirs = self._all(f"{part.title}: {version.label}", rows_of, alone)
+                theirs = self._all(f"{part.title}: {version.label}", rows_of, alone, spawn=True)
             draws = [rows + more for rows, more in zip(draws, theirs, strict=True)]
         return Results(part.title, tuple(row for rows in draws for row in _with_pair(rows))), found
 
-    def run_scenarios(self, scenarios: Sequence[Scenario]) -> list[Outcome]:
+    def run_scenarios(self, scenarios: Sequence[Scenario], seeds: range) -> list[Outcome]:
         """Run the agent scenarios and their references."""
-        cells = [(s.name, group) for s in scenarios for seed in self.seeds for group in scenario_report.groups(s, seed)]
+        cells = [(s.name, group) for s in scenarios for seed in seeds for group in scenario_report.groups(s, seed)]
         found = self._all(scenario_report.TITLE, rows_of, [group for _, group in cells])
         rows = [replace(row, trace=name) for (name, _), [row] in zip(cells, found, strict=True)]
         return [
@@ -89,9 +89,9 @@ class Bench:
             for scenario in scenarios
         ]
 
-    def _all(self, title: str, function: Callable[[T], R], tasks: Sequence[T]) -> list[R]:
+    def _all(self, title: str, function: Callable[[T], R], tasks: Sequence[T], *, spawn: bool = False) -> list[R]:
         bar = self.progress.add_task(title, total=len(tasks))
-        return each(function, tasks, lambda: self.progress.advance(bar), self.processes)
+        return each(function, tasks, lambda: self.progress.advance(bar), self.processes, spawn=spawn)
 
 
 def static(group: Group) -> Entry:

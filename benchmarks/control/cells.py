@@ -22,7 +22,7 @@ from agentscaler.simulate.policies import make
 from agentscaler.simulate.run import Case, prepare, simulate
 from agentscaler.simulate.score import Row
 from benchmarks.control.loads import AnyLoad, calls, draw
-from benchmarks.control.scenarios import Profile
+from benchmarks.control.profiles import Profile
 
 PROCESSES = 2
 FOLDER = Path(agentscaler.__file__).parent
@@ -152,9 +152,23 @@ def case_of(group: Group) -> Case:
 
 
 def each(
-    function: Callable[[T], R], tasks: Sequence[T], done: Callable[[], None], processes: int = PROCESSES
+    function: Callable[[T], R],
+    tasks: Sequence[T],
+    done: Callable[[], None],
+    processes: int = PROCESSES,
+    *,
+    spawn: bool = False,
 ) -> list[R]:
-    """Run the tasks in parallel in new processes, and return their results in order."""
+    """Run the tasks in new processes, and return their results in order.
+
+    With one process and without `spawn`, this process runs them, which saves loading the kernel and the traces again.
+    """
+    if processes == 1 and not spawn:
+        results = []
+        for task in tasks:
+            results.append(function(task))
+            done()
+        return results
     with ProcessPoolExecutor(processes, mp_context=get_context("spawn")) as pool:
         futures = [pool.submit(function, task) for task in tasks]
         for _ in as_completed(futures):

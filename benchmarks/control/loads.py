@@ -10,7 +10,7 @@ from agentscaler.simulate.traces import suite, synthetic
 from agentscaler.simulate.traces.recording import Trace
 from agentscaler.simulate.traces.suite import Load
 from benchmarks.control.natures import Nature
-from benchmarks.control.scenarios import Profile
+from benchmarks.control.profiles import Profile
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from math import inf, log
-from zlib import crc32
-
-import numpy as np
+from enum import StrEnum
+from math import inf
 
 from agentscaler.simulate.engine.model import (
     GIBIBYTE,
@@ -14,37 +12,27 @@ from agentscaler.simulate.engine.model import (
     Dependency,
     Routing,
     ServiceModel,
-    Slowdown,
     Variant,
     Workers,
 )
 from agentscaler.simulate.product import Agentscaler
 from agentscaler.simulate.run import Case, prepare
-from agentscaler.simulate.traces import arrivals
-from agentscaler.simulate.traces.recording import Trace
+from benchmarks.control.profiles import HOUR, Profile, bursts, drift, first_burst, steady
 
-RUN_SECONDS, RUN_SIGMA = 5.0, 0.5
-"""Run durations are log-normal, with this mean and this standard deviation of the logarithm."""
 MAX_REPLICAS = 20
 LIMIT_MB = GIBIBYTE / MEGABYTE
 BASE_MB = 200.0
 Parameters = tuple[tuple[str, float], ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Profile:
-    """A Poisson load whose rate is interpolated between (second, runs per second) points. It ends at the last one."""
+class Kind(StrEnum):
+    """Which target for the concurrency ceiling a scenario counts toward."""
 
-    points: tuple[tuple[float, float], ...]
-    name: str = "profile"
-
-    def trace(self, seed: int) -> Trace:
-        """Draw the requests for this seed."""
-        rng = np.random.default_rng([seed, crc32(repr(self.points).encode())])
-        seconds, rates = zip(*self.points, strict=True)
-        times = arrivals.poisson(np.interp(np.arange(seconds[-1]), seconds, rates), 1.0, rng)
-        service = rng.lognormal(log(RUN_SECONDS) - RUN_SIGMA**2 / 2, RUN_SIGMA, len(times))
-        return Trace(self.name, times, float(seconds[-1]), service_seconds=service)
+    HEALTHY = "Healthy agents"
+    """The operator must never set a ceiling."""
+    CEILING = "Agents with a ceiling"
+    """The operator's last ceiling must be near the true one."""
+    OTHER = "Other agents"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +60,15 @@ class Scenario:
     """This ratio and the one above are relative to the reference."""
     parameters: Parameters = (("replicas_max", MAX_REPLICAS),)
     """Arguments of `Agentscaler`, for the reference run too."""
+    kind: Kind = Kind.OTHER
+
+    @property
+    def last_ceiling(self) -> int | None:
+        """The runs that a pod serves at full speed at the end of the load; None if there is no such limit."""
+        model = self.variant.model
+        pool = model.pool_size if model.pool_period_seconds[1] == inf else None
+        most = min(pool or inf, model.usable_cores / model.cpu_mean_cores)
+        return None if most == inf else int(most)
 
     def case(self, seed: int) -> Case:
         """Draw the workload for this seed."""
@@ -80,11 +77,6 @@ class Scenario:
     def operator(self, *, keep: bool = False) -> Agentscaler:
         """Return the operator as this scenario configures it. With `keep`, it records its decisions."""
         return Agentscaler(keep=keep, **dict(self.parameters))  # type: ignore[arg-type]
-
-
-def steady(rate: float) -> Profile:
-    """Return one hour of constant load."""
-    return Profile(((0, rate), (3600, rate)))
 
 
 AGENT = ServiceModel(cpu_limit_cores=inf, grace_seconds=600, timeout_seconds=60).with_memory(BASE_MB, 2).with_cpu(0.01)
@@ -98,51 +90,185 @@ def service(model: ServiceModel = AGENT) -> Variant:
     )
 
 
-def _ceiling(name: str, description: str, load: Profile, model: ServiceModel) -> Scenario:
-    ceiling = int(min(model.pool_size or inf, model.usable_cores / model.cpu_mean_cores))
-    by_hand = Reference(f"workers.max: {ceiling}", (("workers_max", ceiling),))
-    return Scenario(name, description, load, service(model), by_hand, p95_ratio=1.3, pods_ratio=1.15)
+def _healthy(name: str, description: str, load: Profile, timeout: float, model: ServiceModel = AGENT) -> Scenario:
+    return Scenario(name, description, load, service(replace(model, timeout_seconds=timeout)), kind=Kind.HEALTHY)
+
+
+def _pool(name: str, description: str, load: Profile, size: int, timeout: float = 60) -> Scenario:
+    model = replace(AGENT, pool_size=size, timeout_seconds=timeout)
+    return Scenario(name, description, load, service(model), kind=Kind.CEILING)
+
+
+def _by_hand(scenario: Scenario) -> Scenario:
+    """Compare the scenario with a user who knows the ceiling."""
+    ceiling = scenario.last_ceiling
+    assert ceiling is not None
+    reference = Reference(f"workers.max: {ceiling}", (("workers_max", ceiling),))
+    return replace(scenario, reference=reference, p95_ratio=1.3, pods_ratio=1.15)
+
+
+def _during(scenario: Scenario, begin: float, end: float) -> Scenario:
+    """Apply the scenario's pool only between these times."""
+    model = replace(scenario.variant.model, pool_period_seconds=(begin, end))
+    return replace(scenario, variant=service(model))
+
+
+def _unforeseen(scenario: Scenario) -> Scenario:
+    """Drop the target for failures: the overload is sudden, and some clients time out before new pods are ready."""
+    return replace(scenario, failed_percent=None)
+
+
+def _without_counters(scenario: Scenario) -> Scenario:
+    return Scenario(
+        f"{scenario.name}-no-counters",
+        f"`{scenario.name}` without the cohort counters",
+        scenario.load,
+        scenario.variant,
+        parameters=(*scenario.parameters, ("counts_cohorts", False)),
+    )
 
 
 def _heap(percent: int) -> Scenario:
     model = replace(AGENT.with_memory(percent / 100 * LIMIT_MB, 0), memory_noise_mb=3)
-    return Scenario(f"heap-{percent}", f"fixed heap at {percent} % of the limit, 6 runs/s", steady(6), service(model))
+    return Scenario(f"heap-{percent}", f"fixed heap at {percent} % of the limit, 6 runs/s", _STEADY, service(model))
 
 
-_POOL_OF_4 = _ceiling("pool-of-4", "pool of 4, 4 runs/s", steady(4), replace(AGENT, pool_size=4))
+_STEADY = Profile(steady(6))
+_POOL_OF_4 = _pool("pool-of-4", "pool of 4, 4 runs/s", Profile(steady(4)), 4)
+_ALTERNATING = _healthy(
+    "alternating-provider",
+    "runs take 5 and 15 s in turns of 150 s, 3 runs/s",
+    Profile(steady(3), changes=tuple((300 + 150 * turn, 5 if turn % 2 else 15) for turn in range(20))),
+    90,
+)
+_BATCHES = tuple(change for at in range(300, HOUR, 300) for change in ((at, 40), (at + 10, 4)))
 _LARGE_RUNS = service(AGENT.with_memory(BASE_MB, 20))
 _BURST = Profile(((0, 3), (2400, 3), (2401, 9), (3000, 9), (3001, 3), (3600, 3)))
 _STEP = Profile(((0, 4), (1200, 4), (1201, 9), (3600, 9)))
 _UNPINNED = service(AGENT.with_memory(BASE_MB, 30))
 
 _ALL = (
-    _POOL_OF_4,
+    _healthy("healthy", "6 runs/s", _STEADY, 60),
+    _healthy(
+        "slow-provider",
+        "the provider is 2.5 times slower for 15 minutes, 6 runs/s",
+        replace(_STEADY, changes=((1200, 12.5), (2100, 5))),
+        60,
+    ),
+    _ALTERNATING,
+    _healthy("drifting-provider", "the provider's speed wanders, 3 runs/s", Profile(steady(3), changes=drift(5)), 90),
+    _healthy(
+        "uneven-bursts",
+        "uneven runs of 10 s and 30 MB, 90 s at 10 runs/s and 210 s at 1 run/s",
+        Profile(bursts(1, 10, 90), 10, sigma=1.2),
+        600,
+        AGENT.with_memory(BASE_MB, 30),
+    ),
+    _healthy(
+        "long-batches",
+        "runs of 4 s at 2 runs/s, and 50 runs of 40 s every 5 minutes",
+        Profile(bursts(2, 5, 10), 4, changes=_BATCHES),
+        600,
+    ),
+    _healthy(
+        "first-burst",
+        "a new service with runs of 19 s, a burst from 0.6 to 3 runs/s",
+        Profile(first_burst(0.6), 19, sigma=0.45),
+        180,
+    ),
+    _by_hand(_POOL_OF_4),
     replace(
         _POOL_OF_4,
-        name="pool-of-4-ramp",
-        description="pool of 4, rising from 0.4 to 4 runs/s",
-        load=Profile(((0, 0.4), (300, 0.4), (1500, 4), (3600, 4))),
+        name="pool-of-4-least-loaded",
+        description="the same with least-loaded routing",
+        variant=replace(_POOL_OF_4.variant, routing=Routing.LEAST_LOADED),
     ),
     replace(
         _POOL_OF_4,
+        name="pool-of-4-peers",
+        description="the same with gates that share their queue",
+        variant=replace(_POOL_OF_4.variant, routing=Routing.SHARED, peers=True),
+    ),
+    replace(
+        _by_hand(_POOL_OF_4),
         name="pool-of-4-slo",
-        description="pool of 4, 4 runs/s, p95 latency objective of 17.5 s",
+        description="the same with a p95 latency objective of 17.5 s",
         parameters=(*_POOL_OF_4.parameters, ("latency_seconds", 17.5)),
     ),
-    _ceiling("pool-of-10", "pool of 10, 8 runs/s", steady(8), replace(AGENT, pool_size=10)),
-    _ceiling(
-        "one-core",
-        "one usable core, 0.2 cores per run, no CPU limit, 5 runs/s",
-        steady(5),
-        replace(AGENT.with_cpu(0.2), usable_cores=1),
+    _by_hand(
+        _pool(
+            "pool-of-4-ramp",
+            "pool of 4, rising from 0.4 to 4 runs/s",
+            Profile(((0, 0.4), (300, 0.4), (1500, 4), (3600, 4))),
+            4,
+        )
     ),
-    Scenario("healthy", "no ceiling, 6 runs/s", steady(6), service()),
+    _unforeseen(
+        _pool(
+            "pool-of-4-step",
+            "pool of 4, runs of 3 s, a step from 0.7 to 3.5 runs/s",
+            Profile(((0, 0.7), (599, 0.7), (600, 3.5), (2400, 3.5)), 3),
+            4,
+            30,
+        )
+    ),
+    _during(_pool("pool-removed", "a pool of 4 is removed after 20 minutes, 4 runs/s", _POOL_OF_4.load, 4), 0, 1200),
+    _unforeseen(
+        _during(
+            _pool(
+                "pool-appears",
+                "a pool of 3 appears after 10 minutes, runs of 1 s, 5.5 runs/s",
+                Profile(steady(5.5, 1800), 1),
+                3,
+                20,
+            ),
+            600,
+            inf,
+        )
+    ),
+    _pool("pool-of-1", "pool of 1, runs of 10 s, 0.12 runs/s", Profile(steady(0.12), 10), 1, 90),
+    replace(
+        _pool(
+            "pool-of-2-rare",
+            "pool of 2, uneven runs of 60 s, 0.1 runs/s for 4 hours",
+            Profile(steady(0.1, 4 * HOUR), 60, sigma=1.2),
+            2,
+            600,
+        ),
+        failed_percent=None,  # 0.6 % of these runs last longer than the timeout without any wait.
+    ),
+    _pool(
+        "pool-of-8-burst",
+        "a new service with a pool of 8 and runs of 19 s, a burst from 0.3 to 1.5 runs/s",
+        Profile(first_burst(0.3), 19, sigma=0.45),
+        8,
+        180,
+    ),
+    _by_hand(_pool("pool-of-10", "pool of 10, 8 runs/s", Profile(steady(8)), 10)),
+    _pool(
+        "pool-of-40",
+        "pool of 40, uneven runs of 20 s, rising from 1 to 8 runs/s",
+        Profile(((0, 1), (1200, 8), (3600, 8)), 20, sigma=1.0),
+        40,
+        180,
+    ),
+    _by_hand(
+        Scenario(
+            "one-core",
+            "one usable core, 0.2 cores per run, no CPU limit, 5 runs/s",
+            Profile(steady(5)),
+            service(replace(AGENT.with_cpu(0.2), usable_cores=1)),
+            kind=Kind.CEILING,
+        )
+    ),
+    _without_counters(_ALTERNATING),
+    _without_counters(_POOL_OF_4),
     _heap(82),
     _heap(95),
     Scenario(
         "page-cache",
         "page cache grows to 95 % of the limit, 6 runs/s",
-        steady(6),
+        _STEADY,
         service(replace(AGENT, page_cache_mb_per_run=1)),
     ),
     Scenario(
@@ -160,15 +286,9 @@ _ALL = (
         Reference("sampled at each scrape", variant=_LARGE_RUNS),
     ),
     Scenario(
-        "slow-provider",
-        "the provider is 2.5 times slower for 15 minutes, 6 runs/s",
-        steady(6),
-        replace(service(), slowdown=Slowdown(2.5, 1200, 2100)),
-    ),
-    Scenario(
         "shared-dependency",
         "for 10 minutes a shared database serves 15 of the 30 concurrent runs, 6 runs/s",
-        steady(6),
+        _STEADY,
         replace(service(), dependency=Dependency(15, 1200, 1800)),
         Reference("no bottleneck", variant=service()),
         failed_percent=None,  # No number of pods prevents these failures.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
@@ -16,6 +17,7 @@ from benchmarks.control import bars, cells, plot, scenario_report, table
 from benchmarks.control.bars import Bar
 from benchmarks.control.bench import Only
 from benchmarks.control.plan import OURS, PARTS
+from benchmarks.control.profiles import Profile, steady
 from benchmarks.control.scenario_report import Outcome
 from benchmarks.control.scenarios import SCENARIOS
 from benchmarks.control.table import Results
@@ -163,6 +165,34 @@ def test_scenario_targets_are_relative_to_the_reference() -> None:
     by_hand = [row("t", "p", 0, 1.0, p95_seconds=10.0, mean_pods=10.0)]
     lines = scenario_report.judge(Outcome(SCENARIOS["pool-of-4"], ours, by_hand))
     assert [(line.measured[:6], line.met) for line in lines] == [("0.40 %", True), ("1.25 x", True), ("1.20 x", False)]
+
+
+def ceilings(name: str, *found: tuple[float | None, int | None]) -> Outcome:
+    """Return the outcome with one seed for each (time of the first ceiling, last ceiling)."""
+    plain = row(name, "p", 0, 1.0, p95_seconds=10.0)
+    return Outcome(SCENARIOS[name], [replace(plain, first_ceiling_seconds=at, last_ceiling=last) for at, last in found])
+
+
+def test_a_false_ceiling_counts_even_if_it_is_removed_again() -> None:
+    outcomes = [ceilings("healthy", (None, None), (90.0, None)), ceilings("page-cache", (90.0, 4))]
+    [line] = scenario_report.judge_ceilings(outcomes)
+    assert (line.measured, line.met) == ("1 of 2 (misses: healthy 1)", False)
+
+
+def test_the_last_ceiling_has_to_be_within_a_quarter_of_the_truth() -> None:
+    right = [ceilings("pool-of-40", (60.0, 30), (60.0, 50)), ceilings("pool-removed", (60.0, None))]
+    wrong = [ceilings("pool-of-1", (60.0, 2), (None, None)), ceilings("pool-removed", (60.0, 4))]
+    assert scenario_report.judge_ceilings(right)[0].met
+    [line] = scenario_report.judge_ceilings([*right, *wrong])
+    assert (line.measured, line.met) == ("3 of 6 (misses: pool-of-1 2, pool-removed 1)", False)
+    assert "| 1, after 60 s | none (1), 2 (1) |" in scenario_report.markdown(wrong)
+
+
+def test_a_profile_changes_the_run_time_of_later_arrivals() -> None:
+    trace = Profile(steady(10), 4, changes=((1800, 12),)).trace(0)
+    assert trace.service_seconds is not None
+    late = trace.arrivals_seconds >= 1800
+    assert [trace.service_seconds[part].mean() for part in (~late, late)] == pytest.approx([4, 12], rel=0.02)
 
 
 @pytest.mark.parametrize(("name", "pods"), [("pool-of-4", 5), ("pool-of-10", 4), ("one-core", 5)])
