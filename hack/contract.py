@@ -8,9 +8,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from agentscaler.api.setting_values import SECTIONS, SETTING_VALUES
+from agentscaler.api.setting_values import SECTIONS
 
-_GENERATION: Final = "Required. Increases with every change. The agent reports the generation that it has applied."
+_GENERATION: Final = (
+    "Required. Increases with every change, unless only hints change. The agent reports the generation that it has "
+    "applied."
+)
 _GENERATIONS: Final = (1, 2**53 - 1)
 _HEAD: Final = "| key | unit | bounds | meaning |\n|---|---|---|---|\n"
 
@@ -41,7 +44,8 @@ def _number(meaning: str, bounds: tuple[int, int]) -> dict[str, Any]:
 def with_table(page: str) -> str:
     """Return the page with its table of keys regenerated."""
     rows = [("generation", "count", _GENERATIONS, _GENERATION)]
-    rows += [(f"{value.section}.{value.key}", value.unit, value.bounds, value.meaning) for value in SETTING_VALUES]
+    values = (value for section in SECTIONS.values() for value in section)
+    rows += [(f"{value.section}.{value.key}", value.unit, value.bounds, value.meaning) for value in values]
     lines = (f"| `{key}` | {unit} | {low:,} … {high:,} | {meaning} |\n" for key, unit, (low, high), meaning in rows)
     before, rest = page.split(_HEAD)
     return before + _HEAD + "".join(lines) + re.sub(r"\A(\|.*\n)*", "", rest)

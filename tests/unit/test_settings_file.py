@@ -56,6 +56,18 @@ def test_every_setting_is_in_the_contract_and_the_status() -> None:
     )
 
 
+@given(SETTINGS, GENERATIONS, st.builds(settings_file.Hints, optional(1, 86_400), optional(1, 10_000)))
+def test_hints_follow_the_contract_and_are_not_settings(
+    settings: Settings, generation: int, hints: settings_file.Hints
+) -> None:
+    plain = settings_file.text(settings, generation)
+    file = settings_file.with_hints(plain, hints)
+    jsonschema.validate(json.loads(file), SCHEMA)
+    assert settings_file.hints_of(file) == hints
+    assert settings_file.settings_of(file) == settings
+    assert settings_file.without_hints(file) == plain
+
+
 def test_file_is_the_compact_form_of_the_contract_example() -> None:
     settings = Settings(9, 12, Cache(256 * MEBIBYTE, 900), Breaker(50, 30, 60, 10, 2))
     assert settings_file.text(settings, 7) == (

@@ -29,7 +29,7 @@ class SettingValue:
     section: str
     key: str
     field: str
-    """Its attribute path in `core.model.settings.Settings`."""
+    """Its attribute path in `core.model.settings.Settings` or, for a hint, in `stored.settings_file.Hints`."""
     unit: str
     bounds: tuple[int, int]
     meaning: str
@@ -126,8 +126,29 @@ SETTING_VALUES: Final = (
         "limit. Further calls wait in order. An agent without such a limit ignores the key.",
     ),
 )
+HINT_VALUES: Final = (
+    SettingValue(
+        section="workers",
+        key="preferredConcurrent",
+        field="preferred_runs",
+        unit="runs",
+        bounds=(1, 10_000),
+        meaning="A hint. From this concurrency, a gate with a shared queue offers new runs to its peers. It still "
+        "admits runs up to maxConcurrent. An agent without a shared queue ignores the key.",
+    ),
+    SettingValue(
+        section="measurement",
+        key="horizonSeconds",
+        field="horizon_seconds",
+        unit="seconds",
+        bounds=(1, 86_400),
+        meaning="A hint. Seconds after its admission at which a run is added to the cohort counters. The default is "
+        "60. An agent without those counters ignores the key.",
+    ),
+)
+"""The keys that change without a new generation. They appear in neither status nor gauges."""
 SECTIONS: Final = {
-    section: tuple(value for value in SETTING_VALUES if value.section == section)
-    for section in dict.fromkeys(value.section for value in SETTING_VALUES)
+    section: tuple(value for value in (*SETTING_VALUES, *HINT_VALUES) if value.section == section)
+    for section in dict.fromkeys(value.section for value in (*SETTING_VALUES, *HINT_VALUES))
 }
-"""The settings by section, in file order."""
+"""The settings and hints by section, in file order."""

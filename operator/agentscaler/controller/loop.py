@@ -167,6 +167,7 @@ class Loop:
         if outcome.scales_in and (problem := await self._reporter.announce_scale_in(tracked, inputs, outcome)):
             outcome = self._actuator.cancel_scaling(inputs, outcome, problem)
         outcome = await self._actuator.scale(inputs, outcome, progress)
+        outcome = await self._actuator.refresh(inputs, outcome, progress)
         return inputs, await self._actuator.protect(inputs, outcome, runs_by_pod, partial(decide.at_risk, inputs))
 
     def ownership_changed(self) -> None:

@@ -55,7 +55,7 @@ class WriteProgress:
     deployment_version: int = 0
     deployment_written_at: float = 0.0
     tuning: str | None = None
-    """The last written or accepted content of `tuning.json`."""
+    """The last written or accepted content of `tuning.json`, without its hints."""
     native: str | None = None
     """The same for the framework's own file; None if there is none or it is unknown."""
     native_file: str = ""
@@ -179,7 +179,7 @@ def recovered_tuning(record: AgentDeploymentRecord, facts: ConfigMapFacts) -> st
     live = facts.tuning or ""
     newer = facts.generation == generation + 1 or not generation
     if newer and settings_file.settings_of(live):
-        return live
+        return settings_file.without_hints(live)
     return settings_file.text(settings, generation) if generation else None
 
 

@@ -154,7 +154,7 @@ class Delivered:
     generation: int | None = None
     """Generation of the settings in the ConfigMap; None while there are none."""
     text: str | None = None
-    """The current content of `tuning.json`."""
+    """The current content of `tuning.json`, without its hints."""
     applied: int | None = None
     """The lowest generation that pods report, if known."""
     waiting: bool = False

@@ -4,16 +4,30 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from operator import attrgetter
 from typing import Any, Final
 
 from agentscaler.api.quantity import format_size, parse_size
-from agentscaler.api.setting_values import SECTIONS, SETTING_VALUES
+from agentscaler.api.setting_values import HINT_VALUES, SECTIONS, SETTING_VALUES
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 
-_GETTERS: Final = {section: {v.key: attrgetter(v.field) for v in values} for section, values in SECTIONS.items()}
+_GETTERS: Final = {
+    section: {v.key: attrgetter(v.field) for v in values if v not in HINT_VALUES}
+    for section, values in SECTIONS.items()
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Hints:
+    """The values in `tuning.json` that are not settings. None leaves a value to the pod."""
+
+    horizon_seconds: int | None = None
+    preferred_runs: int | None = None
+
+
+NO_HINTS: Final = Hints()
 
 
 _CACHED_FILES: Final = 16_384
@@ -21,19 +35,43 @@ _CACHED_FILES: Final = 16_384
 
 
 @lru_cache(maxsize=_CACHED_FILES)
-def text(settings: Settings, generation: int) -> str:
+def text(settings: Settings, generation: int, hints: Hints = NO_HINTS) -> str:
     """Return the canonical file. Keys are in the contract's order, and values left to the agent are omitted."""
-    content = {"generation": generation, **{section: _written(settings, section) for section in SECTIONS}}
-    return json.dumps(_given(content), separators=(",", ":"))
+    sections = {section: _written(settings, section) for section in SECTIONS}
+    for value in HINT_VALUES:
+        sections[value.section] |= _given({value.key: getattr(hints, value.field)})
+    return json.dumps(_given({"generation": generation, **sections}), separators=(",", ":"))
+
+
+def settings_of(file: str) -> Settings | None:
+    """Parse a file that the operator wrote, with replicas set to 0. Return None for any other text."""
+    return parsed[0] if (parsed := _parsed(file)) else None
+
+
+def hints_of(file: str | None) -> Hints:
+    """Return the hints of a file that the operator wrote. Any other text has none."""
+    return parsed[2] if (parsed := _parsed(file)) else NO_HINTS
+
+
+def with_hints(file: str, hints: Hints) -> str:
+    """Return the file with exactly these hints. Text that the operator did not write is returned unchanged."""
+    parsed = _parsed(file)
+    return file if parsed is None or parsed[2] == hints else text(parsed[0], parsed[1], hints)
+
+
+def without_hints(file: str | None) -> str | None:
+    """Return the part of the file that its generation identifies."""
+    return file and with_hints(file, NO_HINTS)
 
 
 @lru_cache(maxsize=_CACHED_FILES)
-def settings_of(file: str) -> Settings | None:
-    """Parse a file that the operator wrote, with replicas set to 0. Return None for any other text."""
+def _parsed(file: str | None) -> tuple[Settings, int, Hints] | None:
+    """Return the arguments of `text` that yield exactly this file, or None if there are none."""
     try:
-        content = json.loads(file)
-        settings = _read(content)
-        return settings if text(settings, content["generation"]) == file else None
+        content = json.loads(file or "")
+        hints = Hints(**{value.field: content.get(value.section, {}).get(value.key) for value in HINT_VALUES})
+        parsed = _read(content), content["generation"], hints
+        return parsed if text(*parsed) == file else None
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None
 

@@ -2,12 +2,13 @@
 
 1. The peer Service, if gates share their queue, and the ConfigMap, so that starting pods find both.
 2. The Deployment, if it comes from `spec.template`: create, update or restart it.
-3. The pod annotation that makes running pods see the settings within a second.
-4. The deletion costs that select the pods of a scale-in.
-5. The replica count.
+3. The deletion costs that select the pods of a scale-in.
+4. The replica count.
+5. The pod annotation that makes running pods see the settings within a second, and hints that changed on their own.
 6. The marks that protect busy pods from node autoscalers.
 
-`configure` performs steps 1 to 3, `prepare_scaling` step 4, `scale` step 5 and `protect` step 6.
+`configure` performs steps 1 and 2, `prepare_scaling` step 3, `scale` step 4, `refresh` step 5 and `protect` step 6.
+Step 5 takes one write for each pod, so a scale-out does not wait for it.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.controller.apply.calls_per_pod import calls_of_a_pod
 from agentscaler.controller.apply.deployment_writer import DeploymentWriter
 from agentscaler.controller.apply.disruption_protection import Assess, Protector
+from agentscaler.controller.apply.hints import HintDelivery
 from agentscaler.controller.apply.peer_health import track_peers
 from agentscaler.controller.apply.peer_service import PeerService
 from agentscaler.controller.apply.scale import RunsByPod, Scaled, Scaler, is_user_requested
@@ -41,6 +43,7 @@ class Actuator:
     def __init__(self, api: KubeApi, gate_image: str = "") -> None:
         self._api = api
         self._delivery = SettingsDelivery(api)
+        self._hints = HintDelivery(api)
         self._volume_refresh = VolumeRefresh(api)
         self._deployment_writer = DeploymentWriter(api, gate_image)
         self._peer_service = PeerService(api)
@@ -49,7 +52,7 @@ class Actuator:
         self._gate_image = gate_image
 
     async def configure(self, inputs: Inputs, progress: WriteProgress) -> Outcome:
-        """Apply everything except the replica count, as far as it is allowed and still needed."""
+        """Write the settings and the Deployment, as far as that is allowed and still needed."""
         if inputs.decision is None:
             outcome = Outcome(unchecked(inputs), inputs.previous_state, inputs.blocker, replicas=inputs.live_replicas)
         else:
@@ -114,6 +117,15 @@ class Actuator:
             return _with(outcome, Event(decision.reason, decision.summary))
         return outcome
 
+    async def refresh(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+        """Make running pods read changed settings and hints."""
+        if inputs.decision is None or outcome.is_unapplied(inputs):
+            return outcome
+        outcome = await self._refresh_volumes(inputs, outcome, progress)
+        if outcome.problem is None and await self._hints.write(inputs, outcome.delivered, progress):
+            return replace(outcome, writes=(*outcome.writes, "hints"))
+        return outcome
+
     async def protect(self, inputs: Inputs, outcome: Outcome, runs_by_pod: RunsByPod, assess: Assess) -> Outcome:
         """Update the disruption marks. They also expire while the object is blocked."""
         written, events = await self._protector.update(inputs, runs_by_pod, assess)
@@ -147,7 +159,7 @@ class Actuator:
             outcome = await restart_for_workers(self._api, inputs, outcome, progress)
         if outcome.is_unapplied(inputs):
             return replace(outcome, state=inputs.previous_state)  # the first decision is still to come
-        return await self._refresh_volumes(inputs, outcome, progress)
+        return outcome
 
     async def _build(self, inputs: Inputs, wanted: Settings, outcome: Outcome, progress: WriteProgress) -> Outcome:
         built = await self._deployment_writer.ensure(inputs, outcome.delivered, wanted.replicas, progress)

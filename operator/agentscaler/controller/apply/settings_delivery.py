@@ -3,7 +3,7 @@
 `volume_refresh` makes running pods read it immediately, and `deployment_writer` restarts pods.
 
 A crash between any two writes is safe: the desired content is compared with the live file on every pass, a generation
-is never reused for different content, and only what pods report counts as delivered.
+is never reused for different settings, and only what pods report counts as delivered.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import partial
 
 from agentscaler.api.conditions import Reason
+from agentscaler.controller.apply.hints import hints_of
 from agentscaler.controller.apply.native_settings import NativeFile, file_of, native
 from agentscaler.controller.apply.volume_refresh import MAX_REFRESHES
 from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, WriteProgress, recovered_tuning
@@ -81,22 +82,19 @@ class SettingsDelivery:
             return Delivered(DeliveryState.NOTHING_TUNED)
         if facts is None and inputs.now - progress.name_taken_at < NAME_RETRY_SECONDS:
             return self._name_taken(inputs, progress)
+        live = settings_file.without_hints(facts.tuning) if facts is not None else None
         if (
             facts is not None
-            and facts.tuning == settings_file.text(target, facts.generation or 0)
+            and live == settings_file.text(target, facts.generation or 0)
             and rendered_file.is_current(facts)
             and _variable_data(inputs, target).items() <= facts.data.items()
         ):
-            progress.tuning, progress.native, progress.native_file = (
-                facts.tuning,
-                rendered_file.text,
-                rendered_file.file,
-            )
+            progress.tuning, progress.native, progress.native_file = live, rendered_file.text, rendered_file.file
             return await self._owned(inputs, facts, progress)
         same = _holds(progress.tuning, target) and progress.last_native(rendered_file.file) == rendered_file.text
         if facts is not None and self._restart_pending(inputs) and not same:
             return replace(self._delivery_state(inputs, progress), state=DeliveryState.RESTART_DELAYED)
-        text = self._file(inputs, facts, target, progress, same=same)
+        text = settings_file.with_hints(self._file(inputs, facts, target, progress, same=same), hints_of(inputs))
         data = {SETTINGS_FILE: text, **rendered_file.data(), **_variable_data(inputs, target)}
         return await self._put(inputs, facts, data, rendered_file, progress)
 
@@ -208,11 +206,8 @@ class SettingsDelivery:
     ) -> None:
         progress.wrote_config_map(response_body, inputs.now)
         progress.native, progress.native_file = rendered_file.text, rendered_file.file
-        progress.tuning, progress.tuning_written_at, progress.waiting_since = (
-            data[SETTINGS_FILE],
-            inputs.now,
-            inputs.now,
-        )
+        progress.tuning = settings_file.without_hints(data[SETTINGS_FILE])
+        progress.tuning_written_at = progress.waiting_since = inputs.now
         # Pods that do not exist yet will start with the new file.
         progress.touches = 0 if inputs.live.workload is not None else MAX_REFRESHES
 
@@ -358,7 +353,7 @@ def _restored(facts: ConfigMapFacts | None, progress: WriteProgress, file: str) 
         return ""
     if facts is None:
         return "The settings ConfigMap was deleted and has been recreated."
-    changed = [SETTINGS_FILE] if facts.tuning != progress.tuning else []
+    changed = [SETTINGS_FILE] if settings_file.without_hints(facts.tuning) != progress.tuning else []
     last = progress.last_native(file)
     if last is not None and facts.data.get(file) != last:
         changed.append(file)

@@ -52,6 +52,18 @@ class VolumeRefresh:
         await asyncio.gather(*(self._one(inputs, pod, mark) for pod in old))
         return bool(old)
 
+    async def once(self, inputs: Inputs, mark: str) -> None:
+        """Trigger one volume refresh, for a change that pods do not report.
+
+        Raises:
+            KubeError: The pods cannot be read or written.
+        """
+        workload = inputs.live.workload
+        if workload is None or not inputs.live.settings_mounted or self._api.is_congested:
+            return
+        pods = inputs.live.pods if inputs.live.pods_known else await pods_of(self._api, workload)
+        await asyncio.gather(*(self._one(inputs, pod, mark) for pod in pods if not pod.terminating))
+
     async def _one(self, inputs: Inputs, pod: PodFacts, mark: str) -> None:
         path = PODS.path(inputs.record.namespace, pod.name)
         body = {"metadata": {"uid": pod.uid, "annotations": {TOUCHED: mark}}}

@@ -1,0 +1,64 @@
+"""Delivers the hints in `tuning.json`: values that help pods to measure and share runs, and that nothing waits for.
+
+A hint does not change the file's generation. Restarts, status, events and scale-in all follow the generation, so a hint
+affects none of them.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from agentscaler.controller.apply.volume_refresh import VolumeRefresh
+from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.core.model.policy import Mode
+from agentscaler.kube.client.api import MERGE, KubeApi
+from agentscaler.kube.client.errors import KubeError
+from agentscaler.kube.client.paths import CONFIG_MAPS
+from agentscaler.kube.manifests.owned_objects import MANAGER, SETTINGS_FILE, settings_name
+from agentscaler.policy.choices import delivery
+from agentscaler.policy.resolve import reports_settings
+from agentscaler.status.facts import Delivered, Inputs
+from agentscaler.stored import settings_file
+from agentscaler.stored.settings_file import NO_HINTS, Hints
+
+
+def hints_of(inputs: Inputs) -> Hints:
+    """Return the hints that the file should contain."""
+    spec, policy, decision, facts = inputs.record.spec, inputs.policy, inputs.decision, inputs.live.configmap
+    if spec is None or policy is None or decision is None or Mode.AUTO not in policy.modes.values():
+        return settings_file.hints_of(facts.tuning if facts is not None else None)  # A dry run changes nothing.
+    if spec.gate is not None:  # The gate reloads the file in every delivery mode.
+        return Hints(decision.horizon_seconds, decision.preferred_runs if spec.gate.share_queue else None)
+    if delivery(spec).restart or not reports_settings(spec):
+        return NO_HINTS
+    return Hints(decision.horizon_seconds)
+
+
+class HintDelivery:
+    """Writes hints that change on their own. Otherwise `SettingsDelivery` writes them with the settings."""
+
+    def __init__(self, api: KubeApi) -> None:
+        self._api = api
+        self._volume_refresh = VolumeRefresh(api)
+
+    async def write(self, inputs: Inputs, delivered: Delivered, progress: WriteProgress) -> bool:
+        """Update the hints of an existing file, and return whether it was written. Never raises a `KubeError`."""
+        facts, hints = inputs.live.configmap, hints_of(inputs)
+        if facts is None or not facts.ours or hints == settings_file.hints_of(facts.tuning):
+            return False
+        if delivered.written or delivered.text is None or delivered.text != settings_file.without_hints(facts.tuning):
+            return False
+        body = {
+            "metadata": {"uid": facts.uid, "resourceVersion": facts.resource_version},
+            "data": {SETTINGS_FILE: settings_file.with_hints(delivered.text, hints)},
+        }
+        path = CONFIG_MAPS.path(inputs.record.namespace, settings_name(inputs.record))
+        try:
+            response = await self._api.patch(path, body, content_type=MERGE, field_manager=MANAGER)
+        except KubeError:
+            return False  # The next pass tries again.
+        progress.wrote_config_map(response, inputs.now)
+        # Runs are comparable only if all pods use the same horizon, so they should change it together.
+        with suppress(KubeError):  # The kubelets also refresh the volume periodically.
+            await self._volume_refresh.once(inputs, f"{delivered.generation}-v{progress.config_map_version}")
+        return True
