@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -55,6 +56,17 @@ async def test_each_object_at_rest_is_read_once_per_interval_and_never_written()
         assert len(cluster.read) == 1
         reads.update(cluster.read)
     assert reads == {"a/one": 3, "b/one": 3, "c/one": 3}
+    assert not cluster.writes
+
+
+async def test_learned_state_that_changes_in_every_decision_causes_no_write() -> None:
+    cluster, states = await at_rest("a/one"), []
+    (tracked,) = cluster.loop._scheduler.objects.values()
+    for step in range(8):
+        cluster.signals["service_time"] = 1.0 + step / 100
+        await cluster.tick(3)
+        states.append(tracked.state)
+    assert all(earlier != later for earlier, later in pairwise(states))
     assert not cluster.writes
 
 

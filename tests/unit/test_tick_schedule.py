@@ -76,6 +76,21 @@ def test_decisions_that_follow_the_samples_keep_doing_so() -> None:
     assert due.at == followed + 15
 
 
+@pytest.mark.parametrize("phase", [0.1, 0.5, 0.9])
+def test_every_sample_is_decided_on_within_half_an_interval(phase: float) -> None:
+    """An HPA with the same interval takes that long on average, and twice as long at most."""
+    for offset in (tenth / 10 for tenth in range(150)):
+        due, waits = Due(phase=phase), {}
+        for now in (START + 5 * tick for tick in range(36)):
+            sampled = now - 0.2 - (now - 0.2 - offset) % 15  # It can be queried 0.2 s after its timestamp.
+            if due.is_now(now, 5):
+                due.decided(now, 15, sampled, 5)
+                waits.setdefault(round(sampled, 1), now - sampled)
+        samples = sorted(waits)[2:]
+        assert {round(later - earlier) for earlier, later in itertools.pairwise(samples)} == {15}
+        assert max(waits[sample] for sample in samples) <= 7.5
+
+
 def test_fresh_samples_do_not_shift_decisions() -> None:
     with_samples, without = Due(phase=0.7), Due(phase=0.7)
     with_samples.decided(START, 15, START - 2, 5)

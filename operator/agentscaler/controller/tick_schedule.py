@@ -48,7 +48,8 @@ class Due:
             tick_seconds: Time between two ticks.
         """
         age = now - sampled_at if sampled_at is not None else 0.0
-        if sampled_at is not None and 1.5 * tick_seconds < age <= interval_seconds:
+        # A sample can be a little older than the interval, because its successor cannot be queried at once.
+        if sampled_at is not None and 1.5 * tick_seconds < age <= interval_seconds + SAMPLE_LAG_SECONDS:
             # The samples are old at decision time, so move the decisions to just after the next sample.
             self._follows_samples = True
             self.at = sampled_at + interval_seconds + SAMPLE_LAG_SECONDS
