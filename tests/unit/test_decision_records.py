@@ -14,6 +14,7 @@ from agentscaler.controller.report.reporter import record_of
 from agentscaler.controller.tracked_object import WorkItem
 from agentscaler.core.constraints.limits import Cause
 from agentscaler.core.decide import decide
+from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.decision import BindingLimit
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.settings import SettingName
@@ -51,6 +52,13 @@ def test_record_round_trips_through_json_and_replays() -> None:
     back = from_json(json.loads(json.dumps(to_json(made), allow_nan=False)))
     assert back == made
     assert decide(*back.inputs()) == made.decision
+
+
+def test_cohort_round_trips_through_the_retained_records() -> None:
+    cohort = Cohort(START - 20, START - 5, (Level(1, 3.0, 1 / 3), Level(128, 1.0, 0.0)), 0.1 + 0.2)
+    made, records = record(observation=replace(observe(), cohort=cohort, counts_cohorts=True)), Records()
+    records.add(made)
+    assert [from_json(json.loads(json.dumps(each))) for each in records.of("ns", "one")] == [made]
 
 
 def test_unchanged_passes_are_not_retained_but_the_latest_is_shown() -> None:

@@ -130,6 +130,16 @@ async def test_changed_target_updates_status_in_the_next_pass_without_a_decision
     assert cluster.records.of("a", "one")[-1]["now"] == decided_at
 
 
+async def test_only_a_pass_that_decides_takes_a_cohort(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, asked = await at_rest("a/one"), []
+    collect = cluster.collect
+    monkeypatch.setattr(cluster, "collect", lambda *given: asked.append(sorted(given[3])) or collect(*given))
+    for _ in range(3):
+        cluster.target_changed("a/one")
+        await cluster.tick()
+    assert sorted(asked) == [[], [], ["a/one"]]
+
+
 async def test_late_decision_is_measured() -> None:
     cluster = await at_rest("a/one")
     await cluster.tick(3)

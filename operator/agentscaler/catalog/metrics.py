@@ -50,6 +50,15 @@ def histogram(name: str, *matchers: tuple[str, str], scale: float = 1.0) -> Metr
     return Metric(name, MetricKind.HISTOGRAM, matchers, scale)
 
 
+@dataclass(frozen=True, slots=True)
+class CohortMetrics:
+    """The counters whose increase is a cohort of runs. The first two have one series for each concurrency level."""
+
+    runs: Metric
+    log_speed: Metric
+    squares: Metric
+
+
 OF_PEERS: Final = frozenset(
     {"ready_peers", "unreachable_peers", "incompatible_peers", "failing_discovery", "shared_runs"}
 )
@@ -118,6 +127,7 @@ class Metrics:
     shared_runs: Metric | None = None
     sessions: Metric | None = None
     created_sessions: Metric | None = None
+    cohorts: CohortMetrics | None = None
     otherwise: Metrics | None = None
     """Alternative metrics. They are used, signal by signal, for an object that has no series of the ones above."""
     unavailable: Mapping[str, str] = field(default_factory=dict)

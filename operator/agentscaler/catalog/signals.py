@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from agentscaler.catalog.metrics import Metrics, counter, gauge, histogram
+from agentscaler.catalog.metrics import CohortMetrics, Metrics, counter, gauge, histogram
 from agentscaler.core.model.observation import SignalName as S
 
 _REAL_CONTAINERS = (("container", "~.+"),)
@@ -52,6 +52,11 @@ CONTRACT: Final = Metrics(
     shared_runs=counter("agent_peer_runs_total", ("direction", "received")),
     sessions=gauge("agent_sessions"),
     created_sessions=counter("agent_sessions_created_total"),
+    cohorts=CohortMetrics(
+        counter("agent_cohort_runs_total"),
+        counter("agent_cohort_log_speed_total"),
+        counter("agent_cohort_log_speed_squares_total"),
+    ),
     memory=(gauge("container_memory_working_set_bytes", *_REAL_CONTAINERS), gauge("process_resident_memory_bytes")),
     cpu=(counter("container_cpu_usage_seconds_total", *_REAL_CONTAINERS), counter("process_cpu_seconds_total")),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import ChainMap, Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from typing import Any, Final, NamedTuple
@@ -14,6 +14,7 @@ from agentscaler.core.model.observation import Health, Observation, Signal, Sign
 from agentscaler.frameworks.preset import Preset
 from agentscaler.signals.client.errors import QueryError, UnknownServer
 from agentscaler.signals.client.servers import Server
+from agentscaler.signals.cohort_reader import CohortReader
 from agentscaler.signals.endpoint import Endpoint, instant
 from agentscaler.signals.evaluation import derived
 from agentscaler.signals.evaluation.continuity import Continuity
@@ -123,6 +124,7 @@ class Collector:
         self._intervals = {name: ScrapeIntervals(each, presets, clock) for name, each in self._endpoints.items()}
         self._groups: dict[_GroupKey, _Group] = {}
         self._batches = batches.Batches()
+        self._cohorts = CohortReader()
         self.last_tick_queries: dict[tuple[str, str], int] = {}
 
     @property
@@ -147,7 +149,11 @@ class Collector:
         return "; ".join(dict.fromkeys(problem for each in self._endpoints.values() if (problem := each.lacking())))
 
     async def collect(
-        self, requests: Sequence[SignalRequest], now: float, departures: PendingDepartures | None = None
+        self,
+        requests: Sequence[SignalRequest],
+        now: float,
+        departures: PendingDepartures | None = None,
+        with_cohort: Collection[str] = (),
     ) -> dict[str, Observation]:
         """Return one observation for each object.
 
@@ -157,6 +163,7 @@ class Collector:
             requests: One for each object.
             now: The evaluation time of all queries, Unix seconds.
             departures: Terminating and deleted pods. It is awaited after the queries, so both can run concurrently.
+            with_cohort: The UIDs of the objects whose next cohort is read. Each cohort is returned only once.
 
         Returns:
             Observations by UID.
@@ -166,7 +173,7 @@ class Collector:
         self._expire()
         await self._learn(groups, now)
         for result in await asyncio.gather(
-            *(self._collect_preset(key, members, now, departures) for key, members in groups.items())
+            *(self._collect_preset(key, members, now, departures, with_cohort) for key, members in groups.items())
         ):
             observations.update(result)
         return observations
@@ -332,7 +339,9 @@ class Collector:
         if gone:
             self._groups = {key: group for key, group in self._groups.items() if group.members}
             # An object that has moved to another group is not deleted.
-            self._batches.forget(gone.difference(*(group.members for group in self._groups.values())))
+            deleted = gone.difference(*(group.members for group in self._groups.values()))
+            self._batches.forget(deleted)
+            self._cohorts.forget(deleted)
 
     def _plan(self, key: _GroupKey, requests: Sequence[SignalRequest]) -> Plan:
         """Return the plan for all recently seen objects, so that queries do not depend on which objects are due."""
@@ -350,28 +359,37 @@ class Collector:
         return group.plan
 
     async def _collect_preset(
-        self, key: tuple[str, str], requests: Sequence[SignalRequest], now: float, departures: PendingDepartures | None
+        self,
+        key: tuple[str, str],
+        requests: Sequence[SignalRequest],
+        now: float,
+        departures: PendingDepartures | None,
+        with_cohort: Collection[str],
     ) -> dict[str, Observation]:
         """Query and assess the objects of one server and preset."""
         endpoint, intervals = self._endpoints[key[0]], self._intervals[key[0]]
         before = endpoint.usage.queries
         groups = self._by_plan(key, requests)
         ticks = await asyncio.gather(*(self._query(*group, now) for group in groups.items()))
+        # Cohorts are read last, so that they never take a connection from a signal.
+        cohorts = await asyncio.gather(
+            *(self._cohorts.read(endpoint, tick.plan, tick.countable(with_cohort), now) for tick in ticks)
+        )
         self.last_tick_queries[key] = endpoint.usage.queries - before
         leaving = await departures if departures is not None else {}
         observations: dict[str, Observation] = {}
-        for group, tick in zip(map(self._groups.__getitem__, groups), ticks, strict=True):
+        for group, tick, counted in zip(map(self._groups.__getitem__, groups), ticks, cohorts, strict=True):
             assessed = tick.observations(group.slow, now, intervals.advice, leaving)
             # An outage of the whole server is not bridged, so that a fallback starts on time.
             failed = tick.failed_namespaces() if endpoint.available else set()
             for request in tick.requests:
                 seen, continuity = assessed[request.uid], group.members[request.uid].continuity
                 intervals.review(request, seen)
-                observations[request.uid] = (
-                    continuity.bridged(seen, request.required)
-                    if request.namespace in failed
-                    else continuity.complete(seen)
-                )
+                bridges = request.namespace in failed
+                seen = continuity.bridged(seen, request.required) if bridges else continuity.complete(seen)
+                if found := counted.get(request.uid):
+                    seen = replace(seen, cohort=found.cohort, counts_cohorts=found.counts_cohorts)
+                observations[request.uid] = seen
         return observations
 
     async def _query(self, key: _GroupKey, requests: Sequence[SignalRequest], now: float) -> Tick:

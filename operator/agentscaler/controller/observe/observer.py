@@ -161,7 +161,9 @@ class Observer:
         if not requests:
             return {}
         queries, failures, started = self._collector.queries, self._collector.failures, time.monotonic()
-        observations = await self._collector.collect(requests, now, departures)
+        # Only a decision uses a cohort, so one that is read in another pass would be lost.
+        decided = {item.uid for item in items if item.is_decision_due}
+        observations = await self._collector.collect(requests, now, departures, decided)
         self._telemetry.collected(
             self._collector.queries - queries, self._collector.failures - failures, time.monotonic() - started
         )

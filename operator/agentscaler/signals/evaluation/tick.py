@@ -15,6 +15,7 @@ from agentscaler.signals.evaluation.rows import Key, Rows
 from agentscaler.signals.evaluation.slow import SlowResults
 from agentscaler.signals.query.plan import Plan, Query
 from agentscaler.signals.query.request import SignalRequest
+from agentscaler.signals.query.templates import COPIES
 
 Faults = tuple[tuple[Query, QueryError | str], ...]
 """The queries of a namespace that failed, or whose response was incomplete for the given reason."""
@@ -62,6 +63,13 @@ class Tick:
     def reporting(self) -> list[Key]:
         """Return the objects whose pods export the preset's metrics."""
         return [key for key, rows in self.rows[0].items() if "newest" in rows]
+
+    def countable(self, uids: Collection[str]) -> list[SignalRequest]:
+        """Return those of some objects whose runs can be counted: no unknown label duplicates their series."""
+        rows = self.rows[0]
+        return [
+            each for each in self.requests if each.uid in uids and COPIES not in rows[each.namespace, each.workload]
+        ]
 
     def failed_namespaces(self) -> set[str]:
         """Return the namespaces for which a query failed."""

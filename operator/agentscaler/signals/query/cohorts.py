@@ -1,0 +1,42 @@
+"""The query for the exact increase of the cohort counters between two times.
+
+`increase` would extrapolate, and would miss the step between two windows. This query subtracts the values at both ends,
+so the increases of successive windows add up to the counter.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agentscaler.catalog.metrics import CohortMetrics, Metric
+from agentscaler.signals.query.promql import SIGNAL, Dialect, as_label, tagged, union
+from agentscaler.signals.query.templates import UP
+
+LEVEL: Final = "concurrency"
+"""The label that holds the level."""
+RUNS: Final = "cohortRuns"
+LOG_SPEED: Final = "cohortLogSpeed"
+SQUARES: Final = "cohortSquares"
+EXPORTING: Final = "cohortPods"
+"""Row for each object with a scraped pod: the number of pods that export the counters."""
+
+
+def increase(m: CohortMetrics, d: Dialect, seconds: int) -> str:
+    """Build the query for the window of `seconds` that ends at the evaluation time. An increase of 0 has no row."""
+
+    def before(metric: Metric, keep: str) -> str:
+        return d.per_pod(f"{d.select(metric)} offset {seconds}s", keep=keep)
+
+    def grown(row: str, metric: Metric, keep: str) -> str:
+        # Duplicate scrapes are merged at each end. Their highest increase would count some runs in two windows.
+        return tagged(row, f"({d.per_pod(d.select(metric), keep=keep)} - {before(metric, keep)} != 0)")
+
+    # Compared by pod and not by series, because a pod of a StatefulSet returns with another address.
+    lowest = d.per_pod(d.over("min_over_time", m.runs, seconds), across="min", keep=LEVEL)
+    reset = f"({lowest} < {before(m.runs, LEVEL)}) or ({d.per_pod(d.over('resets', m.squares, seconds))} > 0)"
+    rows = union([grown(RUNS, m.runs, LEVEL), grown(LOG_SPEED, m.log_speed, LEVEL), grown(SQUARES, m.squares, "")])
+    pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)}"
+    sums = d.per_object("sum", f"({rows}) unless on ({pod}) ({reset})", keep=f"{SIGNAL},{LEVEL}")
+    exporting = d.per_object("count", d.per_pod(d.select(m.squares)))
+    scraped = d.per_object("count", d.per_pod(f"{d.select(UP)} == 1"))
+    return union([sums, tagged(EXPORTING, f"({exporting} or 0 * {scraped})")])
