@@ -18,7 +18,7 @@ namespace Agentscaler
             Values = new[]
             {
                 maxConcurrent, cacheMaxBytes, cacheTtlSeconds, failureRateThresholdPercent, waitDurationInOpenStateSeconds,
-                slidingWindowSeconds, minimumNumberOfCalls, permittedCallsInHalfOpenState,
+                slidingWindowSeconds, minimumNumberOfCalls, permittedCallsInHalfOpenState, 60,
             };
         }
 
@@ -47,6 +47,9 @@ namespace Agentscaler
 
         /// <summary>Number of trial calls.</summary>
         public long PermittedCallsInHalfOpenState => Values[7];
+
+        /// <summary>Time from the admission of a run until the cohort counters include it. The default is 60.</summary>
+        public long HorizonSeconds => Values[8];
     }
 
     /// <summary>One valid tuning.json.</summary>
@@ -61,7 +64,7 @@ namespace Agentscaler
             ("workers.maxConcurrent", 1, 10000), ("cache.maxBytes", 0, 1L << 40), ("cache.ttlSeconds", 1, 604800),
             ("circuitBreaker.failureRateThresholdPercent", 1, 100), ("circuitBreaker.waitDurationInOpenStateSeconds", 1, 3600),
             ("circuitBreaker.slidingWindowSeconds", 1, 3600), ("circuitBreaker.minimumNumberOfCalls", 1, 10000),
-            ("circuitBreaker.permittedCallsInHalfOpenState", 1, 1000),
+            ("circuitBreaker.permittedCallsInHalfOpenState", 1, 1000), ("measurement.horizonSeconds", 1, 86400),
         };
 
         internal Tuning(long generation, Settings settings, params string[] unknown)

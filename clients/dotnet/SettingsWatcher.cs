@@ -21,7 +21,7 @@ namespace Agentscaler
         private readonly Func<Settings, AppSettings, T> bind;
         private readonly Action<T> apply;
         private string[] seen = { null, null };
-        private long generation, errors;
+        private long generation, errors, horizonSeconds;
 
         /// <param name="directory">The settings directory. Null means AGENTSCALER_SETTINGS_DIR, or else /etc/agentscaler.</param>
         /// <param name="defaults">The agent's default settings.</param>
@@ -33,6 +33,7 @@ namespace Agentscaler
         {
             this.directory = directory ?? Environment.GetEnvironmentVariable("AGENTSCALER_SETTINGS_DIR") ?? "/etc/agentscaler";
             this.defaults = defaults;
+            horizonSeconds = defaults.HorizonSeconds;
             this.bind = bind;
             this.apply = apply;
             names = new[] { "tuning.json", native };
@@ -40,6 +41,9 @@ namespace Agentscaler
 
         /// <summary>Receives a line when settings are applied or invalid. The default is standard error.</summary>
         public Action<string> Log { get; set; } = Console.Error.WriteLine;
+
+        /// <summary>The applied horizon, for Cohorts. Any thread can read it.</summary>
+        public long HorizonSeconds => Interlocked.Read(ref horizonSeconds);
 
         /// <summary>The watcher's own two metrics in the Prometheus text format.</summary>
         public string Metrics() => FormattableString.Invariant(
@@ -82,6 +86,7 @@ agent_tuning_errors_total {Interlocked.Read(ref errors)}
                 return;
             }
             apply(settings);
+            Interlocked.Exchange(ref horizonSeconds, tuning.Settings.HorizonSeconds);
             Interlocked.Exchange(ref generation, tuning.Generation); // set last, because it reports that everything was applied
             var unknown = tuning.Unknown.Count == 0 ? "" : " Ignoring unknown keys: " + string.Join(", ", tuning.Unknown);
             Log($"Applied settings generation {generation}.{unknown}");

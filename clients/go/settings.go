@@ -5,7 +5,6 @@ package tuning
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -14,10 +13,8 @@ import (
 	"unicode/utf8"
 )
 
-const (
-	maxFileBytes  = 64 * 1024 // the operator writes less than 1 KiB
-	generationMax = 1<<53 - 1 // the largest integer that every JSON parser represents exactly
-)
+const maxFileBytes = 64 * 1024  // the operator writes less than 1 KiB
+const generationMax = 1<<53 - 1 // the largest integer that every JSON parser represents exactly
 
 // Settings are the values of tuning.json merged over the agent's defaults. All are whole numbers.
 type Settings struct {
@@ -51,6 +48,8 @@ type Tuning struct {
 	Generation int64    // the version number that the writer gave this file
 	Settings   Settings // the file's values merged over the agent's defaults
 	Unknown    []string // dotted paths of the keys that this version ignores
+
+	HorizonSeconds int64 // measurement.horizonSeconds, or 0 if the key is absent
 }
 
 type leaf struct {
@@ -58,7 +57,7 @@ type leaf struct {
 	minimum, maximum int64
 }
 
-var sections = []string{"workers", "cache", "circuitBreaker"}
+var sections = []string{"workers", "cache", "circuitBreaker", "measurement"}
 
 // leaves are the keys by section and name, with the bounds of docs/tuning.schema.json.
 func (t *Tuning) leaves() map[[2]string]leaf {
@@ -73,6 +72,7 @@ func (t *Tuning) leaves() map[[2]string]leaf {
 		{"circuitBreaker", "slidingWindowSeconds"}:           {&breaker.SlidingWindowSeconds, 1, 3_600},
 		{"circuitBreaker", "minimumNumberOfCalls"}:           {&breaker.MinimumNumberOfCalls, 1, 10_000},
 		{"circuitBreaker", "permittedCallsInHalfOpenState"}:  {&breaker.PermittedCallsInHalfOpenState, 1, 1_000},
+		{"measurement", "horizonSeconds"}:                    {&t.HorizonSeconds, 1, 86_400},
 	}
 }
 
@@ -86,7 +86,7 @@ func Parse(content []byte, defaults Settings) (Tuning, error) {
 		return Tuning{}, err
 	}
 	if tuning.Generation == 0 {
-		return Tuning{}, errors.New("generation is missing")
+		return Tuning{}, fmt.Errorf("generation is missing")
 	}
 	return tuning, nil
 }

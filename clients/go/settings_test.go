@@ -32,7 +32,8 @@ func schema(t *testing.T) (leaves []leafOfSchema) {
 	if err := json.Unmarshal(content, &root); err != nil {
 		t.Fatal(err)
 	}
-	delete(root.Properties, "providers") // for gates and agents that limit their calls, so this library ignores it
+	delete(root.Properties, "providers")                                 // for gates and agents that limit their calls, so this library ignores it
+	delete(root.Properties["workers"].Properties, "preferredConcurrent") // for gates only
 	for section, below := range root.Properties {
 		if below.Properties == nil {
 			leaves = append(leaves, leafOfSchema{"", section, below.Minimum, below.Maximum})

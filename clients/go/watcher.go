@@ -28,13 +28,13 @@ type Native[N any] struct {
 // It opens the files by path four times a second and compares contents. This is cheap, needs no inotify, and detects
 // the swap of the ..data symlink in a ConfigMap volume, which a watch on a file would miss.
 type Watcher[N any] struct {
-	directory  string
-	defaults   Settings
-	native     Native[N]
-	apply      func(Settings, N)
-	generation atomic.Int64
-	errors     prometheus.Counter
-	seen       [2][]byte // the last content or read error of tuning.json and of the native file
+	directory                  string
+	defaults                   Settings
+	native                     Native[N]
+	apply                      func(Settings, N)
+	generation, horizonSeconds atomic.Int64
+	errors                     prometheus.Counter
+	seen                       [2][]byte // the last content or read error of tuning.json and of the native file
 }
 
 // New prepares a watcher and registers agent_tuning_applied_generation and agent_tuning_errors_total.
@@ -93,6 +93,7 @@ func (w *Watcher[N]) Poll() {
 		slog.Warn("Ignoring unknown keys in tuning.json", "keys", tuning.Unknown)
 	}
 	w.apply(tuning.Settings, native)
+	w.horizonSeconds.Store(tuning.HorizonSeconds)
 	w.generation.Store(tuning.Generation) // set last, because it reports that everything was applied
 	slog.Info("Applied the settings", "generation", tuning.Generation)
 }

@@ -25,7 +25,9 @@ def cargo(home: Path, *command: str) -> None:
 
 def test_library_passes_clippy_and_its_tests() -> None:
     compilers.need_rust()
-    sources = rust.sources(ROOT, ("clients/rust", "docs/tuning.schema.json"), tools.cache_directory())
+    sources = rust.sources(
+        ROOT, ("clients/rust", "clients/testdata", "docs/tuning.schema.json"), tools.cache_directory()
+    )
     cargo(sources / "clients/rust", "clippy", "--release", "--locked", "--all-targets", "--", "--deny", "warnings")
     cargo(sources / "clients/rust", "test", "--release", "--locked")
 
@@ -36,9 +38,11 @@ def test_crate_is_formatted_and_declares_its_rust_version(crate: Path) -> None:
     assert f'rust-version = "{".".join(map(str, rust.OLDEST))}"' in (crate / "Cargo.toml").read_text()
 
 
-def test_the_library_that_users_copy_stays_small() -> None:
-    lines = [line.strip() for path in LIBRARY.glob("src/**/*.rs") for line in path.read_text().splitlines()]
-    assert 100 < len([line for line in lines if line and not line.startswith("//")]) <= 200
+@pytest.mark.parametrize(("recorder", "most"), [(False, 200), (True, 140)], ids=["settings", "cohorts"])
+def test_the_library_that_users_copy_stays_small(recorder: bool, most: int) -> None:
+    paths = [path for path in LIBRARY.glob("src/**/*.rs") if (path.name == "cohorts.rs") is recorder]
+    lines = [line.strip() for path in paths for line in path.read_text().splitlines()]
+    assert most / 2 < len([line for line in lines if line and not line.startswith("//")]) <= most
 
 
 def test_missing_or_old_rust_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -16,9 +16,9 @@ namespace Agentscaler.Tests
         {
             var schema = AppSettings.Parse(File.ReadAllText("../../docs/tuning.schema.json"));
             Tests.Equal("1", schema.Text("properties:generation:minimum"));
-            // This library ignores the key under `providers`, which is for gates and agents that limit their calls.
-            Tests.Equal(10, File.ReadAllText("../../docs/tuning.schema.json").Split(new[] { "\"maximum\"" }, 0).Length - 1, "keys");
-            Tests.Equal(8, Tuning.Keys.Length);
+            // This library ignores `preferredConcurrent`, which is for gates, and the key under `providers`.
+            Tests.Equal(12, File.ReadAllText("../../docs/tuning.schema.json").Split(new[] { "\"maximum\"" }, 0).Length - 1, "keys");
+            Tests.Equal(9, Tuning.Keys.Length);
             foreach (var key in Tuning.Keys)
             {
                 var place = "properties:" + key.Path.Replace(".", ":properties:");
@@ -49,7 +49,7 @@ namespace Agentscaler.Tests
         {
             var tuning = Tuning.Parse("{\"generation\": 2, \"cache\": {\"ttlSeconds\": 5.0}}", Defaults);
             Tests.Equal(2L, tuning.Generation);
-            Tests.Equal("3,1000,5,40,30,60,10,2", string.Join(",", tuning.Settings.Values));
+            Tests.Equal("3,1000,5,40,30,60,10,2,60", string.Join(",", tuning.Settings.Values));
             Tests.Equal(60L, Defaults.CacheTtlSeconds);
         }
 
@@ -60,7 +60,7 @@ namespace Agentscaler.Tests
                 + "\"\": 1, \"Workers\": {\"maxConcurrent\": 9}, \"providers\": {\"maxConcurrentCalls\": 2}}", Defaults);
             Tests.Equal(",Workers,cache.MaxBytes,cache.weight,colour,providers,workers.maxConcurrent",
                 string.Join(",", tuning.Unknown.OrderBy(each => each, StringComparer.Ordinal)));
-            Tests.Equal("3,1000,60,40,30,60,10,2", string.Join(",", tuning.Settings.Values));
+            Tests.Equal("3,1000,60,40,30,60,10,2,60", string.Join(",", tuning.Settings.Values));
         }
 
         public void AnythingButOneJsonObjectIsRejected()

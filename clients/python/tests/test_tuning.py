@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from agentscaler_runtime import (
     CacheSettings,
     CircuitBreakerSettings,
+    MeasurementSettings,
     ProviderSettings,
     Settings,
     TuningError,
@@ -27,7 +28,7 @@ DEFAULTS = Settings(
 )
 FULL: dict[str, Any] = {
     "generation": 7,
-    "workers": {"maxConcurrent": 12},
+    "workers": {"maxConcurrent": 12, "preferredConcurrent": 8},
     "cache": {"maxBytes": 268435456, "ttlSeconds": 900},
     "circuitBreaker": {
         "failureRateThresholdPercent": 50,
@@ -37,10 +38,11 @@ FULL: dict[str, Any] = {
         "permittedCallsInHalfOpenState": 2,
     },
     "providers": {"maxConcurrentCalls": 20},
+    "measurement": {"horizonSeconds": 40},
 }
 LEAVES = [
     (section, key, leaf["minimum"], leaf["maximum"])
-    for section in ("workers", "cache", "circuitBreaker", "providers")
+    for section in ("workers", "cache", "circuitBreaker", "providers", "measurement")
     for key, leaf in SCHEMA["properties"][section]["properties"].items()
 ]
 
@@ -58,7 +60,7 @@ def test_every_key_is_read() -> None:
     assert tuning.generation == 7
     assert tuning.unknown_keys == ()
     assert tuning.settings == Settings(
-        workers=WorkerSettings(max_concurrent=12),
+        workers=WorkerSettings(max_concurrent=12, preferred_concurrent=8),
         cache=CacheSettings(max_bytes=268435456, ttl_seconds=900),
         circuit_breaker=CircuitBreakerSettings(
             failure_rate_threshold_percent=50,
@@ -68,6 +70,7 @@ def test_every_key_is_read() -> None:
             permitted_calls_in_half_open_state=2,
         ),
         providers=ProviderSettings(max_concurrent_calls=20),
+        measurement=MeasurementSettings(horizon_seconds=40),
     )
 
 

@@ -1,10 +1,8 @@
-use std::path::PathBuf;
-use std::time::Duration;
-use std::{env, fs, io, thread};
+use std::{env, fs, io, path::PathBuf, thread, time::Duration};
 
 use prometheus::{IntCounter, IntGauge, Registry};
 
-use crate::settings::{Broken, Settings, Tuning, parse};
+use crate::{Broken, Horizon, Settings, Tuning, parse};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -34,6 +32,8 @@ pub enum InForce {
 /// It opens the files by path four times a second and compares contents. This is cheap, needs no inotify, and detects
 /// the swap of the `..data` symlink in a ConfigMap volume, which a watch on a file would miss.
 pub struct Watcher<N> {
+    /// The applied horizon, for [`Cohorts`](crate::Cohorts).
+    pub horizon: Horizon,
     directory: PathBuf,
     defaults: Settings,
     native: Option<Native<N>>,
@@ -66,7 +66,8 @@ impl<N> Watcher<N> {
         registry.register(Box::new(errors.clone()))?;
         let configured = || env::var_os("AGENTSCALER_SETTINGS_DIR").filter(|value| !value.is_empty());
         let directory = directory.unwrap_or_else(|| configured().unwrap_or_else(|| "/etc/agentscaler".into()).into());
-        Ok(Self { directory, defaults, native, apply: Box::new(apply), generation, errors, seen: [None, None] })
+        let (horizon, apply) = (Horizon::default(), Box::new(apply));
+        Ok(Self { horizon, directory, defaults, native, apply, generation, errors, seen: [None, None] })
     }
 
     /// Polls until the process exits. Run it in its own thread.
@@ -96,10 +97,8 @@ impl<N> Watcher<N> {
     }
 
     fn parse(&self, [common, own]: &Contents) -> Result<(Tuning, Option<N>), Broken> {
-        let tuning = match common {
-            Some(content) => parse(content, &self.defaults)?,
-            None => Tuning { settings: self.defaults, ..Tuning::default() },
-        };
+        let tuning = common.as_ref().map(|content| parse(content, &self.defaults)).transpose()?;
+        let tuning = tuning.unwrap_or(Tuning { settings: self.defaults, ..Tuning::default() });
         let native = self.native.as_ref().zip(own.as_ref());
         Ok((tuning, native.map(|(native, content)| (native.parse)(content)).transpose()?))
     }
@@ -108,6 +107,7 @@ impl<N> Watcher<N> {
         if !tuning.unknown.is_empty() {
             log::warn!("Ignoring unknown keys in tuning.json: {}", tuning.unknown.join(", "));
         }
+        self.horizon.set(tuning.horizon_seconds);
         match (self.apply)(&tuning.settings, native) {
             InForce::All => {
                 self.generation.set(tuning.generation as i64); // below 2^53, so the cast is exact

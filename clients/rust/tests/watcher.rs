@@ -180,3 +180,14 @@ fn run_follows_a_directory_that_appears_later() {
     stage.swap(&[("tuning.json", &tuning(1, 5))]);
     assert_eq!(applied.recv_timeout(Duration::from_secs(60)), Ok(5));
 }
+
+#[test]
+fn the_horizon_is_that_of_the_file_or_the_default() {
+    let mut stage = Stage::new();
+    let horizon = stage.watcher.horizon.clone();
+    for (section, seconds) in [(r#"{"horizonSeconds": 0}"#, 60.0), (r#"{"horizonSeconds": 20}"#, 20.0), ("{}", 60.0)] {
+        stage.swap(&[("tuning.json", &format!(r#"{{"generation": 1, "measurement": {section}}}"#))]);
+        stage.watcher.poll();
+        assert_eq!(horizon.seconds(), seconds, "{section}");
+    }
+}
