@@ -25,18 +25,22 @@ def increase(m: CohortMetrics, d: Dialect, seconds: int) -> str:
     """Build the query for the window of `seconds` that ends at the evaluation time. An increase of 0 has no row."""
 
     def before(metric: Metric, keep: str) -> str:
-        return d.per_pod(f"{d.select(metric)} offset {seconds}s", keep=keep)
+        return d.merged(f"{d.select(metric)} offset {seconds}s", keep=keep)
 
     def grown(row: str, metric: Metric, keep: str) -> str:
         # Duplicate scrapes are merged at each end. Their highest increase would count some runs in two windows.
-        return tagged(row, f"({d.per_pod(d.select(metric), keep=keep)} - {before(metric, keep)} != 0)")
+        return tagged(row, f"({d.merged(d.select(metric), keep=keep)} - {before(metric, keep)} != 0)")
 
     # Compared by pod and not by series, because a pod of a StatefulSet returns with another address.
-    lowest = d.per_pod(d.over("min_over_time", m.runs, seconds), across="min", keep=LEVEL)
-    reset = f"({lowest} < {before(m.runs, LEVEL)}) or ({d.per_pod(d.over('resets', m.squares, seconds))} > 0)"
+    # The squares alone do not show a reset of a pod whose runs all had the speed 1.
+    fell = [
+        f"({d.merged(d.over('min_over_time', each, seconds), 'min')} < {before(each, '')})"
+        for each in (m.runs, m.squares)
+    ]
+    reset = " or ".join([*fell, f"({d.over('resets', m.squares, seconds)} > 0)"])
     rows = union([grown(RUNS, m.runs, LEVEL), grown(LOG_SPEED, m.log_speed, LEVEL), grown(SQUARES, m.squares, "")])
     pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)}"
-    sums = d.per_object("sum", f"({rows}) unless on ({pod}) ({reset})", keep=f"{SIGNAL},{LEVEL}")
+    sums = d.per_object("sum", d.with_object(f"({rows}) unless on ({pod}) ({reset})"), keep=f"{SIGNAL},{LEVEL}")
     exporting = d.per_object("count", d.per_pod(d.select(m.squares)))
     scraped = d.per_object("count", d.per_pod(f"{d.select(UP)} == 1"))
     return union([sums, tagged(EXPORTING, f"({exporting} or 0 * {scraped})")])

@@ -186,9 +186,16 @@ class Dialect:
         targets = ",".join(as_label(label) for label in names.scrape_labels)
         namespace, pod = as_label(names.namespace_label), as_label(names.pod_label)
         inner = f"{within} by ({namespace},{pod},agent_deployment,{targets}{kept})({vector})"
-        return f"{across} by ({namespace},{pod},{OBJECT}{kept})({self._with_object(inner)})"
+        return f"{across} by ({namespace},{pod},{OBJECT}{kept})({self.with_object(inner)})"
 
-    def _with_object(self, vector: str) -> str:
+    def merged(self, vector: str, across: str = "max", keep: str = "") -> str:
+        """Aggregate as `per_pod` does, but without the object's label, which is costly to add to many series."""
+        kept = f",{keep}" if keep else ""
+        targets = ",".join(as_label(label) for label in self.server.scrape_labels)
+        pod = f"{as_label(self.server.namespace_label)},{as_label(self.server.pod_label)}"
+        return f"{across} by ({pod},agent_deployment{kept})(sum by ({pod},agent_deployment,{targets}{kept})({vector}))"
+
+    def with_object(self, vector: str) -> str:
         """Label the series of each pod with its workload."""
         pod = self.server.pod_label
         if not self.pods:
