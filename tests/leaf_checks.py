@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -88,15 +89,16 @@ def asked(spec: dict[str, Any]) -> tuple[Any, ...]:
     return request.server, request.preset, request.workload, sorted(repr(query) for query in queries)
 
 
-def decided(spec: dict[str, Any], ticks: Ticks, limit_bytes: int | None, memory: ControllerState) -> list[Any]:
-    """Return the settings and conditions that the core decides in each pass."""
+def decided(spec: dict[str, Any], ticks: Ticks, limit_bytes: int | None, memory: ControllerState) -> Iterator[Any]:
+    """Yield the settings and conditions that the core decides in each pass."""
     policy = tracked(spec).policy
     assert policy is not None
     target = replace(TARGET, memory_limit_bytes=limit_bytes)
     loop = Loop(policy=policy, target=target, state=memory)
     for count, signals in ticks:
-        loop.ticks(count, **signals)
-    return [(each.settings, each.conditions) for each in loop.decisions]
+        for _ in range(count):
+            loop.ticks(1, **signals)
+            yield loop.decisions[-1].settings, loop.decisions[-1].conditions
 
 
 def waits_for_restart(spec: dict[str, Any]) -> bool:
@@ -129,9 +131,12 @@ class Decides:
 
     def differs(self, path: str, memory: ControllerState) -> bool:
         first, second = changed(self.base, path, self.one), changed(self.base, path, self.other)
-        made = decided(first, self.ticks, self.limit_bytes, memory)
-        assert made == decided(first, self.ticks, self.limit_bytes, memory)
-        return made != decided(second, self.ticks, self.limit_bytes, memory)
+        runs = (decided(spec, self.ticks, self.limit_bytes, memory) for spec in (first, first, second))
+        for made, repeated, other in zip(*runs, strict=True):
+            assert made == repeated
+            if made != other:
+                return True
+        return False
 
 
 @dataclass(frozen=True)

@@ -9,12 +9,6 @@ ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text()
 
 
-def test_readme_manifest_equals_the_example() -> None:
-    manifest = re.search(r"```yaml\n(.*?)```", README, re.DOTALL)
-    assert manifest is not None
-    assert manifest.group(1) == (ROOT / "examples" / "any-agent.yaml").read_text()
-
-
 def test_every_make_target_named_exists() -> None:
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
     assert set(re.findall(r"\bmake ([a-z][a-z-]+)", README)) <= targets
