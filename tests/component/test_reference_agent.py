@@ -177,8 +177,8 @@ def test_an_unknown_mode_is_refused(upstream: Upstream) -> None:
 
 
 def test_run_durations_and_memory_match_the_measured_distribution() -> None:
-    shape = Shape(time_scale=1, memory_scale=1, tail_quantile=1, seed=1)
-    jobs = [shape.draw() for _ in range(20_000)]
+    shapes = [Shape(time_scale=1, memory_scale=1, tail_quantile=1, seed=seed) for seed in range(20)]
+    jobs = [shape.draw() for shape in shapes for _ in range(2_000)]
     seconds = sorted(job.context_seconds + sum(job.answer_seconds) for job in jobs)
     held = sorted(job.held_bytes / 1e6 for job in jobs)
     peak = sorted((job.held_bytes + job.excursion_bytes) / 1e6 for job in jobs)

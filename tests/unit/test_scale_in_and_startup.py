@@ -127,10 +127,11 @@ def test_open_sessions_hold_their_pods_when_only_short_ones_have_ended() -> None
     assert (decision.needed, decision.settings.replicas, decision.kept[0].limit) == (1, 3, "running-runs")
 
 
-def test_long_sessions_are_not_cut_when_the_load_falls() -> None:
+@pytest.mark.parametrize("seed", range(3))
+def test_long_sessions_are_not_cut_when_the_load_falls(seed: int) -> None:
     agent = Agent(seconds=1800, sigma=1, per_run=0.5, timeout=1e9, grace=600)
     spec = {"tuning": {"replicas": {"max": 20}, "intervalSeconds": 60}}
-    service = Service(agent, spec, rate=lambda at: (300 if at < 2 * HOUR else 15) / 1800, pods=6, step=15, seed=2)
+    service = Service(agent, spec, rate=lambda at: (300 if at < 2 * HOUR else 15) / 1800, pods=6, step=15, seed=seed)
     service.run(14 * HOUR)
     assert sum(run.outcome == "cut" for run in service.ended) <= 2
     assert service.last.settings.replicas < service.figures().max_pods
