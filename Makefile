@@ -24,7 +24,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-protocols test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-gate bench-control clean
+.PHONY: help linux setup tools demo test test-fast test-protocols test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-gate bench-control clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -43,15 +43,18 @@ $(READY):
 linux:
 	@sh harness/machine.sh "$(PYTHON)" $(if $(filter test,$(MAKECMDGOALS)),test,run)
 
-tools: linux setup ## Download or compile the programs that the tests need (once)
-	$(BIN)/python -m harness tools
+tools: linux setup ## Download or compile the programs that the tests need (once; FULL=1 adds the compiled ones)
+	$(BIN)/python -m harness tools $(if $(FULL),--full)
 
 demo: linux setup ## Run the demo without a cluster (KEEP=1 leaves it running, OPERATOR=off runs without the operator, REPORT=file.html writes plots, TRACE=file replays a load)
 	$(BIN)/python -m demo
 
+test-fast: setup ## Run the tests that need no program, process or compilation
+	NUMBA_DISABLE_JIT=1 $(BIN)/python -m pytest --fast --quiet --numprocesses 3 --dist worksteal
+
 # The tests start many Go servers. One processor and less frequent garbage collection save a sixth of their CPU time.
-test: tools ## Run all tests except the kind scenarios
-	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder
+test: tools ## Run unit, property and component tests (FULL=1 adds those that compile programs, COVERAGE=1 reports coverage)
+	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov)
 
 test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)
 	$(BIN)/python -m pytest --verbose e2e/protocols

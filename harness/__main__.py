@@ -21,15 +21,17 @@ app = typer.Typer(add_completion=False, help=__doc__, pretty_exceptions_enable=F
 @app.command("tools")
 def install(
     names: Annotated[
-        list[str] | None, typer.Argument(help="Tools to install. Default: those that the tests without kind need.")
+        list[str] | None, typer.Argument(help="Tools to install. Default: those that `make test` needs.")
     ] = None,
+    full: Annotated[bool, typer.Option("--full", help="Install the tools for `make test FULL=1`.")] = False,
     every: Annotated[
         bool, typer.Option("--all", help="Also install the tools for kind and for the example agents.")
     ] = False,
 ) -> None:
     """Download or compile missing tools, and list them."""
     try:
-        binaries = tools.ensure(*(names or (tools.FAMILY_OF if every else ())))
+        default = tools.FAMILY_OF if every else tools.ALL if full else map(tools.quickest, tools.ESSENTIAL)
+        binaries = tools.ensure(*(names or default))
         if every:  # the kind node runs the newer versions that the Go modules pin
             tools.ensure(*tools.CONTROL_PLANE, "kubectl", compiled=True)
     except RuntimeError as error:

@@ -51,7 +51,7 @@ class ControlPlane(Startable, Administrator):
         pod_startup_seconds: Time from a pod's creation until it is Ready. The pod annotation
             ``agentscaler.dev/start-up-seconds`` overrides it.
         service_account_admission: Whether pods need a ServiceAccount and get its token mounted, as in a real cluster.
-        etcd: Name of the etcd binary, for `tools.ensure`.
+        etcd: Name of the etcd binary, for `tools.ensure`. The default is `tools.preferred`.
     """
 
     def __init__(
@@ -60,8 +60,9 @@ class ControlPlane(Startable, Administrator):
         nodes: int = 1,
         pod_startup_seconds: float = 1.0,
         service_account_admission: bool = False,
-        etcd: str = "etcd",
+        etcd: str = "",
     ) -> None:
+        etcd = etcd or tools.preferred("etcd")
         self._binaries = tools.ensure(*(etcd if name == "etcd" else name for name in tools.CONTROL_PLANE))
         old_etcd = etcd == tools.OLDER["etcd"]
         self._nodes = [f"node-{number}" for number in range(nodes)]

@@ -18,7 +18,7 @@ from harness.families import MODULES, cache_directory
 PINS = MODULES / "conda-forge.toml"
 RATTLER = MODULES / "py-rattler.lock"
 SWITCH = "AGENTSCALER_PREBUILT"
-"""Set this variable to ``no`` to compile every program."""
+"""Set this variable to ``no`` to compile every program, or to ``only`` to compile none if any are prebuilt."""
 PLATFORMS = {("Linux", "x86_64"): "linux-64", ("Linux", "aarch64"): "linux-aarch64"}
 CA_BUNDLES = ("CONDA_SSL_VERIFY", "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "PIP_CERT")
 """Variables that may name a CA bundle, in order of precedence."""
@@ -54,11 +54,16 @@ def available() -> dict[str, Package]:
         RuntimeError: ``AGENTSCALER_PREBUILT`` has an invalid value.
     """
     wanted = os.environ.get(SWITCH) or "yes"
-    if wanted not in {"yes", "no"}:
-        raise RuntimeError(f"{SWITCH}={wanted} is not valid. Use yes or no.")
+    if wanted not in {"yes", "no", "only"}:
+        raise RuntimeError(f"{SWITCH}={wanted} is not valid. Use yes, no or only.")
     here = PLATFORMS.get((platform.system(), platform.machine()))
-    packages = _pinned(here) if here and wanted == "yes" else ()
+    packages = _pinned(here) if here and wanted != "no" else ()
     return {program: package for package in packages for program in package.programs}
+
+
+def is_required() -> bool:
+    """Return whether only prebuilt programs may be used. On a platform without any, all programs are compiled."""
+    return os.environ.get(SWITCH) == "only" and bool(available())
 
 
 @cache

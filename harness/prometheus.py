@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from typing import TYPE_CHECKING, Any
 
 import requests
 import yaml
 
-from harness import tools
+from harness import remote_write, tools
 from harness.part import Startable
 from harness.process import REQUEST_SECONDS, START_SECONDS, Process, free_port, serves
 from harness.workspace import Workspace
@@ -16,6 +17,11 @@ from harness.workspace import Workspace
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
+
+NEWER_FLAGS = ("--scrape.discovery-reload-interval=1s",)
+"""Without this flag, which the older version lacks, new targets are delayed by up to 5 s."""
+OLDER_FLAGS = ("--web.enable-remote-write-receiver", "--storage.tsdb.min-block-duration=100y")
+"""For `Prometheus.backfill`. The server accepts samples that are up to half a block older than its newest one."""
 
 
 class Prometheus(Startable):
@@ -33,7 +39,7 @@ class Prometheus(Startable):
         native_histograms: Whether to store native histograms, and also convert classic ones to custom buckets.
         rules: Content of a rules file.
         extra_flags: Additional command-line flags.
-        program: Name of the binary, for `tools.ensure`.
+        program: Name of the binary, for `tools.ensure`. The default is `tools.preferred`.
 
     Attributes:
         url: URL of the server.
@@ -51,8 +57,10 @@ class Prometheus(Startable):
         native_histograms: bool = False,
         rules: str | None = None,
         extra_flags: Sequence[str] = (),
-        program: str = "prometheus",
+        program: str = "",
     ) -> None:
+        program = program or tools.preferred("prometheus")
+        self._is_older = program == tools.OLDER["prometheus"]
         self._workspace = Workspace(directory, "prometheus")
         self.directory = self._workspace.path
         self.config = self.directory / "prometheus.yml"
@@ -69,8 +77,7 @@ class Prometheus(Startable):
                 f"--web.listen-address={address}",
                 "--web.enable-lifecycle",
                 "--query.timeout=10s",
-                # Without this flag, which the older version lacks, new targets are delayed by up to 5 s.
-                *([] if program == tools.OLDER["prometheus"] else ["--scrape.discovery-reload-interval=1s"]),
+                *(OLDER_FLAGS if self._is_older else NEWER_FLAGS),
                 *extra_flags,
             ],
             self.directory / "logs" / "prometheus.log",
@@ -126,14 +133,31 @@ class Prometheus(Startable):
         return result
 
     def backfill(self, openmetrics: str) -> None:
-        """Add historical samples. A running server is restarted, so that it sees them immediately.
+        """Add historical samples. A running server sees them immediately, but may be restarted for that.
 
         Args:
             openmetrics: OpenMetrics text that ends with ``# EOF``. Every sample needs a timestamp in seconds.
 
         Raises:
-            subprocess.CalledProcessError: promtool rejected the text. A note contains its output.
+            ValueError: The text was rejected. The message has the cause.
         """
+        if not self._is_older:
+            self._create_blocks(openmetrics)
+        elif self.process.alive:
+            self._write(openmetrics)
+        else:  # this server's own flags may require credentials
+            with Prometheus(program=tools.OLDER["prometheus"]) as writer:
+                writer.backfill(openmetrics)
+                writer.process.stop()
+                shutil.move(writer.directory / "data", self.directory)
+
+    def _write(self, openmetrics: str) -> None:
+        url, body = f"{self.url}/api/v1/write", remote_write.encode(openmetrics)
+        response = self._http.post(url, data=body, headers=remote_write.HEADERS, timeout=REQUEST_SECONDS)
+        if not response.ok:
+            raise ValueError(f"Prometheus rejected the samples: {response.text}")
+
+    def _create_blocks(self, openmetrics: str) -> None:
         running = self.process.alive
         self.process.stop()
         samples = self.directory / "backfill.om"
@@ -149,8 +173,7 @@ class Prometheus(Startable):
         try:
             subprocess.run(argv, capture_output=True, text=True, check=True)
         except subprocess.CalledProcessError as error:
-            error.add_note(error.stderr)
-            raise
+            raise ValueError(f"promtool rejected the samples: {error.stderr}") from None
         if running:
             self.start()
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 __all__ = [
     "ALL",
     "CONTROL_PLANE",
+    "ESSENTIAL",
     "FAMILY_OF",
     "OLDER",
     "cache_directory",
@@ -31,12 +32,15 @@ __all__ = [
     "go",
     "go_environment",
     "kubernetes_version",
+    "preferred",
     "quickest",
     "version",
 ]
 
 OLDER = {"etcd": "etcd-old", "prometheus": "prometheus-old"}
-"""The name of an older, prebuilt version of a program. It is sufficient for the demo, but not for the tests."""
+"""The name of an older, prebuilt version of a program. The demo and `make test` use it."""
+ESSENTIAL = (*CONTROL_PLANE, "kubectl", "helm", "helm3", "prometheus")
+"""The programs that `make test` needs without ``FULL=1``."""
 
 
 def ensure(*names: str, compiled: bool = False) -> dict[str, Path]:
@@ -51,12 +55,19 @@ def ensure(*names: str, compiled: bool = False) -> dict[str, Path]:
 
     Raises:
         KeyError: A name is unknown.
-        RuntimeError: A download or build failed, the user's programs are incomplete, or the cache is not writable.
+        RuntimeError: A download or build failed, the user's programs are incomplete, the cache is not writable, or
+            ``AGENTSCALER_PREBUILT=only`` excludes a program.
     """
     packages = {} if compiled else prebuilt.available()
     binaries = {name: (packages.get(name) or FAMILY_OF[name]).directory() / name for name in names or ALL}
     if not compiled:
-        binaries |= {name: path for name, path in assets.provided().items() if name in binaries}
+        provided = assets.provided()
+        binaries |= {name: path for name, path in provided.items() if name in binaries}
+        if prebuilt.is_required() and (excluded := sorted(binaries.keys() - packages.keys() - provided.keys())):
+            raise RuntimeError(
+                f"{', '.join(excluded)} must be compiled, but {prebuilt.SWITCH}=only. "
+                "A test that needs a compiled program must have the marker `full`."
+            )
     if all(path.exists() for path in binaries.values()):
         return binaries
     with _lock():
@@ -72,6 +83,11 @@ def ensure(*names: str, compiled: bool = False) -> dict[str, Path]:
 def quickest(name: str) -> str:
     """Return the name of a program's older version, if it avoids a compilation. The user's own takes precedence."""
     return OLDER[name] if OLDER.get(name) in prebuilt.available() and name not in assets.provided() else name
+
+
+def preferred(name: str) -> str:
+    """Return the name of a program's newest version that ``AGENTSCALER_PREBUILT`` allows."""
+    return quickest(name) if prebuilt.is_required() else name
 
 
 def version(name: str, binary: Path) -> str:

@@ -5,14 +5,21 @@
 
 from __future__ import annotations
 
+import os
 import re
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from harness import prebuilt
+
 settings.register_profile("same", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("search", settings.get_profile("same"), derandomize=False, print_blob=True)
 settings.load_profile("same")
+
+FULL = bool(os.environ.get("FULL"))
+if not FULL:
+    os.environ.setdefault(prebuilt.SWITCH, "only")
 
 COMPILED = re.compile("test_(cli_)?simulate")
 """Files that compile the simulator on first use, which takes half a minute. They share a worker to do it once."""
@@ -21,3 +28,5 @@ COMPILED = re.compile("test_(cli_)?simulate")
 def pytest_itemcollected(item: pytest.Item) -> None:
     if COMPILED.match(item.path.name):
         item.add_marker(pytest.mark.xdist_group("simulate"))
+    if not FULL and item.get_closest_marker("full"):
+        item.add_marker(pytest.mark.skip(reason="needs a compiler or a compiled program; set FULL=1"))

@@ -18,7 +18,6 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, HORIZO
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from harness.upstream import Upstream
-from tests.component import compilers
 from tests.component.act_stage import Stage
 from tests.component.agent_stage import TIME_SCALE
 from tests.component.signals_fake import Fake
@@ -86,14 +85,6 @@ def _group(item: pytest.Item) -> str:
     """Return the group of a test. The tests of a file stay together because they share fixtures."""
     name = item.path.name
     return next((group for group, pattern in TOGETHER.items() if pattern.match(name)), name)
-
-
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> Iterator[None]:
-    """End the report with instructions for running the skipped tests."""
-    yield
-    for line in compilers.left_out([str(report.longrepr) for report in terminalreporter.stats.get("skipped", ())]):
-        terminalreporter.write_line(line, yellow=True)
 
 
 @pytest.fixture(autouse=True)

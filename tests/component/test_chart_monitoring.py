@@ -50,10 +50,12 @@ def promtool(*args: str, directory: Path) -> str:
     return finished.stdout
 
 
+@pytest.mark.full
 def test_the_rules_are_well_formed(tmp_path: Path) -> None:
     assert "SUCCESS" in promtool("check", "rules", "--lint=all", "--lint-fatal", str(RULES), directory=tmp_path)
 
 
+@pytest.mark.full
 def test_every_alert_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
     (tmp_path / "rules.yaml").write_text(RULES.read_text())
     (tmp_path / "cases.yaml").write_text(CASES.read_text())

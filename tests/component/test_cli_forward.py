@@ -10,6 +10,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
+import pytest
 import yaml
 
 from agentscaler.cli.cluster import Cluster
@@ -107,6 +108,7 @@ def kubelet(cluster: ControlPlane, directory: Path, namespace: str, pod: str, ta
         cluster.request("DELETE", f"/api/v1/nodes/{name}")
 
 
+@pytest.mark.full
 def test_records_are_read_through_the_kubelet(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     labels = {"app": "operator"}
     container = {"name": "operator", "image": "operator:1", "ports": [{"name": "http", "containerPort": 8080}]}

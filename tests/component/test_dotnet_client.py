@@ -8,11 +8,10 @@ import subprocess
 import pytest
 
 from harness import dotnet
-from tests.component import compilers
 
 
+@pytest.mark.full
 def test_the_library_passes_its_own_tests() -> None:
-    compilers.need_mono()
     program = dotnet.ensure_tests()
     done = subprocess.run(
         ["mono", "--debug", program], cwd=dotnet.LIBRARY, capture_output=True, text=True, check=False, timeout=120

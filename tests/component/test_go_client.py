@@ -6,6 +6,8 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from harness import tools
 
 ROOT = Path(__file__).parents[2]
@@ -19,11 +21,13 @@ def run(module: Path, *command: str) -> str:
     return done.stdout
 
 
+@pytest.mark.full
 def test_the_library_is_vetted_and_passes_its_own_tests() -> None:
     run(LIBRARY, tools.go(), "vet", "./...")
     run(LIBRARY, tools.go(), "test", "-count=1", "./...")
 
 
+@pytest.mark.full
 def test_go_code_is_formatted() -> None:
     gofmt = Path(run(ROOT, tools.go(), "env", "GOROOT").strip()) / "bin" / "gofmt"
     assert run(ROOT, str(gofmt), "-l", "clients", "e2e", "harness", "benchmarks") == ""

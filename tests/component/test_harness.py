@@ -201,15 +201,17 @@ def test_killed_components_restart_with_their_objects(other: ControlPlane) -> No
 
 
 def test_cached_tools_are_not_built_again(capfd: pytest.CaptureFixture[str]) -> None:
-    first = tools.ensure()
+    names = [tools.preferred(name) for name in tools.ESSENTIAL]
+    first = tools.ensure(*names)
     capfd.readouterr()
-    assert tools.ensure() == first
+    assert tools.ensure(*names) == first
     assert capfd.readouterr().err == ""
-    assert set(first) == set(tools.ALL)
+    assert set(first) == set(names)
     assert all(os.access(path, os.X_OK) for path in first.values())
-    assert ROOT not in first["etcd"].parents
+    assert all(ROOT not in path.parents for path in first.values())
 
 
+@pytest.mark.full
 def test_concurrent_requests_for_a_tool_build_it_once(tmp_path: Path) -> None:
     compiler = Path(tools.go()).parent
     environment = {**os.environ, "AGENTSCALER_CACHE": str(tmp_path), "PATH": f"{compiler}:{os.environ['PATH']}"}

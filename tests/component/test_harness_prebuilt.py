@@ -118,8 +118,19 @@ def x86(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("x86")
-def test_the_demo_compiles_nothing_on_x86() -> None:
-    assert set(map(tools.quickest, (*tools.CONTROL_PLANE, "kubectl", "prometheus"))) <= prebuilt.available().keys()
+def test_the_demo_and_the_tests_compile_nothing_on_x86() -> None:
+    assert set(map(tools.quickest, tools.ESSENTIAL)) <= prebuilt.available().keys()
+
+
+@pytest.mark.usefixtures("x86")
+def test_compiled_programs_can_be_excluded_where_prebuilt_ones_exist(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert tools.preferred("etcd") == "etcd"
+    monkeypatch.setenv(prebuilt.SWITCH, "only")
+    assert tools.preferred("etcd") == "etcd-old"
+    with pytest.raises(RuntimeError, match="kwok must be compiled"):
+        tools.ensure("kubectl", "kwok")
+    monkeypatch.setattr(platform, "machine", lambda: "aarch64")
+    assert (prebuilt.is_required(), tools.preferred("etcd")) == (False, "etcd")
 
 
 @pytest.mark.usefixtures("x86")
@@ -135,5 +146,5 @@ def test_prebuilt_programs_can_be_turned_off(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setenv(prebuilt.SWITCH, "no")
     assert prebuilt.available() == {}
     monkeypatch.setenv(prebuilt.SWITCH, "0")
-    with pytest.raises(RuntimeError, match="Use yes or no"):
+    with pytest.raises(RuntimeError, match="Use yes, no or only"):
         prebuilt.available()

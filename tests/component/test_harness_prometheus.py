@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import http.server
 import json
-import subprocess
 import threading
 import time
 from contextlib import contextmanager
@@ -32,9 +31,8 @@ def test_backfilled_samples_can_be_queried(prometheus: Prometheus) -> None:
 
 
 def test_invalid_backfill_raises_with_the_cause(prometheus: Prometheus) -> None:
-    with pytest.raises(subprocess.CalledProcessError) as raised:
+    with pytest.raises(ValueError, match=r"rejected the samples: \S|'what is this' is not a sample"):
         prometheus.backfill("what is this\n")
-    assert raised.value.__notes__ != [""]
 
 
 def test_rejected_query_raises_with_the_cause(prometheus: Prometheus) -> None:
@@ -80,6 +78,7 @@ def exporter() -> Iterator[str]:
             thread.join()
 
 
+@pytest.mark.full
 def test_discovered_targets_keep_their_labels_and_both_histogram_forms_are_stored() -> None:
     with exporter() as url, Prometheus(scrape_interval_seconds=1, http_sd_urls=[url], native_histograms=True) as server:
         [native] = wait_until(

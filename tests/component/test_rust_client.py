@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from harness import rust, tools
-from tests.component import compilers
 
 ROOT = Path(__file__).parents[2]
 LIBRARY = ROOT / "clients/rust"
@@ -17,14 +16,14 @@ AGENT = ROOT / "e2e/agents/rust"
 
 
 def cargo(home: Path, *command: str) -> None:
-    compilers.need_rust()
+    assert not (lacking := rust.lacking()), lacking
     env = {**os.environ, **rust.environment(tools.cache_directory())}
     done = subprocess.run([rust.cargo(), *command], cwd=home, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.full
 def test_library_passes_clippy_and_its_tests() -> None:
-    compilers.need_rust()
     sources = rust.sources(
         ROOT, ("clients/rust", "clients/testdata", "docs/tuning.schema.json"), tools.cache_directory()
     )
@@ -33,6 +32,7 @@ def test_library_passes_clippy_and_its_tests() -> None:
 
 
 @pytest.mark.parametrize("crate", [LIBRARY, AGENT], ids=["library", "agent"])
+@pytest.mark.full
 def test_crate_is_formatted_and_declares_its_rust_version(crate: Path) -> None:
     cargo(crate, "fmt", "--check")
     assert f'rust-version = "{".".join(map(str, rust.OLDEST))}"' in (crate / "Cargo.toml").read_text()

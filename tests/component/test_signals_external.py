@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
+import pytest
+
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.collector import Collector
@@ -97,6 +99,7 @@ async def test_failing_template_affects_only_its_own_objects(prometheus: Prometh
     assert Reason.QUERY_REFUSED in dict(seen["agents/broken"].problems)
 
 
+@pytest.mark.full  # the older Prometheus needs seconds of CPU time for these queries
 async def test_thousand_backlogs_cost_one_additional_query(prometheus: Prometheus) -> None:
     signals = await broker(prometheus)
     everyone = [

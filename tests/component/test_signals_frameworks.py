@@ -186,6 +186,7 @@ async def test_aiagentsharp_has_means_only(prometheus_of_frameworks: Prometheus)
 
 async def test_per_pod_runs_are_read_for_every_preset(prometheus_of_frameworks: Prometheus) -> None:
     signals = collector(prometheus_of_frameworks.url)
+    await signals.collect([request()], NOW)  # detects the server's capabilities
     sharp = await signals.pods_in_flight("main", "aiagentsharp", "agents", "sharp", NOW)
     planner = await signals.pods_in_flight("main", "agentflow", "agents", "planner", NOW)
     bare = await signals.pods_in_flight("main", "aiecs", "agents", "bare", NOW)

@@ -254,6 +254,7 @@ async def test_server_matchers_apply_to_every_series(url: str) -> None:
 
 async def test_in_flight_runs_are_read_per_pod(url: str) -> None:
     signals = collector(url)
+    await signals.collect([request()], NOW)  # detects the server's capabilities
     assert await signals.pods_in_flight("main", "generic", "agents", "doubled", NOW) == {pod("doubled"): 4}
     assert await signals.pods_in_flight("main", "generic", "agents", "stale", NOW) == {}
     assert await signals.pods_in_flight("nowhere", "generic", "agents", "healthy", NOW) == {}

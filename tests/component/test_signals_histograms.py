@@ -180,6 +180,7 @@ async def exporter() -> AsyncIterator[str]:
 
 
 @pytest.mark.parametrize("always_classic", [False, True], ids=["native only", "both"])
+@pytest.mark.full
 async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
     exporter: str, always_classic: bool
 ) -> None:
@@ -211,6 +212,7 @@ async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
     assert [share for _, share in observation.service_buckets] == pytest.approx([0.25, 0.75, 0.95])
 
 
+@pytest.mark.full
 async def test_a_native_histogram_above_its_highest_bucket_is_saturated(exporter: str) -> None:
     labels = {"namespace": "agents", "pod": LABELS["pod"], "job": "agents"}
     prometheus = Prometheus(scrape_interval_seconds=1, static_targets=[(exporter, labels)], native_histograms=True)
@@ -229,6 +231,7 @@ async def test_a_native_histogram_above_its_highest_bucket_is_saturated(exporter
     assert observation.value(SignalName.LATENCY) == 8
 
 
+@pytest.mark.full
 async def test_exponential_native_histograms_are_read(prometheus: Prometheus) -> None:
     """Prometheus exports native histograms itself, so it is scraped as if it were an agent."""
     address = prometheus.url.removeprefix("http://")

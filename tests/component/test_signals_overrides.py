@@ -133,6 +133,7 @@ async def test_invalid_override_is_never_sent(prometheus_with_own_metrics: Prome
     assert seen["agents/usual"].problems == ()
 
 
+@pytest.mark.full
 @settings(max_examples=150, deadline=None)
 @given(
     value=st.text(max_size=40).filter(lambda text: not text.startswith("~")),
@@ -157,6 +158,7 @@ def test_user_input_always_yields_one_selector_with_that_value(
     ]
 
 
+@pytest.mark.full
 @settings(max_examples=50, deadline=None)
 @given(names=st.lists(st.text(min_size=1, max_size=10), min_size=1, max_size=4, unique=True))
 def test_namespaces_are_matched_literally(prometheus_with_own_metrics: Prometheus, names: list[str]) -> None:

@@ -93,6 +93,7 @@ def reading_hits(queries):
     return [query for query in queries if "agent_cache_hits_total" in query]
 
 
+@pytest.mark.full
 def test_rules_pass_promtool():
     assert "SUCCESS: 2 rules" in promtool("check", "rules", "--lint=all", "--lint-fatal", str(RULES))
 
@@ -112,6 +113,7 @@ def test_rules_record_the_default_objectives():
     assert rules.WANTED.late == ((wait.target_seconds, window),)
 
 
+@pytest.mark.full
 async def test_signals_are_the_same_with_rules(url):
     everyone = [request(gated=True, **DEFAULTS), request("idle", **DEFAULTS), request("writer", "other", **DEFAULTS)]
     queries = await same_as_without_rules(url, everyone)
@@ -120,23 +122,27 @@ async def test_signals_are_the_same_with_rules(url):
     assert not any('"queueWait:0.99:120","",""' in query for query in queries)
 
 
+@pytest.mark.full
 async def test_object_that_the_rules_miss_is_queried_directly(url):
     queries = await same_as_without_rules(url, [request(**DEFAULTS), request("young", "new", **DEFAULTS)])
     (fallback,) = reading_hits(queries)
     assert 'agent_cache_hits_total{namespace=~"new"}' in fallback
 
 
+@pytest.mark.full
 async def test_object_without_pods_needs_no_fallback(url):
     _, queries = await observed(url, [request(**DEFAULTS), request("stopped", **DEFAULTS)])
     assert not reading_hits(queries)
 
 
+@pytest.mark.full
 async def test_rules_that_stop_are_not_used(url):
     queries = await same_as_without_rules(url, [request(**DEFAULTS)], times=(RECORDED_UNTIL, NOW))
     assert any(rules.METRIC in query for query in queries), "they stopped after they were detected"
     assert reading_hits(queries)
 
 
+@pytest.mark.full
 async def test_failed_read_of_the_rules_falls_back(url):
     def refuse(_, form):
         return web.Response(status=500) if form["query"].startswith("max by") else None
@@ -144,6 +150,7 @@ async def test_failed_read_of_the_rules_falls_back(url):
     assert reading_hits(await same_as_without_rules(url, [request(**DEFAULTS)], refuse))
 
 
+@pytest.mark.full
 async def test_other_objectives_and_overrides_are_queried_directly(url):
     everyone = [
         request(overrides=(Override("cache_evictions", gauge("busy_threads")),), **DEFAULTS),
@@ -152,10 +159,12 @@ async def test_other_objectives_and_overrides_are_queried_directly(url):
     assert not reading_hits(await same_as_without_rules(url, everyone))
 
 
+@pytest.mark.full
 async def test_signals_of_another_framework_are_the_same(url):
     await same_as_without_rules(url, [request(preset="agentflow", **DEFAULTS)])
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("fields", "used"),
     [

@@ -59,6 +59,7 @@ async def test_victoriametrics_works_without_configuration(upstream: str) -> Non
     assert all(form["nocache"] == "1" and float(form["time"]) == pytest.approx(now, abs=0.001) for form in asked)
 
 
+@pytest.mark.full
 async def test_prometheus_needs_one_capability_query_and_no_extra_parameters(upstream: str) -> None:
     async with in_front_of(upstream, lambda _, __: None) as plain:
         signals = collector(plain.url)
@@ -81,6 +82,7 @@ async def test_fifty_namespaces_do_not_make_a_query_too_long(upstream: str) -> N
     assert max(len(form["query"]) for _, form, status in victoria.seen if status == 200) <= VictoriaMetrics.longest
 
 
+@pytest.mark.full
 async def test_capabilities_are_detected_again_within_a_minute(upstream: str) -> None:
     clock = Clock()
     rules = [VictoriaMetrics()]
@@ -158,6 +160,7 @@ async def test_unsupported_server_label_is_a_configuration_error(upstream: str) 
     assert "k8s.pod.name" in dict(seen.problems)[Reason.SERVER_NOT_CONFIGURED]
 
 
+@pytest.mark.full
 async def test_dotted_opentelemetry_names_are_read_unchanged(prometheus: Prometheus) -> None:
     now = time.time()
     at = {"k8s.namespace.name": "agents", "k8s.pod.name": PODS[0], "job": "agents", "service.instance.id": "a"}

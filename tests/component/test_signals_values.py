@@ -131,6 +131,7 @@ def test_the_distribution_of_run_durations_is_read(seen: Observation) -> None:
 
 async def test_background_work_and_sessions_count_towards_the_load_of_a_pod(url: str) -> None:
     signals = collector(url)
+    await signals.collect([request()], NOW)  # detects the server's capabilities
     load = await signals.pods_in_flight("main", "generic", "agents", "researcher", NOW)
     assert load == {PODS[0]: 6 + 2 * SESSION_RUNS, PODS[1]: 4 + 5}
     assert load[PODS[0]] > load[PODS[1]], "the pod with sessions is removed last, although it has less work"

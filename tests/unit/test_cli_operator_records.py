@@ -185,6 +185,7 @@ async def firewalled(directory: Path) -> AsyncIterator[tuple[FirewalledCluster, 
         await runner.cleanup()
 
 
+@pytest.mark.slow
 async def test_firewalled_operator_is_reached_by_port_forward(tmp_path: Path) -> None:
     def ask(kubeconfig: Path) -> Any:
         with Cluster(str(kubeconfig)) as cluster:

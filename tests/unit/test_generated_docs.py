@@ -36,6 +36,7 @@ def test_generated_files_are_up_to_date() -> None:
     assert generate.update(ROOT, check=True) == [], "Run `make generate`."
 
 
+@pytest.mark.slow
 def test_check_reports_edited_files_and_does_not_write(copy: Path) -> None:
     edited = [
         Path(f"crds/{crd.NAME}.yaml"),
@@ -52,6 +53,7 @@ def test_check_reports_edited_files_and_does_not_write(copy: Path) -> None:
     assert all("edited" in (copy / path).read_text() for path in edited)
 
 
+@pytest.mark.slow
 def test_package_chart_image_and_examples_follow_the_version(copy: Path) -> None:
     project = copy / "pyproject.toml"
     project.write_text(re.sub(r'(?m)^version = "[^"]+"', 'version = "12.3.4"', project.read_text()))

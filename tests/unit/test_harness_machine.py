@@ -96,6 +96,7 @@ def test_binary_for_another_platform_is_reported(tmp_path: Path) -> None:
 
 def test_unwritable_cache_error_says_how_to_move_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "file").touch()
+    monkeypatch.setenv("AGENTSCALER_PREBUILT", "no")
     monkeypatch.setenv("AGENTSCALER_CACHE", str(tmp_path / "file"))
     with pytest.raises(RuntimeError, match="AGENTSCALER_CACHE"):
         tools.ensure("etcd")
