@@ -33,10 +33,10 @@ setup: $(READY) ## Create the virtual environment from the lock file
 
 INSTALL_LOCK = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r requirements.lock
 
-# An environment that already satisfies the lock file is kept. Any other is created again.
+# An existing environment gets the packages that it lacks. If that fails, it is created again.
 $(READY):
 	@sh harness/machine.sh "$(PYTHON)" setup
-	@$(INSTALL_LOCK) --no-index >/dev/null 2>&1 || { set -x; $(PYTHON) -m venv --clear $(VENV) && $(INSTALL_LOCK); }
+	@$(INSTALL_LOCK) >/dev/null 2>&1 || { set -x; $(PYTHON) -m venv --clear $(VENV) && $(INSTALL_LOCK); }
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e . -e clients/python
 	@touch $@
 
