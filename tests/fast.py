@@ -25,6 +25,8 @@ SLOW_MODULES = (
     r"benchmarks\.control",
 )
 """Modules that start processes, simulate hours of load, or compile the simulator's kernel."""
+SLOW_FILES = frozenset(f"test_core_{name}.py" for name in ("drain", "kills", "noise", "provider", "recovery"))
+"""Files whose tests run the core for thousands of passes."""
 SLOW_CODE = re.compile(rf"(?m)^(?:from|import) (?:{'|'.join(SLOW_MODULES)})\b|await [\w.]*create_subprocess_")
 
 
@@ -38,7 +40,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 def is_slow(path: Path) -> bool:
     """Return whether `--fast` leaves out a whole file or directory."""
-    if path.is_relative_to(COMPONENT):
+    if path.is_relative_to(COMPONENT) or path.name in SLOW_FILES:
         return True
     return path.match("test_*.py") and SLOW_CODE.search(path.read_text(encoding="utf-8")) is not None
 
