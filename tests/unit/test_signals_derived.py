@@ -84,7 +84,7 @@ class Waves:
     now: float = 0.0
     ends: list[float] = field(default_factory=list)
     target: Target = field(default_factory=lambda: Target(replicas=1, ready_replicas=1))
-    memory: ControllerState = field(default_factory=lambda: ControllerState(capacity=PROVEN))
+    state: ControllerState = field(default_factory=lambda: ControllerState(capacity=PROVEN))
     sizes: list[tuple[float, int]] = field(default_factory=list)
 
     def play(self, seconds: float, *, busy: bool = True) -> None:
