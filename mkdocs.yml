@@ -89,6 +89,7 @@ nav:
       - reference/cli.md
       - reference/helm-values.md
       - reference/metrics.md
+      - reference/constraints.md
       - reference/signals.md
       - reference/demand-templates.md
       - reference/agent-contract.md

@@ -1400,8 +1400,18 @@ spec:
                 properties:
                   concurrencyCeiling:
                     type: integer
-                    description: Concurrency above which a pod adds latency but no throughput. It caps workers, except while
-                      it is retested.
+                    description: Concurrency above which a pod adds latency but no throughput. Replicas are sized for it.
+                  sizing:
+                    enum:
+                    - Measured
+                    - Conservative
+                    type: string
+                    description: Measured if the pods export the cohort counters, from which the operator finds the ceiling.
+                      Conservative if they do not. Omitted until that is known.
+                  message:
+                    maxLength: 512
+                    type: string
+                    description: With conservative sizing, what it means and what to set.
               effective:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true

@@ -9,7 +9,7 @@ from typing import Final
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.controller.report.events import QUIET_SECONDS
 from agentscaler.controller.report.status_writer import WARNING_STATUS
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from hack import markdown
 from hack.docstrings import assignments
 
@@ -50,7 +50,7 @@ def generate() -> str:
         _CONSTRAINTS,
         markdown.table(("Label", "Reason", "Message"), constraints),
     )
-    return markdown.page("Conditions, reasons and events", "api/conditions.py and core/constraints/limits.py", blocks)
+    return markdown.page("Conditions, reasons and events", "api/conditions.py and core/constraints/causes.py", blocks)
 
 
 def _condition_types() -> Iterator[str]:

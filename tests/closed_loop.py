@@ -10,7 +10,7 @@ import random
 from bisect import bisect_left
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import accumulate
 from math import ceil, inf, log
 from statistics import fmean
@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from agentscaler.api.conditions import ConditionType
 from agentscaler.cli.manifest import policy_of
 from agentscaler.core.decide import decide
+from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, MAX_SPEED, Cohort, Level
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import QuantileObjective
@@ -57,6 +58,7 @@ class Agent:
     error_ratio: float = 0.0
     """Share of the runs that fail for reasons of their own, which only the metrics show."""
     image: str = "agent:1"
+    counts_cohorts: bool = True
 
 
 @dataclass(slots=True, eq=False)
@@ -64,6 +66,8 @@ class Run:
     remaining: float
     arrived: float
     started: float
+    level: int = 0
+    succeeded: float = inf
 
 
 @dataclass(eq=False)
@@ -78,6 +82,7 @@ class Replica:
     queue: deque[Run] = field(default_factory=deque)
     abandoned: list[Run] = field(default_factory=list)
     """Runs that the agent still works on although their clients have left. The gate does not see them."""
+    uncounted: deque[Run] = field(default_factory=deque)
     peak_runs: int = 0
     served: int = 0
     sampled_mib: float = 0.0
@@ -137,6 +142,7 @@ class Service:
         self.policy = policy_of(
             {"spec": {"gate": {}, "template": {"spec": {"containers": [container]}}, **(spec or {})}}
         )
+        self.shares_queue = bool((spec or {}).get("gate", {}).get("shareQueue"))
         self.agent, self.rate, self.clients, self.step = agent, rate, clients, step
         self.scrape, self._rate_window = scrape, max(4 * scrape, 60.0)
         self.memory_lag, self.node_capacity, self.start_up = memory_lag, node_capacity, 30.0
@@ -151,6 +157,8 @@ class Service:
         self._created, self._changing, self._until_arrival = pods, True, self._load.expovariate(1.0)
         self._next_scrape, self._next_decision = 0.0, 7.0
         self._counters: dict[Any, float] = Counter()
+        self.horizon, self.preferred = DEFAULT_HORIZON_SECONDS, inf
+        self._cohort = Cohort(EPOCH, EPOCH)
         self._scrapes: deque[Scrape] = deque(maxlen=ceil(600 / scrape) + 1)
 
     @property
@@ -210,14 +218,26 @@ class Service:
             run = Run(
                 self._load.lognormvariate(log(agent.seconds) - agent.sigma**2 / 2, agent.sigma), self.now, self.now
             )
-            pod = self.route(serving) if serving else None
+            pod = self._share(self.route(serving), serving) if serving else None
             if pod is None or len(pod.queue) >= QUEUE_LENGTH + max(self.workers - len(pod.running), 0):
                 self._counters["refused"] += pod is not None
                 self._end(run, "refused")
             else:
                 pod.queue.append(run)
 
+    def _share(self, pod: Replica, serving: Sequence[Replica]) -> Replica:
+        """With a shared queue, hand a run that exceeds the preferred concurrency to a pod that is below it."""
+        if not self.shares_queue:
+            return pod
+        limit, idlest = min(self.preferred, self.workers), least_loaded(serving)
+        return idlest if _load(idlest) < limit <= _load(pod) else pod
+
     def _admit(self, pod: Replica) -> None:
+        while self.shares_queue and pod.ready <= self.now and not pod.terminating and _load(pod) < self.workers:
+            fullest = max(self.pods, key=_load)
+            if _load(fullest) <= self.workers or not fullest.queue:
+                break
+            pod.queue.append(fullest.queue.popleft())
         while pod.queue and (len(pod.running) < self.workers or self._timed_out(pod.queue[0])):
             run = pod.queue.popleft()
             run.started = self.now
@@ -226,6 +246,8 @@ class Service:
                 self._end(run, "timed out")
             else:
                 pod.running.append(run)
+                run.level = LEVELS[min(bisect_left(LEVELS, len(pod.running)), len(LEVELS) - 1)]
+                pod.uncounted.append(run)
         pod.peak_runs = max(pod.peak_runs, len(pod.running))
 
     def _use_memory(self, pod: Replica) -> None:
@@ -254,7 +276,7 @@ class Service:
             pod.running.remove(run)
             pod.served += 1
             ok, end = run.remaining <= self.step / 2, self.now + self.step
-            bucket = bisect_left(BUCKETS, end - run.arrived)
+            bucket, run.succeeded = bisect_left(BUCKETS, end - run.arrived), end if ok else inf
             counted = {
                 "ended": 1,
                 "failed": agent.error_ratio if ok else 1,
@@ -302,6 +324,16 @@ class Service:
             **dict.fromkeys(("upstream429Rate", "upstream5xxRate", "upstreamTimeoutRate"), 0),
         }
         self._scrapes.append(Scrape(self.now, gauges, Counter(self._counters)))
+        for pod in up:
+            self._count_cohort(pod)
+
+    def _count_cohort(self, pod: Replica) -> None:
+        """Count the runs that are one horizon old. Each pod is scraped at its own offset."""
+        scraped = self.now - self.scrape * (int(pod.name.removeprefix("pod-")) * 0.618 % 1)
+        while pod.uncounted and pod.uncounted[0].started + self.horizon <= scraped:
+            run = pod.uncounted.popleft()
+            speed = log(min(max(self.horizon / (run.succeeded - run.started), 1.0), MAX_SPEED))
+            self._cohort = self._cohort.joined(Cohort(0.0, 0.0, (Level(run.level, 1.0, speed),), speed * speed))
 
     def _decide(self) -> None:
         now, agent = self.now, self.agent
@@ -321,7 +353,12 @@ class Service:
         )
         decision = decide(self.policy, target, self._observe(), self.state, self.epoch + now)
         self.state, size = decision.state, decision.settings.replicas
-        self.workers = decision.settings.workers or self.workers
+        self.workers, self.preferred = decision.settings.workers or self.workers, decision.preferred_runs or inf
+        self._cohort = Cohort(self.epoch + now, self.epoch + now)
+        if self.horizon != (horizon := decision.horizon_seconds or DEFAULT_HORIZON_SECONDS):
+            self.horizon = horizon
+            for pod in self.pods:
+                pod.uncounted.clear()
         for number in range(len(staying), size):
             self._created += 1
             ready_at = now + self.start_up if number < self.node_capacity else inf
@@ -366,7 +403,9 @@ class Service:
         total = sum(durations)
         shares = zip(BUCKETS, accumulate(durations[:-1]), strict=True) if total else ()
         buckets = tuple((float(bound), count / total) for bound, count in shares)
-        return Observation(self.epoch + self.now, signals, buckets, rate_seconds=self._rate_window)
+        now, counts = self.epoch + self.now, self.agent.counts_cohorts
+        cohort = replace(self._cohort, end=now) if counts else None
+        return Observation(now, signals, buckets, (), self._rate_window, cohort, counts)
 
     def _rate(self, name: Any, window: float) -> float:
         scrapes = ceil(max(window, self._rate_window) / self.scrape)
@@ -378,7 +417,11 @@ class Service:
 
 
 def least_loaded(pods: Sequence[Replica]) -> Replica:
-    return min(pods, key=lambda pod: len(pod.running) + len(pod.queue))
+    return min(pods, key=_load)
+
+
+def _load(pod: Replica) -> int:
+    return len(pod.running) + len(pod.queue)
 
 
 def _ratio(part: float, whole: float) -> float | None:

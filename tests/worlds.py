@@ -55,8 +55,8 @@ LEARNED = Learned(
         yy=(150**2 + 190**2 + 230**2) * 10 * MEBIBYTE**2,
     )
 )
-PROVEN = Capacity(baseline_seconds=0.5, proven_concurrency=1e9, trial_at=1e12)
-"""Pods that count as proven at any concurrency, and whose slow runs start no trial."""
+PROVEN = Capacity(proven_concurrency=1e9)
+"""Pods that count as proven at any concurrency."""
 
 
 def without_hold(policy: Policy = POLICY) -> Policy:

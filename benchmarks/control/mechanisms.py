@@ -28,7 +28,6 @@ WITHOUT: dict[tuple[str, Variant], dict[str, dict[str, float]]] = {
         "scale-in stabilization": {"sizing.replicas.HOLD_SECONDS": 1.0, "sizing.replicas.HOLD_START_UPS": 0.0},
         "learning from late runs": {"estimators.objectives.PRIOR_SECONDS": NEVER},
         "the tolerance band": {"sizing.replicas.BAND": 0.0},
-        "the wider band for reversals": {"sizing.replicas.REVERSAL_SECONDS": 0.0},
         "protection of long runs": {"estimators.drain.CUT_SHARE": NEVER},
     },
     ("heavy memory", HEAVY): {

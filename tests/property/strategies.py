@@ -5,6 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from agentscaler.core.decide import decide
+from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import (
@@ -114,7 +115,11 @@ def observations(draw: st.DrawFn, now: float) -> Observation:
         signals[name] = Signal(
             value if health in {Health.FRESH, Health.PARTIAL} else None, health, now - random.uniform(0, 20)
         )
-    return Observation(now, signals)
+    met = sorted(random.sample(LEVELS, random.randrange(6)))
+    levels = tuple(Level(each, runs := random.uniform(0, load) + 1, runs * random.uniform(0, 7)) for each in met)
+    cohort = Cohort(now - random.uniform(0, 60), now, levels, random.uniform(0, 50 * load))
+    counted = random.choice([True, True, False, None])
+    return Observation(now, signals, cohort=cohort if counted else None, counts_cohorts=counted)
 
 
 @st.composite

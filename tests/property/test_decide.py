@@ -249,10 +249,7 @@ def test_restart_under_a_rising_load_requests_no_fewer_pods(
         restored = restore(policy, target, past, kept, applied=before.settings)
         again = decide(policy, target, seen, restored, seen.evaluated_at)
         assert again.settings.replicas >= min(without.settings.replicas, target.replicas)
-        trial = without.state.capacity.trial
-        starts_trial = trial is not None and trial.started_at == seen.evaluated_at
-        # A trial is not a scale-out for load, and waits for a new measurement.
-        if not status_lost and not starts_trial:
+        if not status_lost:
             assert again.settings.replicas >= without.settings.replicas
 
 

@@ -23,7 +23,7 @@ from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import Policy
-from agentscaler.core.model.state import Capacity, ControllerState, Learned, PodLimit
+from agentscaler.core.model.state import Capacity, ControllerState, Curve, Learned, PodLimit, Point
 from agentscaler.core.model.target import Target
 from agentscaler.stored import stored_memory
 from agentscaler.stored.decision_records import DecisionRecord, to_json
@@ -185,14 +185,16 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
 @pytest.mark.parametrize(
     ("capacity", "expected"),
     [
-        (Capacity(baseline_seconds=5.0, ceiling=4), "4 runs per pod; more add latency but no throughput"),
+        (Capacity(ceiling=4), "Concurrency ceiling: 4 runs per pod; more add latency but no throughput"),
+        (Capacity(proven_concurrency=12.0, curve=Curve((0.0,))), "Concurrency ceiling: none found up to 12 runs"),
+        (Capacity(counted=True), "Concurrency ceiling: not known yet"),
+        (Capacity(counted=False), "Conservative sizing: The pods do not export the cohort counters"),
         (
-            Capacity(baseline_seconds=5.0, ceiling=4, retesting=True),
-            "4 runs per pod; more add latency but no throughput (being retested)",
+            Capacity(ceiling=4, curve=Curve(points=(Point(2, 1, 3.0), Point(4, 90, 0.0), Point(8, 20, 0.693)))),
+            "RUNS IN POD SAMPLES RUN TIME 4 90 1.00x ######## <- ceiling 8 20 2.00x ################",
         ),
-        (Capacity(baseline_seconds=5.0, proven_concurrency=12.0), "none found up to 12.0 runs per pod"),
     ],
-    ids=["found", "being retested", "not found"],
+    ids=["found", "not found", "no cohort yet", "no counters", "evidence"],
 )
 def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str) -> None:
     state = ControllerState(capacity=capacity)
@@ -200,7 +202,7 @@ def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str
     record = a_record(replace(a_decision(), state=state))
     for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
         text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
-        assert f"Concurrency ceiling: {expected} Usual run time: 5 s" in text
+        assert expected in text
 
 
 def test_explain_does_not_present_defaults_as_learned() -> None:

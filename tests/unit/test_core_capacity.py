@@ -25,6 +25,7 @@ from tests.worlds import (
     LEARNED,
     MEBIBYTE,
     POLICY,
+    PROVEN,
     START,
     TARGET,
     Loop,
@@ -418,7 +419,7 @@ def test_replicas_follow_a_periodic_load_with_short_waits(mode: Mode, times: flo
 def test_more_workers_need_fewer_pods() -> None:
     def size(mode: Mode) -> int:
         flow = Flow(lambda _: 12.0, policy=replace(WIDE, interval_seconds=15, workers=replace(WIDE.workers, mode=mode)))
-        flow.state = KNOWN
+        flow.state = replace(KNOWN, capacity=PROVEN)
         return flow.run(3600).settings.replicas
 
     assert size(Mode.AUTO) <= size(Mode.OFF) / 3

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.estimators.load import MEAN_SECONDS
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health
@@ -304,7 +304,7 @@ class TestStartingPods:
 
 
 def test_docs_list_every_cause_in_order_with_its_reason() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "concepts/scaling.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "reference/constraints.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (`[a-z].*?`) \| (`[A-Z]\w+`.*?) \|", page, re.MULTILINE)
     reported = {label.strip("`"): reasons for labels, reasons in rows for label in labels.split(", ")}
     assert list(reported) == [cause.label for cause in Cause]

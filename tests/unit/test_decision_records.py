@@ -12,7 +12,7 @@ from pydantic import TypeAdapter
 from agentscaler.controller.decide import with_decision
 from agentscaler.controller.report.reporter import record_of
 from agentscaler.controller.tracked_object import WorkItem
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.decision import BindingLimit
@@ -158,6 +158,7 @@ def test_legacy_keys_do_not_shadow_current_fields() -> None:
         TypeAdapter(ControllerState).dump_python(ControllerState(), mode="json"),
     )
     blank = json.loads(legacy_keys._LEGACY_DEFAULTS)
-    assert own.keys() & blank.keys() == {"learned"}
-    assert not own["learned"].keys() & blank["learned"].keys()
-    assert reported["learned"].keys() == own["learned"].keys() | blank["learned"].keys()
+    assert own.keys() & blank.keys() == {"learned", "capacity"}
+    for part, computed in (("learned", set()), ("capacity", {"bottleneck", "latency_concurrency"})):
+        assert not own[part].keys() & (blank[part].keys() | computed)
+        assert reported[part].keys() == own[part].keys() | blank[part].keys() | computed

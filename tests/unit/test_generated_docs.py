@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.api import crd
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.telemetry.metrics import Telemetry
 from hack import api_reference, cli_reference, conditions_reference, constants_reference, generate, markdown
 from hack.docstrings import assignments

@@ -13,7 +13,7 @@ import pytest
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.decide import decide
 from agentscaler.core.model.settings import Breaker, Cache, Settings
-from agentscaler.core.model.state import Change, ControllerState, Lateness, Sample
+from agentscaler.core.model.state import Capacity, Change, ControllerState, LatencyLimit, Lateness, Sample
 from agentscaler.stored import memory_versions, settings_file, stored_memory
 from agentscaler.stored.decision_records import from_json
 from tests.worlds import START, Loop, workers
@@ -47,6 +47,14 @@ def test_learned_values_of_a_running_service_are_migrated() -> None:
     assert asdict(now.learned.memory) == pytest.approx(old["learned"]["memory"])
     assert now.learned.lateness == Lateness(**old["learned"]["lateness"])
     assert (now.ended.runs, now.cut_tokens) == (old["ended"]["runs"], old["cut_tokens"])
+
+
+def test_results_of_capacity_trials_are_migrated() -> None:
+    results = {"image": "agent:1", "proven_concurrency": 3.5, "ceiling": 4}
+    bookkeeping = {"baseline_seconds": 5.0, "retesting": True, "trial": {"replicas": 4}, "latency_concurrency": 2.5}
+    state = stored_memory.decode({"version": 4, "capacity": results | bookkeeping})
+    assert (state.capacity, state.latency_limit) == (Capacity(**results), LatencyLimit(2.5))
+    assert stored_memory.encode(state)["capacity"] == results, "an older operator reads these after a rollback"
 
 
 def test_worker_caps_are_migrated() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from tests.worlds import FLOOD, TARGET, Loop, without_hold
 
 HOLDS = [({"workers_pending": True}, Cause.WAITING_FOR_REPORT), ({"pod_runs_unknown": True}, Cause.UNKNOWN_POD_RUNS)]

@@ -135,10 +135,20 @@ def test_healthy_service_is_ready() -> None:
 
 
 def test_concurrency_ceiling_is_shown_only_once_it_is_found() -> None:
-    capacity = Capacity(baseline_seconds=5.0, ceiling=4, retest_at=START + 1800)
+    capacity = Capacity(ceiling=4)
     found = ControllerState(settings=SETTINGS, manual_replicas=1, capacity=capacity)
     assert build(inputs(before=found))["capacity"] == {"concurrencyCeiling": 4}
     assert not build(inputs()).get("capacity")
+
+
+def test_status_says_how_pods_are_sized_and_what_to_set() -> None:
+    def shown(*, counted: bool) -> dict[str, Any]:
+        state = ControllerState(settings=SETTINGS, manual_replicas=1, capacity=Capacity(counted=counted))
+        return build(inputs(before=state))["capacity"]
+
+    assert shown(counted=True) == {"sizing": "Measured"}
+    assert shown(counted=False)["sizing"] == "Conservative"
+    assert "spec.tuning.workers.initial" in shown(counted=False)["message"]
 
 
 OF_GATES = {

@@ -49,7 +49,7 @@ class ConditionType(StrEnum):
     message names it. During a conflict the operator never scales in. It emits a Warning event when the condition
     becomes True and a Normal event when it clears."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
-    """True when runs exceed the latency SLO and more pods were seen not to help. The operator emits a Warning event
+    """True when runs would exceed the latency SLO even without waiting. The operator emits a Warning event
     when it becomes True and a Normal event when it clears."""
     UNEVEN_LOAD = "UnevenLoad"
     """True when runs stay queued at some pods while other pods are idle. The operator does not add pods that would get
@@ -461,28 +461,30 @@ class Reason(StrEnum):
 
     # Capacity, latency and load balancing
     CONSOLIDATING = "Consolidating"
-    """On decisions. The load would fit into fewer pods, but pods have not been seen to serve that concurrency yet. The
-    operator removes them in steps and checks run time after each step. No action is needed."""
+    """On decisions. The load would fit into fewer pods, but that concurrency has not been shown to be harmless. If
+    `status.capacity.sizing` is Measured, the evidence arrives by itself. If it is Conservative, set
+    `spec.tuning.workers.initial` to the runs that a pod serves at full speed."""
     CAPACITY_TRIAL = "CapacityTrial"
-    """On decisions. Runs are slow or miss the latency SLO, and the operator added pods for a few minutes to see whether
-    that helps. It also appears while the operator retests a concurrency ceiling. No action is needed."""
+    """On decisions. Runs are backlogged, and the operator waits for the pods that it has added to complete more runs
+    before it adds more. No action is needed."""
     CONCURRENCY_CEILING = "ConcurrencyCeiling"
     """On decisions. Above `status.capacity.concurrencyCeiling` concurrent runs, a pod adds latency but no throughput,
-    so workers are capped there. To run fewer pods, enlarge the agent's thread or connection pool, or give it more
-    processes."""
+    so workers are capped a little above it. To run fewer pods, enlarge the agent's thread or connection pool, or give
+    it more processes."""
     SHARED_BOTTLENECK = "SharedBottleneck"
     """On `ScalingLimited` (True), and on decisions. More pods did not complete more runs, so the operator stopped
     adding them. It tries again every few minutes. Check what all pods share, such as a database or the model
     provider."""
     LATENCY_OBJECTIVE = "LatencyObjective"
-    """On decisions. The service runs more pods than its load alone needs, because they were seen to lower latency
-    towards `spec.objectives.latency`. Relax the SLO to run fewer pods."""
+    """On decisions. The service runs more pods than its load alone needs, because waiting made runs miss
+    `spec.objectives.latency`. Relax the SLO to run fewer pods."""
     SERVICE_TIME = "ServiceTime"
-    """On `ObjectiveUnreachable` (True). Runs take longer than `spec.objectives.latency` allows, and more pods did not
-    make them faster. Make the runs faster, or relax the SLO."""
+    """On `ObjectiveUnreachable` (True). Runs take longer than `spec.objectives.latency` allows even without waiting, so
+    more pods would not help. Make the runs faster, or relax the SLO."""
     NOT_TESTED = "NotTested"
-    """On `ObjectiveUnreachable` (Unknown). The latency SLO is missed, and the operator cannot add pods to see whether
-    that helps. Raise `spec.tuning.replicas.max`, or check the mode, pauses and the `Conflict` condition."""
+    """On `ObjectiveUnreachable` (Unknown). The latency SLO is missed, and the pods do not export the cohort counters
+    that show whether runs wait inside the agent. Use a current gate or client library, or lower
+    `spec.tuning.workers.initial` to get more pods."""
     REACHABLE = "Reachable"
     """On `ObjectiveUnreachable` (False). There is no latency SLO, it is met, or more pods may still help. No action is
     needed."""

@@ -87,7 +87,12 @@ class CapacityStatus(Model):
     """Measured capacity of a pod."""
 
     concurrency_ceiling: int | None = None
-    """Concurrency above which a pod adds latency but no throughput. It caps workers, except while it is retested."""
+    """Concurrency above which a pod adds latency but no throughput. Replicas are sized for it."""
+    sizing: Literal["Measured", "Conservative"] | None = None
+    """Measured if the pods export the cohort counters, from which the operator finds the ceiling. Conservative if they
+    do not. Omitted until that is known."""
+    message: Annotated[str, Field(max_length=512)] | None = None
+    """With conservative sizing, what it means and what to set."""
 
 
 class SignalStatus(Model):

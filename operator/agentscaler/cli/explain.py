@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,10 +13,11 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.catalog.signals import ESSENTIAL
+from agentscaler.cli.explain_capacity import capacity_rows, curve_chart
 from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
 from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
 from agentscaler.core.estimators.routing import SEPARATE_QUEUES
-from agentscaler.core.model.state import Capacity, ControllerState, PodLimit
+from agentscaler.core.model.state import ControllerState, PodLimit
 from agentscaler.core.model.wording import counted
 from agentscaler.stored import stored_memory
 
@@ -194,6 +195,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
         "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
         "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e)]),
         "Learned": _labelled(_learned(e.state)) if e.state is not None else [],
+        "Run time by concurrency": curve_chart(e.state.capacity) if e.state is not None else [],
         "Conditions": [_conditions(e, full=full)],
         "Recent changes": [_changes(e, moment, full=full)] if e.moves else [],
         "Effective configuration": [Text(line) for line in _configuration(e.effective, full=full)],
@@ -267,24 +269,7 @@ def _learned(state: ControllerState) -> list[tuple[str, str]]:
         rows.append(("Worker cap", f"{int(state.pod_limit.most_workers)} per pod, because pods were OOMKilled"))
     if state.routing.stranded_share >= SEPARATE_QUEUES:
         rows.append(("Routing", "runs queue at one pod while others have idle workers, so each pod gets more headroom"))
-    return [*_capacity(state.capacity), *rows, ("Pod startup", f"{learned.start_up_seconds:.0f} s{default}")]
-
-
-def _capacity(capacity: Capacity) -> Iterator[tuple[str, str]]:
-    """Describe what the pods have been seen to deliver."""
-    retest = " (being retested)" if capacity.retesting else ""
-    if capacity.ceiling is not None:
-        ceiling = counted(capacity.ceiling, "run")
-        yield "Concurrency ceiling", f"{ceiling} per pod; more add latency but no throughput{retest}"
-    elif capacity.baseline_seconds:
-        proven = capacity.proven_concurrency
-        yield "Concurrency ceiling", f"none found up to {proven:.1f} runs per pod" if proven else "not known yet"
-    if capacity.baseline_seconds:
-        yield "Usual run time", f"{capacity.baseline_seconds:.3g} s"
-    if capacity.latency_concurrency is not None:
-        yield "Latency objective", f"needs at most {capacity.latency_concurrency:.1f} runs per pod on average{retest}"
-    if capacity.trial is not None:
-        yield "Trial in progress", f"testing whether runs are faster with {counted(capacity.trial.replicas, 'replica')}"
+    return [*capacity_rows(state), *rows, ("Pod startup", f"{learned.start_up_seconds:.0f} s{default}")]
 
 
 def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:

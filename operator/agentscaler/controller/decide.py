@@ -8,7 +8,7 @@ from typing import Any
 
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.controller.write_progress import recovered_tuning
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.disruption import pods_at_risk
 from agentscaler.core.learn import build_context, restore

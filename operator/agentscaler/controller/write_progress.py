@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.settings import Settings
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.manifests.owned_objects import template_hash

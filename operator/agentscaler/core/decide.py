@@ -3,9 +3,9 @@
     workers  = the most runs that fit into a pod's memory, up to the concurrency at which the pod only gets slower
     replicas = the load expected when a new pod is ready, plus headroom, divided by the runs that a pod can serve
 
-Capacity is what pods have been seen to deliver (`capacity.py`). Both results stay inside the constraints of
-`limits.py`. The cache gets the memory that workers leave, and the circuit breaker trips early while most provider calls
-fail.
+The `estimators` turn signals into load, memory use and capacity. `sizing` computes each setting from them, and
+`constraints` bounds the results. The cache gets the memory that workers leave, and the circuit breaker trips early
+while most provider calls fail.
 
 Invariants, whatever the signals say:
 - no setting leaves the user's bounds, and zero replicas mean zero;
@@ -18,10 +18,12 @@ from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
-from agentscaler.core.constraints.limits import Cause, limits
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.limits import limits
 from agentscaler.core.constraints.modes import apply_modes, clamp_to_ranges, manual_overrides
 from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.estimators import queue
+from agentscaler.core.estimators.capacity import harmless_runs
 from agentscaler.core.estimators.drain import tokens_after
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.explanation.report import conditions, diagnose, hpa_replicas, reason_and_summary
@@ -98,6 +100,8 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         demand_runs=work.ahead if work else None,
         margin_runs=slots(ctx, work) - work.lasting if work else None,
         hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
+        horizon_seconds=state.capacity.horizon_seconds,
+        preferred_runs=harmless if (harmless := harmless_runs(ctx)) < (settings.workers or 0) else None,
     )
 
 

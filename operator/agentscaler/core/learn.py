@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Any
+
 from agentscaler.core.constraints.modes import requested_replicas, track_replica_requests
 from agentscaler.core.estimators import queue
-from agentscaler.core.estimators.capacity import after_clock_jump, learn_capacity
+from agentscaler.core.estimators.bottleneck import learn_backlog
+from agentscaler.core.estimators.capacity import gather_cohort, learn_capacity
 from agentscaler.core.estimators.fit import learn_kills
 from agentscaler.core.estimators.footprint import learn_footprint, watch_growth
+from agentscaler.core.estimators.latency import learn_latency_limit
 from agentscaler.core.estimators.load import measure_work
 from agentscaler.core.estimators.objectives import count_ended, count_late
 from agentscaler.core.estimators.provider import watch_provider
@@ -37,22 +42,9 @@ def build_context(
         policy, target, observation, state, now, min(max(gap, 0.0), RATE_SECONDS), value, known, live, current
     )
     ctx = replace(ctx, state=_after_gap(gap, ctx))
-    for learn in (learn_start_up, learn_footprint, count_late):
-        ctx = replace(ctx, state=replace(ctx.state, learned=learn(ctx)))
-    # The order matters: a replica request or the end of an outage discards past load, and the steps after
-    # `measure_work` read its result.
-    notes = (
-        _note_knowledge,
-        queue.note_reporting,
-        learn_kills,
-        count_ended,
-        track_replica_requests,
-        watch_provider,
-        note_outage,
-        measure_work,
-    )
-    for note in (*notes, watch_growth, learn_routing, learn_capacity, note_needs):
-        ctx = replace(ctx, state=note(ctx))
+    for field, update in UPDATES:
+        result = update(ctx)
+        ctx = replace(ctx, state=replace(ctx.state, **{field: result}) if field else result)
     return ctx
 
 
@@ -85,9 +77,7 @@ def _after_gap(gap: float, ctx: DecisionContext) -> ControllerState:
     if gap < 0:
         kills = replace(state.pod_limit, killed_at=min(state.pod_limit.killed_at, ctx.now), cut_at=ctx.now)
         state = replace(with_transient_fields(state, ControllerState()), pod_limit=kills, changes=(), tuned_at=ctx.now)
-        state = replace(
-            state, capacity=after_clock_jump(state.capacity, ctx.now), routing=replace(state.routing, stuck=None)
-        )
+        state = replace(state, routing=replace(state.routing, stuck=None))
         state = replace(state, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
     interrupted = gap > max(2 * ctx.policy.interval_seconds, ctx.policy.window_seconds)
     if interrupted or not state.needs:
@@ -109,6 +99,32 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
     blind = state.blind_observations + 1 if ctx.is_load_unknown and ctx.target.replicas else 0
     recalled = None if known is None else state.recalled_since
     return replace(state, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
+
+
+UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
+    ("learned", learn_start_up),
+    ("learned", learn_footprint),
+    ("learned", count_late),
+    ("cohort", gather_cohort),
+    ("capacity", learn_capacity),
+    ("", _note_knowledge),
+    ("reporting_image", queue.reporting_image),
+    ("pod_limit", learn_kills),
+    ("ended", count_ended),
+    ("", track_replica_requests),
+    ("", watch_provider),
+    ("", note_outage),
+    ("work", measure_work),
+    ("grown", watch_growth),
+    ("routing", learn_routing),
+    ("backlog", learn_backlog),
+    ("latency_limit", learn_latency_limit),
+    ("", note_needs),
+)
+"""Each estimator with the field of the state that it returns. A step without a field returns the whole state.
+
+The order matters: a replica request or the end of an outage discards past load, and later steps read `work`.
+"""
 
 
 def restore(
@@ -136,7 +152,6 @@ def restore(
     return replace(
         with_transient_fields(stored, state),
         needs=needs,
-        measurement=None,
         known_since=None,
         recalled_since=state.known_since,
     )

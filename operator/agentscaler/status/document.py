@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from agentscaler.catalog.signals import DEMAND_SIGNALS, ESSENTIAL, IN_STATUS
+from agentscaler.core.explanation.report import UNMEASURED
 from agentscaler.core.model import values
 from agentscaler.core.model.decision import Decision, Diagnosis
 from agentscaler.core.model.observation import Health, Observation
@@ -127,9 +128,12 @@ def _decides(inputs: Inputs, outcome: Outcome) -> Decision | None:
     return None if outcome.is_unapplied(inputs) else inputs.decision
 
 
-def _capacity(outcome: Outcome) -> dict[str, int]:
-    ceiling = outcome.state.capacity.ceiling
-    return {} if ceiling is None else {"concurrencyCeiling": ceiling}
+def _capacity(outcome: Outcome) -> dict[str, int | str]:
+    capacity = outcome.state.capacity
+    shown: dict[str, int | str] = {} if capacity.ceiling is None else {"concurrencyCeiling": capacity.ceiling}
+    if capacity.counted is None:
+        return shown
+    return shown | ({"sizing": "Measured"} if capacity.counted else {"sizing": "Conservative", "message": UNMEASURED})
 
 
 def _memory(outcome: Outcome, fingerprint: str) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import Any
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Policy

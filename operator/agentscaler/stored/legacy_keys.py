@@ -1,8 +1,9 @@
-"""Keys that decision records had in the first version. The core no longer uses them, but other programs may."""
+"""Keys that decision records had in earlier versions. The core no longer uses them, but other programs may."""
 
 from __future__ import annotations
 
 import json
+from math import ceil
 from typing import Any, Final
 
 from agentscaler.core.model.decision import Decision
@@ -17,13 +18,18 @@ _LEGACY_DEFAULTS: Final = """{
     "relieved_at": 0.0, "relieved_bytes": 0.0, "throttle_cap": null, "throttled_since": null, "throttled_at": 0.0,
     "throttle_cut": null, "throttle_futile": null, "throttle_rate": 0.0, "failure_rate": 0.0, "failed_afresh_at": 0.0,
     "breaker_tripped": false, "breakers_closed": null, "successes_at_close": 0.0, "cache_changed_at": 0.0,
-    "trial": null, "rests": [],
+    "trial": null, "rests": [], "measurement": null,
+    "capacity": {
+        "baseline_seconds": 0.0, "usual_seconds": 0.0, "dispersion": 1.0, "doubtful": false, "verified_at": 0.0,
+        "verified_goodput": 0.0, "unreachable": false, "trial": null, "released": null, "trial_at": 0.0,
+        "latency_trial_at": 0.0, "latency_pause": 0.0, "retest_at": 0.0, "retest_interval": 0.0, "retesting": false
+    },
     "learned": {
         "service_seconds": 10.0, "busy_integral": 20.0, "completions": 2.0, "service_seen": false,
         "hold_seconds": 120.0, "busy_level": null, "busy_level_at": 0.0, "present_run_bytes": 0.0
     }
 }"""
-"""The first version's values for an empty state. They are JSON text, so that each record gets its own lists."""
+"""Those versions' values for an empty state. They are JSON text, so that each record gets its own lists."""
 
 
 def with_legacy_keys(
@@ -40,7 +46,12 @@ def with_legacy_keys(
 def _memory(plain: dict[str, Any]) -> dict[str, Any]:
     blank = json.loads(_LEGACY_DEFAULTS)
     learned = plain["learned"] | blank.pop("learned")
-    return {**plain, **blank, "learned": learned}
+    backlog, limit = plain["backlog"], plain["latency_limit"]
+    moved = {
+        "bottleneck": ceil(backlog["pods"]) if backlog and backlog["is_shared"] else None,
+        "latency_concurrency": limit and limit["concurrency"],
+    }
+    return {**plain, **blank, "learned": learned, "capacity": plain["capacity"] | blank["capacity"] | moved}
 
 
 def _forecast(policy: Policy, target: Target, observation: Observation, decision: Decision) -> dict[str, Any] | None:

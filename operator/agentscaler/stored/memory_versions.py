@@ -64,7 +64,16 @@ def _flatten_last_minutes(plain: Plain) -> None:
         plain.setdefault("work", []).append(work)
 
 
-STEPS: Final[tuple[Step, ...]] = (_migrate_manual_replicas, _merge_worker_caps, _flatten_last_minutes)
+def _drop_trials(plain: Plain) -> None:
+    """Keep the results of capacity trials, and drop their bookkeeping. The curve starts from those results."""
+    plain.pop("measurement", None)
+    if old := plain.get("capacity"):
+        plain["capacity"] = {name: old[name] for name in ("image", "proven_concurrency", "ceiling") if name in old}
+        if old.get("latency_concurrency") is not None:
+            plain["latency_limit"] = {"concurrency": old["latency_concurrency"]}
+
+
+STEPS: Final[tuple[Step, ...]] = (_migrate_manual_replicas, _merge_worker_caps, _flatten_last_minutes, _drop_trials)
 """The first step migrates the unversioned format to version 2."""
 VERSION: Final = len(STEPS) + 1
 

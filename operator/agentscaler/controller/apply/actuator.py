@@ -26,7 +26,7 @@ from agentscaler.controller.apply.settings_delivery import SettingsDelivery, unc
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
 from agentscaler.controller.apply.workers_variable import restart_for_workers
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.values import replace

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from agentscaler.controller.apply.pod_loads import removal_of
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.target import Removal
 from agentscaler.kube.client.api import MERGE, KubeApi

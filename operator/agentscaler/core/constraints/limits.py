@@ -1,21 +1,19 @@
-"""Constraints on a decision: every answer to "why did it not scale?", each with its reason and message.
+"""Constraints on a decision.
 
-A guard inspects the context, independently of other guards, and yields lower or upper bounds with their cause.
-`explain`, conditions and decision records all take their text from here. To add a cause, add a member to `Cause`, write
-a guard, and list the guard in `GUARDS`.
+A guard inspects the context, independently of other guards, and yields lower or upper bounds with their cause. To add
+a constraint, add a member to `Cause`, write a guard, and list the guard in `GUARDS`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from enum import Enum
 from typing import NamedTuple
 
-from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import allowed
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import window
-from agentscaler.core.estimators import background, provider, queue, trials
-from agentscaler.core.estimators.capacity import consolidation_floor, worker_cap
+from agentscaler.core.estimators import background, bottleneck, provider, queue
+from agentscaler.core.estimators.capacity import worker_cap
 from agentscaler.core.estimators.drain import cut_runs, drainable_pods, idle_pods, leaving_pods, unstarted_replicas
 from agentscaler.core.estimators.fit import fit, is_memory_fixed
 from agentscaler.core.estimators.objectives import budget_burns
@@ -29,191 +27,6 @@ from agentscaler.core.model.wording import pluralized, rounded
 
 DEGRADED_GROWTH = 4
 """Factor by which replicas may grow during a partial provider outage, in which hanging calls occupy workers."""
-
-
-class Cause(Enum):
-    """A named reason why a setting differs from what the load needs.
-
-    Each member has a condition reason and a clause, which is joined into decision summaries and `explain`. A cause that
-    can appear in the ScalingLimited condition also has a full message, free of numbers that change on every pass.
-    A noun that ends in `(s)` agrees with the number before it.
-    Member names become the labels that `explain` prints and decision records store: do not rename them.
-    """
-
-    RARE_RUN = (
-        Reason.MEMORY_LIMITED,
-        "pods are sized for {runs} concurrent run(s) to leave memory for an occasional large run",
-    )
-    RECENT_WORK = (
-        Reason.STABILIZED,
-        "stabilization keeps the count at {min}, which was needed or already running in the last {seconds:.0f} s",
-    )
-    WAITING_RUNS = Reason.STABILIZED, "runs are still queued, so the replicas requested for them are kept"
-    SPARE_SLOTS = Reason.WITHIN_TOLERANCE, "fewer than {min} replica(s) would leave no headroom for recent peak load"
-    SMALL_CHANGE = Reason.WITHIN_TOLERANCE, "the change is within the scaling tolerance"
-    STILL_FITS = Reason.WITHIN_TOLERANCE, "scale-out waits until almost all workers are busy"
-    CONSOLIDATION = (
-        Reason.CONSOLIDATING,
-        "pods are removed in steps, to check after each step that runs have not slowed down",
-    )
-    FAILING_PROVIDER = (
-        Reason.HOLDING_DEPENDENCY,
-        "the model provider is failing, so the measured load is unreliable",
-        "Scale-out is limited because the model provider is failing and the measured load is unreliable.",
-    )
-    THROTTLED = (
-        Reason.RATE_LIMITED,
-        "the model provider is returning HTTP 429, and more pods would only send it more calls",
-        "Scale-out is limited because the model provider is returning HTTP 429. Raise your quota or reduce the load.",
-    )
-    FAILING_RUNS = Reason.HOLDING_ERRORS, "more runs fail than the error objective allows, so capacity is not reduced"
-    UNEVEN_LOAD = (
-        Reason.PINNED_CLIENTS,
-        "runs are queued at some pods while others are idle, so more pods would get no traffic",
-        "Scale-out is limited because some pods get no traffic. The UnevenLoad condition lists the remedies.",
-    )
-    SHARED_BOTTLENECK = (
-        Reason.SHARED_BOTTLENECK,
-        "more pods did not complete more runs, so a dependency that they share is the bottleneck",
-        (
-            "Scale-out is limited because more pods did not complete more runs. "
-            "Check the dependencies that all pods share, such as a database or the model provider."
-        ),
-    )
-    TRIAL = Reason.CAPACITY_TRIAL, "runs are slow, so the operator is testing whether more pods make them faster"
-    CEILING = Reason.CONCURRENCY_CEILING, "above {ceiling} concurrent run(s), a pod adds latency but no throughput"
-    RETEST = (
-        Reason.CAPACITY_TRIAL,
-        "the operator is retesting the concurrency ceiling of {ceiling} with {max} worker(s)",
-    )
-    RUNNING_RUNS = (
-        Reason.DRAINING,
-        "removing a busy pod would interrupt {runs} run(s) on average (terminationGracePeriodSeconds is {grace:.0f})",
-    )
-    RUNNING_JOBS = (
-        Reason.DRAINING,
-        "jobs are running, and it is unknown in which pods",
-        (
-            "Scale-in waits until no job is running. To remove busy pods, set spec.jobs.finishOnSigterm and a "
-            "terminationGracePeriodSeconds that covers the longest job."
-        ),
-    )
-    BUSY_WORKERS = (
-        Reason.DRAINING,
-        "up to {min} pod(s) may be busy, according to their model calls",
-        (
-            "Scale-in removes only pods that make no model calls. To remove busy pods, set spec.jobs.finishOnSigterm "
-            "and a terminationGracePeriodSeconds that covers the longest job."
-        ),
-    )
-    UNKNOWN_JOBS = (
-        Reason.HOLDING_UNKNOWN,
-        "it is unknown whether jobs are running, so no pod is removed",
-        (
-            "Scale-in is blocked because it is unknown whether jobs are running. Set "
-            "spec.tuning.replicas.externalDemand.runningTemplate, or set spec.jobs.finishOnSigterm and a "
-            "terminationGracePeriodSeconds that covers the longest job."
-        ),
-    )
-    UNKNOWN_DEMAND = Reason.HOLDING_UNKNOWN, "load metrics are missing or incomplete, so capacity is not reduced"
-    UNKNOWN_BACKLOG = Reason.HOLDING_UNKNOWN, "the external demand metric is unavailable, so scale-in is blocked"
-    UNKNOWN_TARGET = (
-        Reason.HOLDING_UNKNOWN,
-        "the workload cannot be read from the API server, so capacity is not reduced",
-    )
-    SHORT_HISTORY = Reason.HOLDING_RECOVERY, "capacity is reduced only after {seconds} s of uninterrupted metrics"
-    ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout is in progress, so capacity is not reduced"
-    FALLBACK = (
-        Reason.FALLBACK,
-        "load metrics were missing in {times} consecutive observation(s), so the fallback of {min} replica(s) applies",
-    )
-    MISSING_PODS = (
-        Reason.PODS_NOT_COMING,
-        "scale-out is blocked because requested pods are not becoming ready ({problem})",
-        "Scale-out is blocked because requested pods are not becoming ready ({kind}).",
-    )
-    BEHAVIOR = (
-        Reason.POLICY_LIMITED,
-        "the scaling policies currently allow {replicas} replica(s)",
-        "The scaling policies in spec.tuning.replicas.behavior limit how fast the replica count changes.",
-    )
-    STATE = Reason.HOLDING_STATE, "pods keep state in memory, so automatic scale-in is disabled"
-    NAMED_SIZE = (
-        Reason.DEMAND,
-        "spec.replicas requests fewer replicas than the load needs",
-        "spec.replicas requests fewer replicas than are running. They are removed as soon as the load allows.",
-    )
-    WAITING_FOR_REPORT = (
-        Reason.WAITING_FOR_REPORT,
-        "scale-in waits until the pods report their new worker count",
-        "Scale-in waits until the pods report their new worker count.",
-    )
-    UNKNOWN_POD_RUNS = (
-        Reason.HOLDING_UNKNOWN,
-        "scale-in waits until the in-flight runs of every ready pod are known, so that the idlest are removed first",
-        "Scale-in waits until the in-flight runs of every ready pod are known. Check that Prometheus scrapes all pods.",
-    )
-    BUSY_ORDINAL = (
-        Reason.DRAINING,
-        "the StatefulSet would remove pod {pod} next, and its {work} may outlast the grace period of {grace:.0f} s",
-        "Scale-in waits until the pod with the highest ordinal is idle or can drain within its grace period.",
-    )
-    PREVIOUS_ORDINAL = (
-        Reason.DRAINING,
-        "the StatefulSet stops one pod at a time, so the next pod is checked after the previous one has terminated",
-        "Scale-in waits until the pod that the StatefulSet removed last has terminated.",
-    )
-    BUSY_POD = (
-        Reason.DRAINING,
-        "the workload may remove any pod, and the {work} of pod {pod} may outlast the grace period of {grace:.0f} s",
-        "Scale-in waits until every pod is idle or can drain, because the workload may remove any of them.",
-    )
-    PAUSED_SCALE_IN = Reason.PAUSED, "scale-in is paused"
-    PAUSED_SCALE_OUT = Reason.PAUSED, "scale-out is paused", "Scale-out is paused."
-    MEMORY = Reason.MEMORY_LIMITED, "a pod has enough memory for {runs} concurrent run(s)"
-    KILLS = Reason.MEMORY_PRESSURE, "pods were OOMKilled or low on memory, so workers are capped at {runs} for now"
-    LEAST_WORKERS = (
-        Reason.MEMORY_PRESSURE,
-        "a pod has too little memory for the minimum number of workers (raise its memory limit)",
-        "A pod has too little memory for the minimum number of workers. Raise the container's memory limit.",
-    )
-    MEMORY_PRESSURE = (
-        Reason.MEMORY_PRESSURE,
-        "memory use is above the objective, so the cache shrinks and no workers are added",
-        "Memory use is above the objective. Raise the memory limit, lower the minimum cache size, or check for a leak.",
-    )
-    FIXED_MEMORY = (
-        Reason.MEMORY_PRESSURE,
-        "most of the memory objective is used regardless of load",
-        (
-            "Most of the memory objective is used regardless of load, so fewer workers would not help. "
-            "Raise the container's memory limit or spec.objectives.memory.targetPercent, or check for a leak."
-        ),
-    )
-    RESTART_INTERVAL = (
-        Reason.STABILIZED,
-        "a new worker count needs a restart, which delivery.minRestartIntervalSeconds delays",
-    )
-    PAUSED = Reason.PAUSED, "tuning is paused"
-    SCHEDULE = (
-        Reason.SCHEDULED,
-        "schedule {names} allows {low} to {high} replica(s)",
-        "The load needs more than the {high} replica(s) that schedule {names} allows.",
-    )
-    MINIMUM = Reason.BOUNDED_MIN, "the minimum is {min}"
-    MAXIMUM = (
-        Reason.BOUNDED_MAX,
-        "the maximum is {max}",
-        "The load needs more than the maximum of {max} replica(s). Raise spec.tuning.replicas.max to allow more.",
-    )
-    OTHER_WRITER = Reason.HOLDING_CONFLICT, "another controller or user is setting the replica count"
-    MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"
-
-    def __init__(self, reason: Reason, clause: str, message: str = "") -> None:
-        self.reason = reason
-        self.clause = clause
-        self.message = message or clause
-        self.label = self.name.lower().replace("_", "-")
 
 
 class Limit(NamedTuple):
@@ -254,19 +67,15 @@ def _no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iter
     yield Limit(cause, min=ctx.current.workers, knob=SettingName.WORKERS, numbers=numbers)
 
 
-def consolidation(ctx: DecisionContext) -> Iterator[Limit]:
-    """Remove pods in steps, because a pod may saturate at a concurrency that it has not had yet."""
-    if not ctx.has_only_gauge:  # without completed runs, no step could be verified
-        yield Limit(Cause.CONSOLIDATION, min=consolidation_floor(ctx))
-
-
 def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Do not keep pods that get no traffic or add no throughput, even while runs fail."""
     if (reached := reached_replicas(ctx)) is not None:
         yield Limit(Cause.UNEVEN_LOAD, max=reached, reported=True)
-    if (replicas := ctx.state.capacity.bottleneck) is not None:
-        yield Limit(Cause.SHARED_BOTTLENECK, max=replicas, reported=True)
+    if bottleneck.is_shared(ctx):
+        yield Limit(Cause.SHARED_BOTTLENECK, max=bottleneck.replica_cap(ctx), reported=True)
         yield Limit(Cause.SHARED_BOTTLENECK, max=ctx.current.workers, knob=SettingName.WORKERS)
+    elif (replicas := bottleneck.replica_cap(ctx)) is not None:
+        yield Limit(Cause.TRIAL, max=replicas)
 
 
 def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
@@ -307,20 +116,14 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
     elif before:  # it is unknown whether the outage has ended, which does not block scale-out
         yield Limit(Cause.UNKNOWN_DEMAND, min=min(before, current))
     elif budget_burns(ctx):
-        released = ctx.state.capacity.released  # the pods of a trial were seen not to help
-        yield Limit(Cause.FAILING_RUNS, min=min(current, int(released.value)) if released else current)
-        yield Limit(Cause.FAILING_RUNS, min=ctx.current.workers, knob=SettingName.WORKERS)
+        yield from _no_reduction(ctx, Cause.FAILING_RUNS)
 
 
 def saturation(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep the pods of a trial, and cap workers at the concurrency ceiling, even while runs time out."""
-    capacity = ctx.state.capacity
-    if capacity.trial is not None:
-        yield Limit(Cause.TRIAL, capacity.trial.replicas, trials.replica_cap(ctx, capacity.trial))
-        yield Limit(Cause.TRIAL, max=capacity.trial.workers, knob=SettingName.WORKERS)
+    """Cap workers a little above the concurrency ceiling, even while runs time out."""
     if ctx.policy.workers.mode is not Mode.OFF and (maximum := worker_cap(ctx)) is not None:
-        cause = Cause.RETEST if capacity.retesting else Cause.CEILING
-        yield Limit(cause, max=maximum, knob=SettingName.WORKERS, numbers={"ceiling": capacity.ceiling})
+        numbers = {"ceiling": ctx.state.capacity.ceiling}
+        yield Limit(Cause.CEILING, max=maximum, knob=SettingName.WORKERS, numbers=numbers)
 
 
 def unknown(ctx: DecisionContext) -> Iterator[Limit]:
@@ -367,11 +170,12 @@ def state(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def scale_in_preconditions(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep the live replicas while the remaining pods could not take over, or the idlest pods cannot be chosen."""
+    """Keep the started replicas while the remaining pods could not take over, or the idlest pods cannot be chosen."""
+    started = ctx.target.replicas - (0 if ctx.target.ignores_readiness else unstarted_replicas(ctx))
     if ctx.target.workers_pending:
-        yield Limit(Cause.WAITING_FOR_REPORT, min=ctx.target.replicas)
+        yield Limit(Cause.WAITING_FOR_REPORT, min=started)
     if ctx.target.pod_runs_unknown:
-        yield Limit(Cause.UNKNOWN_POD_RUNS, min=ctx.target.replicas)
+        yield Limit(Cause.UNKNOWN_POD_RUNS, min=started)
 
 
 def removal_order(ctx: DecisionContext) -> Iterator[Limit]:
@@ -445,7 +249,6 @@ def bounds(ctx: DecisionContext) -> Iterator[Limit]:
 
 _SIZES = (SettingName.REPLICAS, SettingName.WORKERS, SettingName.CACHE)
 GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
-    consolidation,
     failures,
     useless_pods,
     saturation,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.decision import BindingLimit
 from agentscaler.core.model.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range, ReplicaPolicy

@@ -24,8 +24,7 @@ from agentscaler.core.estimators.footprint import (
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode
-from agentscaler.core.model.state import ControllerState, PodLimit
-from agentscaler.core.model.values import replace
+from agentscaler.core.model.state import PodLimit
 
 KILL_FACTOR, MAX_KILLS = 0.85, 3
 """Factor by which each OOMKilled pod lowers the worker cap, and the most kills that count at once or that the kill
@@ -178,7 +177,7 @@ def _min_cache_bytes(ctx: DecisionContext) -> float:
     )
 
 
-def learn_kills(ctx: DecisionContext) -> ControllerState:
+def learn_kills(ctx: DecisionContext) -> PodLimit:
     """Charge OOM kills to the kill budget, and lower the worker cap once it is spent. Completed runs restore both."""
     old, at = ctx.state.pod_limit, ctx.observation.evaluated_at
     earned = KILL_BUDGET * ctx.amount(SignalName.REQUEST_RATE_60) * ctx.elapsed
@@ -192,4 +191,4 @@ def learn_kills(ctx: DecisionContext) -> ControllerState:
     if fresh and may_lose < 0 and ctx.applied_workers and max(fresh) > settled:
         cap = max(KILL_FACTOR ** min(len(fresh), MAX_KILLS) * min(cap, ctx.applied_workers), 1.0)
         may_lose, cut_at = 0.0, max(fresh)
-    return replace(ctx.state, pod_limit=PodLimit(cap, may_lose, max(fresh, default=old.killed_at), cut_at))
+    return PodLimit(cap, may_lose, max(fresh, default=old.killed_at), cut_at)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, ControllerState, Learned, MemoryResponse, Moments, Sample
+from agentscaler.core.model.state import LASTING_SECONDS, Learned, MemoryResponse, Moments, Sample
 from agentscaler.core.model.values import replace
 
 MIN_SAMPLES, MIN_SPREAD_RUNS, MIN_RUN_BYTES = 8.0, 0.4, 1024.0
@@ -182,7 +182,7 @@ def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
     return run if grown and unresponsive_run(ctx, run - line.run) is None else line.run
 
 
-def watch_growth(ctx: DecisionContext) -> ControllerState:
+def watch_growth(ctx: DecisionContext) -> Sample | None:
     """Track whether runs have grown. The estimate decays, because a scrape with few runs cannot disprove it.
 
     Memory and runs may come from different scrapes, and then a spike or a lull looks like larger runs. Unless a pod is
@@ -191,7 +191,7 @@ def watch_growth(ctx: DecisionContext) -> ControllerState:
     """
     line, last = fitted_line(ctx.state.learned), ctx.state.grown
     if line is None:
-        return replace(ctx.state, grown=None)
+        return None
     run = _current_run_bytes(ctx, line)
     running = ctx.amount(SignalName.IN_FLIGHT)
     urgent = ctx.bytes_above_objective > 0
@@ -200,9 +200,9 @@ def watch_growth(ctx: DecisionContext) -> ControllerState:
     since, fading = last.at if last else ctx.now, grown_run_bytes(ctx) * 0.5 ** (ctx.elapsed / GROWN_HALF_LIFE_SECONDS)
     if max(run, fading) <= line.run:
         undecided = last is not None and running < ctx.serving_pods and ctx.now - since < RATE_SECONDS
-        return replace(ctx.state, grown=Sample(since, 0.0) if undecided else None)
+        return Sample(since, 0.0) if undecided else None
     lasts = ctx.scraped_at > since and round(ctx.now - since) >= ctx.policy.interval_seconds
-    return replace(ctx.state, grown=Sample(since, max(run, fading) if urgent or lasts or fading else 0.0))
+    return Sample(since, max(run, fading) if urgent or lasts or fading else 0.0)
 
 
 def grown_run_bytes(ctx: DecisionContext) -> float:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from itertools import pairwise
 from math import inf, sqrt
 
+from agentscaler.core.estimators.capacity import ceiling
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
-from agentscaler.core.model.state import ControllerState, Sample, Work
-from agentscaler.core.model.values import replace
+from agentscaler.core.model.state import Sample, Work
 
 MEAN_SECONDS, GROWTH_SECONDS = 35.0, 15.0
 """The load is averaged over the first time, which covers three scrapes. About a third of a single scrape is noise, and
@@ -19,14 +19,17 @@ queue of short runs does not get one worker per run."""
 SURGE_GROWTH = 3.0
 """A surge is extrapolated to at most this multiple of its current runs. Short bursts end before new pods are ready, and
 the next scrape shows whether this one continues."""
+JUMP_SIGMAS, JUMP_MARGIN = 3.0, 1.5
+"""Arrivals have jumped if the load grows between two scrapes by the first number of standard deviations of its usual
+change. The additional arrivals count with the second factor."""
 
 
-def measure_work(ctx: DecisionContext) -> ControllerState:
+def measure_work(ctx: DecisionContext) -> tuple[Work, ...]:
     """Record the load of this scrape."""
     observation, at = ctx.observation, ctx.scraped_at
     running, ending = observation.at_least(SignalName.IN_FLIGHT), ctx.amount(SignalName.REQUEST_RATE_60)
     if running is None:
-        return ctx.state
+        return ctx.state.work
     # Runs that a full service rejected within one run time are load too, because clients retry them.
     rejected = min(ctx.amount(SignalName.REJECTED_RATE), ending) * ctx.amount(SignalName.SERVICE_TIME)
     queued = (observation.at_least(SignalName.QUEUE_DEPTH) or 0.0) + rejected
@@ -49,11 +52,30 @@ def measure_work(ctx: DecisionContext) -> ControllerState:
         # load that would just avoid one is the minimum.
         lasting = min(lasting, max(ending + _growth(counts, RATE_SECONDS), 0.0) * service)
         lasting = lasting if surged else max(lasting, _lasting(recent, running + in_time))
+    elif service < inf and any(each.running > (ceiling(ctx) or inf) * each.pods for each in past[-2:]):
+        # The same holds for the runs that wait inside the agent.
+        ahead = lasting = min(lasting, max(ending + _growth(counts, RATE_SECONDS), 0.0) * service)
+    coming = _coming(ctx, past[-1], Sample(at, load)) if past and past[-1].certain else 0.0
+    jumped, lasting = coming > lasting, max(lasting, coming)
     ahead = max(lasting, ahead)  # in this order, because absurd inputs can make `ahead` NaN
     pods = ctx.value(SignalName.PODS_REPORTING) or float(ctx.serving_pods)
     certain, busiest = ctx.knowledge is Knowledge.KNOWN, ctx.amount(SignalName.IN_FLIGHT_MAX)
-    work = Work(running, queued, lasting, ahead, surge, certain, at, pods, busiest)
-    return replace(ctx.state, work=(*past, work))
+    work = Work(running, queued, lasting, ahead, surge, certain, at, pods, busiest, jumped)
+    return (*past, work)
+
+
+def _coming(ctx: DecisionContext, before: Work, load: Sample) -> float:
+    """Return the load that a jump in arrivals will cause, or 0. Runs in flight lag arrivals by one run time."""
+    seconds, growth = load.at - before.at, load.value - before.load
+    ending, run_seconds = ctx.amount(SignalName.REQUEST_RATE_60), ctx.amount(SignalName.SERVICE_TIME)
+    # Between two scrapes, each run that arrives and each that ends moves the load by one.
+    noise = sqrt(2.0 * min(ending * seconds, before.load) + 1.0)
+    if growth <= (0.0 if before.jumped else JUMP_SIGMAS * noise):
+        return 0.0
+    lead = max(ctx.now - load.at, 0.0) + ctx.state.learned.start_up_seconds
+    # A jump usually begins between two scrapes, and the runs that arrive before new pods do leave a backlog.
+    added = JUMP_MARGIN * growth / seconds
+    return min((ending + added) * run_seconds, load.value + added * lead)
 
 
 def _lasting(before: list[float], load: float) -> float:

@@ -10,7 +10,7 @@ from math import exp
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, ControllerState, Ended, Lateness, Learned
+from agentscaler.core.model.state import LASTING_SECONDS, Ended, Lateness, Learned
 from agentscaler.core.model.values import replace
 
 LATENESS_SECONDS = 24 * 3600.0
@@ -47,7 +47,14 @@ def count_late(ctx: DecisionContext) -> Learned:
         ratio = wait / objective.target_seconds
         share = min((1.0 - objective.quantile) * ratio * ratio, 0.5) if ratio > 1.0 else 0.0
     old, fade, runs = learned.lateness, 0.5 ** (ctx.elapsed / LATENESS_SECONDS), rate * ctx.elapsed
-    lateness = Lateness(old.runs * fade + runs, old.late * fade + share * runs, old.seconds * fade + ctx.elapsed)
+    missed = share > 1.0 - objective.quantile
+    lateness = Lateness(
+        old.runs * fade + runs,
+        old.late * fade + share * runs,
+        old.seconds * fade + ctx.elapsed,
+        old.episodes * fade + (missed and not 0 <= ctx.now - old.late_at < ctx.policy.window_seconds),
+        ctx.now if missed else old.late_at,
+    )
     return replace(learned, lateness=lateness)
 
 
@@ -59,9 +66,9 @@ def budget_burns(ctx: DecisionContext) -> bool:
     return ended.failed > objective * ended.runs or ended.runs == 0
 
 
-def count_ended(ctx: DecisionContext) -> ControllerState:
+def count_ended(ctx: DecisionContext) -> Ended:
     """Count the runs that have completed since the last decision."""
     old, elapsed = ctx.state.ended, min(ctx.elapsed, 2.0 * ctx.policy.interval_seconds)
     fade, runs = exp(-elapsed / LASTING_SECONDS), ctx.amount(SignalName.REQUEST_RATE_60) * elapsed
     failed = runs * min(ctx.amount(SignalName.ERROR_RATIO), 1.0)
-    return replace(ctx.state, ended=Ended(fade * old.runs + runs, fade * old.failed + failed))
+    return Ended(fade * old.runs + runs, fade * old.failed + failed)

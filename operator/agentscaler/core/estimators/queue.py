@@ -17,7 +17,6 @@ from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.core.model.policy import PodMetrics, Policy, RunningJobs
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
-from agentscaler.core.model.values import replace
 
 
 def is_only_source(policy: Policy, target: Target, observation: Observation, state: ControllerState) -> bool:
@@ -40,12 +39,12 @@ def is_waking(replicas: int, state: ControllerState, now: float) -> bool:
     return replicas > 0 and replicas in accumulate(recent)
 
 
-def note_reporting(ctx: DecisionContext) -> ControllerState:
-    """Remember that the pods export their runs. From then on, their silence is a failure."""
+def reporting_image(ctx: DecisionContext) -> str | None:
+    """Return the image whose pods have exported their runs. From then on, their silence is a failure."""
     # During a rollout, the metrics may come from the pods of the old image.
     if ctx.policy.replicas.queue is None or ctx.value(SignalName.IN_FLIGHT) is None or ctx.target.rolling_out:
-        return ctx.state
-    return replace(ctx.state, reporting_image=ctx.target.image)
+        return ctx.state.reporting_image
+    return ctx.target.image
 
 
 def is_known(policy: Policy, observation: Observation) -> bool:

@@ -15,7 +15,7 @@ from math import ceil, exp, log
 from agentscaler.core.estimators.objectives import caution
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import ControllerState, Routing, Sample
+from agentscaler.core.model.state import Routing, Sample
 from agentscaler.core.model.values import replace
 
 EVIDENCE_WEIGHT, SEPARATE_QUEUES = 0.05, 0.13
@@ -34,13 +34,13 @@ UNEVEN_SECONDS = 120.0
 """Load is uneven once a long queue has not shrunk for this long, plus two run times, next to a pod's idle workers."""
 
 
-def learn_routing(ctx: DecisionContext) -> ControllerState:
+def learn_routing(ctx: DecisionContext) -> Routing:
     """Take in whether runs wait while workers are idle."""
     work, old, workers = ctx.work, ctx.state.routing, ctx.amount(SignalName.WORKER_LIMIT)
     if work is None or not work.certain or work.at == old.scraped_at:
-        return ctx.state
+        return ctx.state.routing
     if ctx.state.upstream_bad_since is not None or ctx.amount(SignalName.BREAKER_STATE):
-        return replace(ctx.state, routing=replace(old, stuck=None, uneven=False))  # pods with an open breaker are idle
+        return replace(old, stuck=None, uneven=False)  # pods with an open breaker are idle
     slots = workers * min(work.pods, ctx.target.ready_replicas)
     idle, stranded = slots - work.running, old.stranded_share * 0.5 ** (ctx.elapsed / EVIDENCE_HALF_LIFE_SECONDS)
     last = ctx.state.work[-2:][0]
@@ -59,7 +59,7 @@ def learn_routing(ctx: DecisionContext) -> ControllerState:
         since = Sample(ctx.now, work.queued)
     patience = UNEVEN_SECONDS + 2 * ctx.amount(SignalName.SERVICE_TIME)
     uneven = since is not None and (old.uneven or ctx.now - since.at >= patience)
-    return replace(ctx.state, routing=Routing(stranded, since, uneven, work.at))
+    return Routing(stranded, since, uneven, work.at)
 
 
 def _sharing_evidence(ctx: DecisionContext, pods: float, stranded: float) -> float | None:
@@ -87,14 +87,9 @@ def safe_concurrency(ctx: DecisionContext, workers: int) -> float | None:
     run_seconds = ctx.value(SignalName.SERVICE_TIME)
     if objective is None or not run_seconds or not has_separate_queues(ctx):
         return None
-    capacity, variance = ctx.state.capacity, ctx.duration_variance
-    if capacity.ceiling is not None and 0 < capacity.baseline_seconds < run_seconds:
-        # The durations may still include the overload that revealed the ceiling, which inflates mean and variance.
-        variance *= (capacity.baseline_seconds / run_seconds) ** 2
-        run_seconds = capacity.baseline_seconds
     late = min(max((1.0 - objective.quantile) / min(caution(ctx), MAX_CAUTION) ** 2, 1e-6), 0.5)
     # The formula assumes exponential durations. Waits scale with their variance (Allen-Cunneen approximation).
-    patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + variance), 1e-3), 1e3)
+    patience = min(max(objective.target_seconds / run_seconds * 2 / (1.0 + ctx.duration_variance), 1e-3), 1e3)
     # Rounding makes the result cacheable, and keeps noise from moving it.
     return _erlang_load(workers, round(log(patience), 1), round(log(late), 1))
 

@@ -6,14 +6,13 @@ from math import ceil
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
-from agentscaler.core.constraints.limits import Cause
+from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import unknown_zone
-from agentscaler.core.estimators import background, queue
+from agentscaler.core.estimators import background, bottleneck, latency, queue
 from agentscaler.core.estimators.capacity import worker_cap
 from agentscaler.core.estimators.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.provider import hides_demand
 from agentscaler.core.estimators.startup import late_pod
-from agentscaler.core.estimators.trials import can_add_pods
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Diagnosis, Step
 from agentscaler.core.model.observation import SignalName
@@ -25,6 +24,11 @@ from agentscaler.core.sizing.workers import background_runs_per_pod
 
 IDLE_SHARE = 0.4
 """The diagnosis is Oversized if less than this share of the workers is busy. It does not affect scaling."""
+UNMEASURED = (
+    "The pods do not export the cohort counters, so their concurrency ceiling cannot be measured. "
+    "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
+    "or use a current gate or client library."
+)
 NO_CHANGE_SUMMARIES = {
     Diagnosis.IDLE: "no traffic",
     Diagnosis.STEADY: "capacity matches the load",
@@ -51,17 +55,18 @@ def diagnose(ctx: DecisionContext) -> Diagnosis:
         return _diagnose_queue(ctx)
     if work is None:
         return Diagnosis.UNKNOWN
-    if ctx.state.capacity.bottleneck is not None or (ctx.state.replicas_before_outage and hides_demand(ctx)):
+    if bottleneck.is_shared(ctx) or (ctx.state.replicas_before_outage and hides_demand(ctx)):
         return Diagnosis.DEPENDENCY_BOUND
     if ctx.state.routing.uneven:
         return Diagnosis.UNEVEN
-    if ctx.state.capacity.trial is not None:
-        return Diagnosis.SLOW
     if work.surge:
         allowed = min(ctx.policy.workers.max, worker_cap(ctx) or ctx.policy.workers.max)
         more = min(fit(ctx, conservative=True) or 0, allowed) > workers
         return Diagnosis.WORKER_BOUND if more else Diagnosis.REPLICA_BOUND
-    return _diagnose_utilization(ctx, work, workers)
+    ceiling = ctx.state.capacity.ceiling
+    if ctx.state.backlog is not None or (ceiling and work.lasting > ceiling * ctx.serving_pods):
+        return Diagnosis.SLOW
+    return _diagnose_utilization(ctx, work, min(workers, ceiling or workers))
 
 
 def _diagnose_utilization(ctx: DecisionContext, work: Work, workers: int) -> Diagnosis:
@@ -103,7 +108,7 @@ def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: Controller
     kind = ConditionType.SCALING_LIMITED
     lasting = (
         (state.open_order is not None, Cause.NAMED_SIZE),
-        (state.capacity.bottleneck is not None, Cause.SHARED_BOTTLENECK),
+        (bottleneck.is_shared(ctx), Cause.SHARED_BOTTLENECK),
         (is_sized_above_objective(ctx) or (ctx.bytes_above_objective and is_memory_fixed(ctx)), Cause.FIXED_MEMORY),
         (ctx.bytes_above_objective, Cause.MEMORY_PRESSURE),
     )
@@ -181,24 +186,21 @@ def _metrics_available(ctx: DecisionContext) -> Condition:
 
 
 def _objective_unreachable(ctx: DecisionContext) -> Condition:
-    kind, objective, capacity = ConditionType.OBJECTIVE_UNREACHABLE, ctx.policy.objectives.latency, ctx.state.capacity
-    if objective is None or ctx.amount(SignalName.LATENCY) <= objective.target_seconds:
-        return Condition(
-            kind, False, Reason.REACHABLE, "The latency objective is met, is not set, or may still be met."
-        )
-    if capacity.unreachable:
+    kind = ConditionType.OBJECTIVE_UNREACHABLE
+    if not latency.is_missed(ctx) or not latency.is_out_of_reach(ctx):
+        why = "The latency objective is met, is not set, or may still be met."
+        return Condition(kind, False, Reason.REACHABLE, why)
+    if ctx.state.capacity.counted:
         why = (
-            "Runs take longer than spec.objectives.latency allows, and more pods did not make them faster. "
+            "Runs take longer than spec.objectives.latency allows even without waiting, so more pods would not help. "
             "Make the runs faster, or relax the objective."
         )
         return Condition(kind, True, Reason.SERVICE_TIME, why)
-    if capacity.trial is None and (ctx.policy.state_in_memory or not can_add_pods(ctx, ctx.current.replicas)):
-        why = (
-            "The latency objective is missed, and the operator cannot add pods to test whether that helps. "
-            "Check spec.tuning.replicas.max, the mode, pauses and the Conflict condition."
-        )
-        return Condition(kind, None, Reason.NOT_TESTED, why)
-    return Condition(kind, False, Reason.REACHABLE, "The latency objective is met, is not set, or may still be met.")
+    why = (
+        "The latency objective is missed, and it is unknown whether runs wait inside the agent. "
+        "Add the gate or export the cohort counters, or lower spec.tuning.workers.initial to get more pods."
+    )
+    return Condition(kind, None, Reason.NOT_TESTED, why)
 
 
 def _uneven_load(ctx: DecisionContext) -> Condition:
@@ -244,7 +246,7 @@ def _hold_reason(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis)
         (ctx.live.replicas == 0 and diagnosis is Diagnosis.IDLE and _wakes_on_a_message(ctx), Reason.IDLE),
         (ctx.live.replicas == 0, Reason.SCALED_TO_ZERO),
         (ctx.is_load_unknown, Reason.HOLDING_UNKNOWN),
-        (ctx.state.capacity.bottleneck is not None, Reason.SHARED_BOTTLENECK),
+        (bottleneck.is_shared(ctx), Reason.SHARED_BOTTLENECK),
         (diagnosis is Diagnosis.DEPENDENCY_BOUND, Reason.HOLDING_DEPENDENCY),
     )
     return next((reason for fits, reason in holds if fits), proposal.kept[0].reason if proposal.kept else Reason.STEADY)

@@ -37,3 +37,11 @@ class Cohort:
     """The levels that have runs, in ascending order."""
     squares: float = 0.0
     """The sum of the squared logarithms of all speeds."""
+
+    def joined(self, later: Cohort) -> Cohort:
+        """Return the runs of this cohort and a later one together."""
+        sums: dict[int, Level] = {}
+        for level in (*self.levels, *later.levels):
+            old = sums.get(level.concurrency, Level(level.concurrency, 0.0, 0.0))
+            sums[level.concurrency] = Level(level.concurrency, old.runs + level.runs, old.log_speed + level.log_speed)
+        return Cohort(self.start, later.end, tuple(sums[each] for each in sorted(sums)), self.squares + later.squares)

@@ -10,6 +10,8 @@ from agentscaler.core.model.cohort import Cohort
 
 RATE_SECONDS = 60.0
 """The window of the shortest rates."""
+SCRAPES_PER_RATE = 4
+"""The window of a rate holds at least about this many scrapes."""
 NOISE_SIGMAS = 2.0
 """A measurement may be off by this many standard deviations by chance. Smaller changes add no pods, and no workers that
 would have to be removed again."""

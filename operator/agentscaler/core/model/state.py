@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agentscaler.core.model.measurement import Measurement
+from agentscaler.core.model.cohort import Cohort
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.values import replace
 
@@ -48,6 +48,10 @@ class Lateness:
     runs: float = 0.0
     late: float = 0.0
     seconds: float = 0.0
+    episodes: float = 0.0
+    """The number of separate times at which too many runs were late."""
+    late_at: float = 0.0
+    """When that was last the case."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +62,7 @@ class Ended:
     failed: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Work:
     """The load at one scrape, in runs. Each run occupies one worker."""
 
@@ -78,6 +82,13 @@ class Work:
     """The pods that reported these runs."""
     busiest: float = 0.0
     """Runs in flight in the busiest pod, or 0 if that is unknown."""
+    jumped: bool = False
+    """Whether arrivals have jumped. `lasting` is then the load that they will cause."""
+
+    @property
+    def load(self) -> float:
+        """The running and queued runs."""
+        return self.running + self.queued
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,64 +135,68 @@ class PodLimit:
     """`killed_at` is the time of the last counted kill, and `cut_at` that of the last kill that lowered the cap."""
 
 
-@dataclass(frozen=True)
-class Trial:
-    """Pods that were added to a slow service to see whether they help."""
+@dataclass(frozen=True, slots=True)
+class Point:
+    """The recent runs that met one level of concurrency."""
 
-    before: Measurement
-    replicas: int
-    started_at: float
-    replicas_before: int = 0
-    """The replicas before this trial and those that led to it."""
-    unprovoked: bool = False
-    """Whether runs became slow although the pods had no more load than just before."""
-    workers: int | None = None
-    """A temporary cap that makes the gate queue, and so close the connections of clients that avoid the new pods."""
-    ready_at: float = 0.0
-    best_goodput: float = 0.0
-    """The most successful runs per second that a pod delivered before this trial and those that led to it."""
+    concurrency: int
+    runs: float
+    log_slowdown: float
+    """The mean logarithm of their duration, relative to a run of the same moment below the ceiling."""
+
+
+@dataclass(frozen=True, slots=True)
+class Curve:
+    """The evidence on how the duration of a run depends on concurrency."""
+
+    scores: tuple[float, ...] = ()
+    """The score of each candidate ceiling in `LEVELS`; empty before the first cohort."""
+    squares: float = 3.0
+    freedom: float = 3.0
+    """The decayed squared residuals and their degrees of freedom. Their ratio is the variance of a log duration."""
+    points: tuple[Point, ...] = ()
+    """The curve as `explain` shows it. It does not affect scaling."""
 
 
 @dataclass(frozen=True)
 class Capacity:
-    """What the pods have been seen to deliver. A time or duration of 0 means none."""
+    """How many concurrent runs a pod can serve at full speed."""
 
     image: str = ""
     """The image of the agent that this was learned for."""
-    baseline_seconds: float = 0.0
-    """Mean time of a run that does not wait inside the agent."""
-    usual_seconds: float = 0.0
-    """The mean baseline of about the last hour, or since the last trial for slow runs."""
-    dispersion: float = 1.0
-    """The variance of measured run time, as a multiple of what steady random arrivals would cause."""
-    doubtful: bool = False
-    """Whether the service was overloaded before the baseline was known, so that the baseline may include waiting."""
     proven_concurrency: float = 0.0
-    """The highest mean concurrency of a pod at which runs kept that speed."""
-    verified_at: float = 0.0
-    """Start of the last measurement in which runs kept that speed."""
-    verified_goodput: float = 0.0
-    """Successful runs per second and pod in that measurement."""
+    """The highest concurrency that has been shown to be harmless; 0 before the first observation of the load."""
     ceiling: int | None = None
     """The concurrency above which a pod only gets slower."""
-    latency_concurrency: float | None = None
-    """The mean concurrency that pods are sized for to meet the latency objective."""
-    bottleneck: int | None = None
-    """The replica count beyond which pods added no throughput, while that lasts."""
-    unreachable: bool = False
-    """Whether more pods were seen not to help a missed latency objective."""
-    trial: Trial | None = None
-    released: Sample | None = None
-    """When a trial ended without effect, and the replicas before it. Failing runs do not keep the added pods."""
-    trial_at: float = 0.0
-    """The earliest time of the next trial for slow runs."""
-    latency_trial_at: float = 0.0
-    """The earliest time of the next trial for the latency objective."""
-    latency_pause: float = 0.0
-    retest_at: float = 0.0
-    retest_interval: float = 0.0
-    retesting: bool = False
-    """Whether the ceiling and the latency concurrency are relaxed, which lasts until runs get slow again."""
+    curve: Curve = Curve()
+    counted: bool | None = None
+    """Whether the pods export the cohort counters; None until that is known."""
+    horizon_seconds: int | None = None
+    """The horizon with which the pods count cohorts; None for their default."""
+
+
+@dataclass(frozen=True, slots=True)
+class LatencyLimit:
+    """The mean concurrency that pods are sized for to meet the latency objective, and when it last changed."""
+
+    concurrency: float
+    at: float = 0.0
+
+
+@dataclass(frozen=True)
+class Backlog:
+    """The throughput of a service that does not keep up."""
+
+    at: float
+    """The start of the current wait: for a first measurement, for the effect of added pods, or for the next attempt."""
+    load: float
+    """The load at which the backlog began."""
+    pods: float = 0.0
+    """The pods at the last measurement; 0 before the first one."""
+    goodput: float = 0.0
+    """The successful runs per second to compare with."""
+    is_shared: bool = False
+    """Whether more pods than `pods` were seen to complete no more runs."""
 
 
 @dataclass(frozen=True)
@@ -213,6 +228,8 @@ class ControllerState:
     learned: Learned = Learned()
     pod_limit: PodLimit = PodLimit()
     capacity: Capacity = Capacity()
+    latency_limit: LatencyLimit | None = None
+    backlog: Backlog | None = None
     routing: Routing = Routing()
     ended: Ended = Ended()
     cut_tokens: float = 0.0
@@ -256,8 +273,8 @@ class ControllerState:
     """Since when pods have used more memory than their runs explain, and the bytes per run (0 until confirmed)."""
     starting_pods: tuple[str, ...] = ()
     """Names of the pods that had never been ready at the last decision."""
-    measurement: Measurement | None = None
-    """The measurement of capacity that is in progress."""
+    cohort: Cohort | None = None
+    """The cohort that is being gathered."""
 
 
 TRANSIENT_FIELDS = (
@@ -269,7 +286,7 @@ TRANSIENT_FIELDS = (
     "called_at",
     "grown",
     "starting_pods",
-    "measurement",
+    "cohort",
 )
 """The fields that are not stored. After a restart, they are rebuilt from Prometheus or start empty."""
 

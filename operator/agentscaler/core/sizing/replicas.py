@@ -17,12 +17,14 @@ from statistics import fmean
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
-from agentscaler.core.constraints.limits import Cause, Limit
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators import background, provider, queue
-from agentscaler.core.estimators.capacity import latency_concurrency
+from agentscaler.core.estimators.capacity import trusted_runs
 from agentscaler.core.estimators.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.estimators.objectives import CAUTION, caution
 from agentscaler.core.estimators.routing import safe_concurrency
+from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode
@@ -49,8 +51,6 @@ finds its pods, and pods that start slowly are kept longer."""
 BAND, MAX_BAND = 0.05, 0.25
 """Each change in the last half hour adds the first share to the pods that must be spare before a scale-in, up to the
 second share. This keeps the number of changes low."""
-REVERSAL_BAND, REVERSAL_SECONDS = 0.5, 300.0
-"""Within this time after a scale-out, a scale-in has to remove more than this share of the pods."""
 
 
 def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -79,22 +79,25 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     )
     if need > external or need == 1:
         why = _explain_need(work, need, workers, max(required_slots, work.ahead))
-    reason = Reason.BURST if work.surge else outside if need == external else Reason.DEMAND
+    reason = Reason.BURST if work.surge or work.jumped else outside if need == external else Reason.DEMAND
     if reason is Reason.BACKGROUND_RUNS and need == 1:  # any load needs the first replica
         reason = Reason.DEMAND
     if (for_latency := _latency_replicas(ctx)) > need:
         need, reason = for_latency, Reason.LATENCY_OBJECTIVE
-        concurrency = counted(latency_concurrency(ctx) or 0.0, "concurrent run")
+        concurrency = counted(ctx.state.latency_limit.concurrency if ctx.state.latency_limit else 0.0, "concurrent run")
         why = f"the latency objective needs {counted(need, 'replica')} with about {concurrency} per pod"
+    proven, trusted = _proven_replicas(ctx), trusted_runs(ctx)
+    unproven = Cause.CONSOLIDATION if ctx.state.capacity.counted else Cause.UNMEASURED
     limits = [
-        Limit(Cause.RARE_RUN, min=with_headroom, numbers={"runs": each}),
-        *_stabilization_limits(ctx, max(need, with_headroom), each, work),
+        Limit(Cause.RARE_RUN if each < trusted else unproven, min=with_headroom, numbers={"runs": each}),
+        Limit(unproven, min=proven, numbers={"runs": trusted}),
+        *_stabilization_limits(ctx, max(need, with_headroom, proven), each, work),
     ]
     min_slots = max(_with_reserve(ctx, work), _for_separate_queues(ctx, work) / (1.0 + HPA_TOLERANCE))
     fits = (
         min_slots * growth <= each * current
         and work.ahead <= workers * current
-        and max(external, for_latency) <= current
+        and max(external, for_latency, proven) <= current
     )
     if fits and current and policy.behavior is None:
         limits.append(Limit(Cause.STILL_FITS, max=current))
@@ -140,9 +143,7 @@ def _queue_limits(ctx: DecisionContext, need: int) -> Iterator[Limit]:
     if not current:
         return
     if need < current:
-        recent = [_replicas_for(peak.value, each, minimum=0) for peak in _peaks_within(ctx, down)]
-        recent += [int(size.value) for size in ctx.state.needs if ctx.now - size.at < down]
-        wanted = min(max([need, *recent]), current)
+        wanted = min(_recent_need(ctx, need, each, down), current)
     else:
         recent = [_replicas_for(peak.value, each, minimum=0) for peak in _peaks_within(ctx, up)]
         wanted = max(min([need, *recent]), current)
@@ -187,8 +188,16 @@ def _for_separate_queues(ctx: DecisionContext, work: Work) -> float:
 
 def _latency_replicas(ctx: DecisionContext) -> int:
     """Return the replicas that the latency objective was seen to need for the current load, or 0."""
-    concurrency = latency_concurrency(ctx)
-    return _replicas_for(fmean(each.running for each in ctx.state.work), concurrency) if concurrency else 0
+    limit = ctx.state.latency_limit
+    return _replicas_for(fmean(each.running for each in ctx.state.work), limit.concurrency) if limit else 0
+
+
+def _proven_replicas(ctx: DecisionContext) -> int:
+    """Return the replicas that keep the load of the last minute within the concurrency that pods are trusted with.
+
+    This need has no headroom and no longer memory, because only pods that are fuller than before produce evidence.
+    """
+    return _replicas_for(max(each.lasting for each in ctx.state.work), trusted_runs(ctx))
 
 
 def _with_reserve(ctx: DecisionContext, work: Work) -> float:
@@ -230,9 +239,7 @@ def _stabilization_limits(ctx: DecisionContext, need: int, each: int, work: Work
     """Yield the limits that keep the count from following every change in load. `each` is the runs per pod."""
     current, (down, up) = ctx.current.replicas, _windows(ctx)
     peak = max((sample.value for sample in _peaks_within(ctx, down)), default=0.0)
-    maximum = max(
-        need, _replicas_for(peak, each), *(int(size.value) for size in ctx.state.needs if ctx.now - size.at < down)
-    )
+    maximum = _recent_need(ctx, need, each, down)
     minimum = min(need, _replicas_for(min((sample.value for sample in _peaks_within(ctx, up)), default=inf), each))
     # During a surge, keep the pods that were requested for it.
     cause = Cause.WAITING_RUNS if maximum < current and work.surge else Cause.RECENT_WORK
@@ -243,6 +250,16 @@ def _stabilization_limits(ctx: DecisionContext, need: int, each: int, work: Work
         yield Limit(Cause.SPARE_SLOTS, min=(wanted := with_headroom))
     if 0 < abs(wanted - current) <= _tolerance(ctx, up=wanted > current) * current + 1e-9:
         yield Limit(Cause.SMALL_CHANGE, current, current)
+    # Stabilization keeps pods for the next burst, but a pod without a node could not serve it.
+    pending = sum(pod.problem.startswith("Unschedulable") for pod in starting_pods(ctx))
+    if pending and not work.surge and ctx.policy.replicas.behavior is None:
+        yield Limit(Cause.PENDING_PODS, max=max(current - pending, _recent_need(ctx, need, each, RATE_SECONDS)))
+
+
+def _recent_need(ctx: DecisionContext, need: int, each: int, seconds: float) -> int:
+    """Return the most replicas that were needed in the last `seconds`, and at least `need`."""
+    peaks = (_replicas_for(peak.value, each, minimum=0) for peak in _peaks_within(ctx, seconds))
+    return max((need, *peaks, *(int(size.value) for size in ctx.state.needs if ctx.now - size.at < seconds)))
 
 
 def _replicas_to_keep(ctx: DecisionContext, peak: float, each: int) -> int:
@@ -258,8 +275,7 @@ def _tolerance(ctx: DecisionContext, *, up: bool) -> float:
     if behavior is not None:
         tolerance = (behavior.scale_up if up else behavior.scale_down).tolerance
         return HPA_TOLERANCE if tolerance is None else tolerance
-    reverses = any(change.amount > 0 and ctx.now - change.at < REVERSAL_SECONDS for change in changes)
-    return 0.0 if up else REVERSAL_BAND if reverses else min(BAND * len(changes), MAX_BAND)
+    return 0.0 if up else min(BAND * len(changes), MAX_BAND)
 
 
 def _windows(ctx: DecisionContext) -> tuple[float, float]:
@@ -271,7 +287,8 @@ def _windows(ctx: DecisionContext) -> tuple[float, float]:
         longest = next(bounds, 5.0 * ctx.amount(SignalName.SERVICE_TIME) or RECENT_SECONDS)
         unseen = min(longest + RATE_SECONDS, 2.0 * RECENT_SECONDS)
     if behavior is None:
-        hold = min(HOLD_SECONDS * caution(ctx), RECENT_SECONDS)
+        # One burst with late runs does not show that bursts return.
+        hold = min(HOLD_SECONDS * min(caution(ctx), max(ctx.state.learned.lateness.episodes, 1.0)), RECENT_SECONDS)
         return max(hold, HOLD_START_UPS * ctx.state.learned.start_up_seconds, unseen), 0.0
     return max(behavior.scale_down.stabilization_window_seconds, unseen), behavior.scale_up.stabilization_window_seconds
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.capacity import worker_cap
+from agentscaler.core.estimators.capacity import DEFAULT_WORKERS, ceiling, harmless_runs, worker_cap
 from agentscaler.core.estimators.fit import fit, fit_with_outlier
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
@@ -19,8 +19,6 @@ STEP, SURGE_STEP = 1.35, 2.0
 """Factor by which workers grow in one step, one run time or at most a minute apart. The memory use of each step is seen
 before the next, because an agent may have no memory check of its own. During a surge, the second factor applies with
 each scrape."""
-DEFAULT_WORKERS = 8
-"""The workers that a pod is assumed to have if neither the user nor the agent specifies them."""
 
 
 def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -40,7 +38,7 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     fits = min(max(fits, policy.min), policy.max)
     min_gain = MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN
     # One run time is enough to see the effect of a step, but only once the pods have applied it.
-    settle_seconds = ctx.value(SignalName.SERVICE_TIME) if effective_workers(ctx, current) == current else None
+    settle_seconds = ctx.value(SignalName.SERVICE_TIME) if _reported_workers(ctx, current) == current else None
     pause = 0.0 if work.surge else min(settle_seconds or RATE_SECONDS, RATE_SECONDS)
     # Runs may have grown, which is not confirmed yet.
     unsure = ctx.state.grown is not None and not ctx.state.grown.value
@@ -67,20 +65,26 @@ def _explain_growth(fits: int, policy: WorkerPolicy) -> str:
 
 
 def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
-    """Return the workers to size replicas for. Workers that have not reached the pods yet do not count."""
+    """Return the runs that make progress in a full pod. Workers that have not reached the pods yet do not count."""
+    found = _reported_workers(ctx, workers)
+    return min(found, ceiling(ctx) or found)
+
+
+def _reported_workers(ctx: DecisionContext, workers: int | None) -> int:
     policy, reported = ctx.policy.workers, ctx.value(SignalName.WORKER_LIMIT)
     fixed = policy.mode is Mode.OFF or (policy.mode is Mode.RECOMMEND and ctx.policy.replicas.mode is Mode.AUTO)
     found = (None if fixed else workers) or ctx.applied_workers or policy.initial or DEFAULT_WORKERS
-    return max(min(found, int(reported or found), worker_cap(ctx) or found), 1)
+    return max(min(found, int(reported or found)), 1)
 
 
 def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
-    """Return the runs per pod that sustained load is sized for: its workers, or fewer to leave memory for a large run.
+    """Return the runs per pod that sustained load is sized for: its workers, or fewer if that may be unsafe.
 
-    The reserve never goes below `workers.initial`. It is based on a single pod, and OOM kills show whether that value
-    is too high.
+    The memory reserve for a large run never goes below `workers.initial`. It is based on a single pod, and OOM kills
+    show whether that value is too high.
     """
     each, policy = effective_workers(ctx, workers), ctx.policy.workers
+    each = each if ctx.state.capacity.counted else min(each, harmless_runs(ctx))
     fits = fit_with_outlier(ctx) if policy.mode is Mode.AUTO else None
     return each if fits is None else min(each, max(fits, policy.initial or DEFAULT_WORKERS, policy.min))
 

@@ -1,0 +1,56 @@
+"""The concurrency per pod that the latency objective allows.
+
+More pods remove only waiting: in a pod's queue, or inside the agent above its concurrency ceiling. The limit therefore
+falls while the objective is missed and waiting can explain that, and it rises again otherwise.
+"""
+
+from __future__ import annotations
+
+from statistics import fmean
+
+from agentscaler.core.estimators import provider
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import LatencyLimit
+
+TIGHTEN, RELAX, MARGIN = 0.8, 1.05, 0.9
+"""Factors by which the limit falls and rises in one step. It does not rise while latency is between the third value, as
+a share of the target, and the target. Steps are one metrics window plus one pod startup apart."""
+MIN_CONCURRENCY = 0.25
+"""The lowest limit. Below it, pods are mostly idle, and more of them remove hardly any waiting."""
+
+
+def is_missed(ctx: DecisionContext) -> bool:
+    """Return whether the latency objective is missed."""
+    objective = ctx.policy.objectives.latency
+    return objective is not None and ctx.amount(SignalName.LATENCY) > objective.target_seconds
+
+
+def is_out_of_reach(ctx: DecisionContext) -> bool:
+    """Return whether the objective would be missed even without the waiting that is measured or still plausible."""
+    objective, capacity = ctx.policy.objectives.latency, ctx.state.capacity
+    busiest = max((each.busiest for each in ctx.state.work), default=0.0)
+    harmless = capacity.ceiling or (max(capacity.proven_concurrency, 1.0) if capacity.counted else busiest)
+    slowdown = busiest / harmless if busiest > harmless else 1.0
+    unloaded = (ctx.amount(SignalName.LATENCY) - ctx.amount(SignalName.QUEUE_WAIT)) / slowdown
+    return objective is not None and unloaded > objective.target_seconds
+
+
+def learn_latency_limit(ctx: DecisionContext) -> LatencyLimit | None:
+    """Move the limit by one step, once the signals show the effect of the last one."""
+    objective, limit, work = ctx.policy.objectives.latency, ctx.state.latency_limit, ctx.work
+    if objective is None:
+        return None
+    latency, pause = ctx.value(SignalName.LATENCY), ctx.policy.window_seconds + ctx.state.learned.start_up_seconds
+    if work is None or not work.certain or latency is None or (limit and 0 <= ctx.now - limit.at < pause):
+        return limit
+    concurrency = fmean(each.running / max(each.pods, 1.0) for each in ctx.state.work)
+    if is_missed(ctx) and not is_out_of_reach(ctx):
+        # Pods are already added for a surge, and they do not help against a failing or saturated dependency.
+        if work.surge or provider.is_failing(ctx) or ctx.state.backlog is not None:
+            return limit
+        return LatencyLimit(max(TIGHTEN * concurrency, MIN_CONCURRENCY), ctx.now)
+    if limit is None or MARGIN * objective.target_seconds < latency <= objective.target_seconds:
+        return limit
+    relaxed = RELAX * limit.concurrency
+    return LatencyLimit(relaxed, ctx.now) if relaxed < (ctx.applied_workers or 2 * concurrency) else None
