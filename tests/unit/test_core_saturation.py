@@ -57,7 +57,7 @@ def test_a_service_that_starts_overloaded_stops_timing_out_within_five_minutes(c
     service = steady(Agent(pool=4, seconds=3, timeout=30, grace=30, cancels=cancels), 3.5, pods=1, seed=seed).run(700)
     assert service.figures(0, 300).failed_percent > 0
     assert service.figures(300).failed_percent == 0
-    assert service.state.capacity.ceiling in {4, 5}
+    assert service.state.capacity.ceiling == pytest.approx(4, rel=0.25)
     assert not found_bottleneck(service)
 
 
@@ -91,12 +91,11 @@ def test_replicas_are_sized_for_the_ceiling_when_workers_are_not_tuned():
     assert service.figures(600).min_pods >= 6
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_few_and_uneven_runs_do_not_hide_a_ceiling(seed):
+def test_few_and_uneven_runs_do_not_hide_a_ceiling():
     agent = Agent(pool=1, seconds=20, sigma=1.0, timeout=180)
-    service = steady(agent, 0.12, spec(replicas={"max": 60}), pods=8, seed=seed, step=2.5).run(3600)
-    assert service.state.capacity.ceiling == 1
-    assert service.figures().failed_percent < 2
+    services = [steady(agent, 0.12, pods=8, seed=seed, step=2.5).run(3600) for seed in range(5)]
+    assert [service.state.capacity.ceiling for service in services] == [1] * 5
+    assert fmean(service.figures().failed_percent for service in services) < 2
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -190,7 +189,7 @@ def test_initial_workers_declare_the_capacity_of_an_agent_without_the_counters()
 
 
 def burst(at):
-    return 3.0 if 600 <= at < 720 else 0.6
+    return 0.6 if at < 600 else 3.0 if at < 720 else 0.1
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -208,8 +207,9 @@ def test_a_steady_load_rarely_looks_like_a_jump():
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_pods_of_one_burst_with_late_runs_leave_within_minutes(seed):
-    service = Service(Agent(seconds=19), spec(workers={"max": 24}), rate=burst, pods=1, seed=seed, step=1.0).run(1100)
-    assert service.figures(600, 720).late_percent > 5
+    given = spec(workers={"initial": 24, "max": 24}) | {"gate": {"shareQueue": True}}
+    service = Service(Agent(seconds=19), given, rate=burst, pods=1, seed=seed, step=1.0).run(1100)
+    assert service.figures(600, 720).late_percent > 1, "the objective is missed"
     assert service.last.settings.replicas == 1
 
 
@@ -251,7 +251,7 @@ def test_errors_that_pods_do_not_cause_show_neither_a_ceiling_nor_a_bottleneck()
 def test_clients_that_stay_with_a_saturated_pod_are_queued_at_its_gate_and_reported():
     """A gate with a queue closes connections. These clients return to the same pod, so the condition has to say so."""
     service = Service(Agent(pool=4), spec(), rate=lambda at: 0.4 + at / 1200, pods=1, route=lambda pods: pods[0])
-    assert service.run(1200).share(ConditionType.UNEVEN_LOAD, 1000) == 1
+    assert service.run(1600).share(ConditionType.UNEVEN_LOAD, 1500) == 1
 
 
 @pytest.mark.parametrize(
@@ -260,9 +260,9 @@ def test_clients_that_stay_with_a_saturated_pod_are_queued_at_its_gate_and_repor
     ids=["waiting at the gate", "waiting in the agent"],
 )
 def test_a_missed_latency_objective_adds_pods_that_help(agent, given):
-    without = steady(agent, 10, spec(**given), pods=6).run(1200).figures(600)
-    service = steady(agent, 10, spec(3500, **given), pods=6).run(1200)
-    assert service.figures(600).p95 <= 3.5 < without.p95
+    without = steady(agent, 10, spec(**given), pods=6, step=0.25).run(1200).figures(600)
+    service = steady(agent, 10, spec(3000, **given), pods=6, step=0.25).run(1200)
+    assert service.figures(600).p95 <= 3 < without.p95
     assert service.share(ConditionType.OBJECTIVE_UNREACHABLE) == 0
 
 

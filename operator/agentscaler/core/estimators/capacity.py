@@ -35,7 +35,7 @@ def gather_cohort(ctx: DecisionContext) -> Cohort | None:
     old, new = ctx.state.cohort, ctx.observation.cohort
     if old is not None and _is_complete(ctx, old):
         old = Cohort(old.end, old.end)
-    if new is None or (old is not None and new.start < old.end):
+    if new is None or new.end <= new.start or (old is not None and new.start < old.end):
         return old
     return old.joined(new) if old is not None and new.start - old.end < new.end - new.start else new
 

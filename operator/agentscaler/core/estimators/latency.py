@@ -47,10 +47,11 @@ def learn_latency_limit(ctx: DecisionContext) -> LatencyLimit | None:
     concurrency = fmean(each.running / max(each.pods, 1.0) for each in ctx.state.work)
     if is_missed(ctx) and not is_out_of_reach(ctx):
         # Pods are already added for a surge, and they do not help against a failing or saturated dependency.
-        if work.surge or provider.is_failing(ctx) or ctx.state.backlog is not None:
+        is_new = ctx.known_for_seconds < ctx.policy.window_seconds
+        if work.surge or is_new or provider.is_failing(ctx) or ctx.state.backlog is not None:
             return limit
         return LatencyLimit(max(TIGHTEN * concurrency, MIN_CONCURRENCY), ctx.now)
     if limit is None or MARGIN * objective.target_seconds < latency <= objective.target_seconds:
         return limit
-    relaxed = RELAX * limit.concurrency
+    relaxed = limit.concurrency / TIGHTEN if is_missed(ctx) else RELAX * limit.concurrency
     return LatencyLimit(relaxed, ctx.now) if relaxed < (ctx.applied_workers or 2 * concurrency) else None
