@@ -17,6 +17,7 @@ from benchmarks.control import bars, plot, scenario_report, step, table
 from benchmarks.control.bench import Bench, Only
 from benchmarks.control.cells import PROCESSES, Entry
 from benchmarks.control.loads import loads
+from benchmarks.control.natures import NATURES
 from benchmarks.control.plan import MORE, OURS, PARTS, Part
 from benchmarks.control.scenario_report import Outcome
 from benchmarks.control.scenarios import SCENARIOS
@@ -88,14 +89,14 @@ def _arguments() -> argparse.Namespace:
     )
     add("--full", action="store_true", help="run all parts, and add two weeks of the mlarge trace")
     add("--json", type=Path, help="write the result rows to this file")
-    add("--trace", action="append", help="run only this trace or agent scenario (repeatable); writes no report")
+    add("--trace", action="append", help="run only this trace, bursty load or scenario (repeatable); no report")
     add("--part", action="append", choices=names, help="run only this part (repeatable); writes no report")
     add("--only", type=Only, choices=list(Only), help="run only these policies; writes no report")
     add("--beside", action="append", default=[], type=Version.parse, help="also run the checkout LABEL=FOLDER")
     add("--processes", type=int, default=PROCESSES, help="number of worker processes")
     add("--out", type=Path, default=FOLDER, help="directory for control.md and its plots")
     arguments = parser.parse_args()
-    known = [*(load.name for load in loads(full=arguments.full)), *SCENARIOS]
+    known = [*(load.name for load in (*loads(full=arguments.full), *NATURES)), *SCENARIOS]
     if unknown := [name for name in arguments.trace or () if name not in known]:
         parser.error(f"unknown trace or scenario {unknown[0]!r}; choose from {', '.join(known)}")
     arguments.part = arguments.part or (names if arguments.full else [AGENTS, *(part.name for part in PARTS)])
@@ -122,6 +123,7 @@ def main() -> None:
     only, findings, seeds = arguments.only, Findings(console), range(arguments.seeds or SEEDS)
     complete = {AGENTS, *(part.name for part in PARTS)} <= set(arguments.part) and not (arguments.trace or only)
     chosen = tuple(each for each in loads(full=arguments.full) if not arguments.trace or each.name in arguments.trace)
+    chosen += tuple(each for each in NATURES if each.name in (arguments.trace or ()))
     scenarios = [each for each in SCENARIOS.values() if not arguments.trace or each.name in arguments.trace]
     if suite.folder() is None:
         findings.show("No traces found in AGENTSCALER_TRACES or ../shared/traces. Using synthetic loads instead.")

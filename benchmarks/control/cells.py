@@ -22,7 +22,6 @@ from agentscaler.simulate.policies import make
 from agentscaler.simulate.run import Case, prepare, simulate
 from agentscaler.simulate.score import Row
 from benchmarks.control.loads import AnyLoad, calls, draw
-from benchmarks.control.profiles import Profile
 
 PROCESSES = 2
 FOLDER = Path(agentscaler.__file__).parent
@@ -40,7 +39,7 @@ class Entry:
 
     label: str
     policy: str
-    parameters: tuple[tuple[str, float], ...] = ()
+    parameters: tuple[tuple[str, Any], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +50,8 @@ class Group:
     variant: Variant
     seed: int
     entries: tuple[Entry, ...]
+    clairvoyant: bool = True
+    """Whether the rows need a cost relative to the clairvoyant schedule."""
 
 
 def _hash(*parts: object) -> str:
@@ -115,6 +116,7 @@ def cell_key(group: Group, entry: Entry) -> str:
         _trace_digest(group.load, group.seed),
         group.variant,
         group.seed,
+        group.clairvoyant,
         entry.policy,
         sorted(entry.parameters),
     )
@@ -140,7 +142,7 @@ def case_of(group: Group) -> Case:
     """Return the workload and its clairvoyant cost, which is cached separately because variants share it."""
     trace = draw(group.load, group.seed)
     case = prepare(trace, group.variant, group.seed, calls(), reference=False)
-    if isinstance(group.load, Profile):  # Scenarios are compared with their own references.
+    if not group.clairvoyant:
         return case
     digest, variant = _trace_digest(group.load, group.seed), group.variant
     key = _hash(ENGINE, "clairvoyant", digest, group.seed, variant.outages, variant.slowdown, variant.model)

@@ -125,10 +125,3 @@ class Nature:
 
 
 NATURES = tuple(Nature(name) for name in MADE)
-
-
-def dispersion(trace: Trace, window_seconds: float = 60.0) -> float:
-    """Measure burstiness: the variance between neighboring windows over the mean, which is 1 for Poisson arrivals."""
-    edges = np.arange(0.0, trace.duration_seconds + window_seconds, window_seconds)
-    counts = np.histogram(trace.arrivals_seconds, edges)[0][: int(trace.duration_seconds // window_seconds)]
-    return float(np.square(np.diff(counts)).mean() / 2.0 / counts.mean())

@@ -34,10 +34,12 @@ class Outcome:
 
 def groups(scenario: Scenario, seed: int) -> list[Group]:
     """Return the operator's cell and, if the scenario has a reference, the reference's cell."""
-    found = [Group(scenario.load, scenario.variant, seed, (Entry(PRODUCT, PRODUCT, scenario.parameters),))]
+    found = [
+        Group(scenario.load, scenario.variant, seed, (Entry(PRODUCT, PRODUCT, scenario.parameters),), clairvoyant=False)
+    ]
     if (reference := scenario.reference) is not None:
         entry = Entry(reference.label, PRODUCT, (*scenario.parameters, *reference.parameters))
-        found.append(Group(scenario.load, reference.variant or scenario.variant, seed, (entry,)))
+        found.append(Group(scenario.load, reference.variant or scenario.variant, seed, (entry,), clairvoyant=False))
     return found
 
 

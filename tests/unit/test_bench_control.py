@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
 
+import numpy as np
 import pytest
 
 from agentscaler.simulate.policies import Static
@@ -16,6 +17,7 @@ from agentscaler.simulate.score import Row
 from benchmarks.control import bars, cells, plot, scenario_report, table
 from benchmarks.control.bars import Bar
 from benchmarks.control.bench import Only
+from benchmarks.control.natures import NATURES
 from benchmarks.control.plan import OURS, PARTS
 from benchmarks.control.profiles import Profile, steady
 from benchmarks.control.scenario_report import Outcome
@@ -202,6 +204,16 @@ def test_ceiling_scenarios_saturate_where_littles_law_says(name: str, pods: int)
     ample = simulate(case, Static(4 * pods, 64))
     assert ample.failed_percent == 0
     assert ample.p95_seconds == pytest.approx(10.0, rel=0.04)  # The 95th percentile of the run durations.
+
+
+def test_every_nature_is_burstier_than_poisson_and_differs_by_seed() -> None:
+    for nature in NATURES:
+        first, again, second = (nature.trace(seed).arrivals_seconds for seed in (0, 0, 1))
+        assert np.array_equal(first, again)
+        assert not np.array_equal(first, second)
+        # The variance between neighboring minutes equals the mean for Poisson arrivals.
+        minutes = np.bincount((first // 60).astype(int))
+        assert np.square(np.diff(minutes)).mean() / 2 > 2 * minutes.mean()
 
 
 def test_operator_and_baseline_cells_partition_a_part() -> None:

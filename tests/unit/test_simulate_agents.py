@@ -14,6 +14,7 @@ from agentscaler.simulate import product
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import (
     Dependency,
+    Growth,
     MemoryDistribution,
     Routing,
     ServiceModel,
@@ -132,6 +133,19 @@ def test_retained_memory_stays_at_its_peak_until_a_restart() -> None:
     assert gauge_at(w, 60.0, "memory_max") == 700
     assert gauge_at(w, 150.0, "memory_max") == 200
     assert w.state.ints[c.OOM_KILLS] == 1
+
+
+def test_runs_grow_over_their_period() -> None:
+    variant = replace(agent(), growth=Growth(3.0, 100.0, 300.0))
+    trace = Trace("three", np.array([50.0, 200.0, 400.0]), 500.0, service_seconds=np.full(3, 20.0))
+    w = world(draw(trace, variant, 0), 1, variant)
+    held = []
+    for at in (50.0, 200.0, 400.0):
+        w.advance(at - 1e-6)
+        for later in (1.0, 19.99):  # Before and after the run's peak.
+            w.advance(at + later)
+            held.append(w.state.pods[0, c.MEM])
+    assert held == pytest.approx([210, 210, 220, 220, 230, 230], abs=0.2)
 
 
 def test_memory_samples_lag_behind_the_gauges() -> None:

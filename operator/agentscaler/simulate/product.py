@@ -82,6 +82,7 @@ class Agentscaler:
     """None: `product_policy` of the run's variant."""
     keep: bool = False
     tune_breaker: bool = True
+    tune_cache: bool = True
     name: str = "agentscaler"
     epoch: float = EPOCH
     """Unix time of the trace's start, which schedules depend on."""
@@ -135,6 +136,8 @@ class Agentscaler:
     def _with_overrides(self, policy: Policy) -> Policy:
         if not self.tune_breaker:
             policy = replace(policy, breaker=BreakerPolicy(mode=Mode.OFF))
+        if not self.tune_cache:
+            policy = replace(policy, cache=CachePolicy(mode=Mode.OFF))
         if self.workers_max is not None:
             workers = int(self.workers_max)
             initial = min(policy.workers.initial or workers, workers)

@@ -68,6 +68,19 @@ class Slowdown:
 
 
 @dataclass(frozen=True, slots=True)
+class Growth:
+    """A period over which the memory of new runs grows linearly to `factor` times its size, where it stays."""
+
+    factor: float
+    begin_seconds: float
+    end_seconds: float
+
+    def at(self, seconds: Floats | float) -> Floats:
+        """Return the factor at these times."""
+        return np.asarray(np.interp(seconds, (self.begin_seconds, self.end_seconds), (1.0, self.factor)))
+
+
+@dataclass(frozen=True, slots=True)
 class Dependency:
     """A backend that all pods share. Above `concurrency` active runs in total, all runs slow down equally."""
 
@@ -225,6 +238,7 @@ class Variant:
     memory_sample_seconds: float = 0.0
     """Mean interval at which memory is sampled, independently of scrapes (15 for cAdvisor). 0: at each scrape."""
     slowdown: Slowdown | None = None
+    growth: Growth | None = None
     dependency: Dependency | None = None
     warm_up_seconds: float = 0.0
     """Initial period that latency, failed share and mean pods leave out."""

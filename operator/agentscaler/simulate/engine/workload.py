@@ -99,11 +99,12 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
     tokens = np.zeros(n)
     if trace.input_tokens is not None and trace.output_tokens is not None:
         tokens = trace.input_tokens + trace.output_tokens
+    peak = model.peaks(stream(2).random(n), variant.memory)
     requests = {
         "arrival": arrival,
         "service": service,
         "reply": _first_reply(trace, service),
-        "peak": model.peaks(stream(2).random(n), variant.memory),
+        "peak": peak if variant.growth is None else peak * variant.growth.at(arrival),
         "peak_start": (1.0 - model.peak_share) * stream(3).random(n),
         "cores": model.cores(stream(5).random(n)),
         "fail_draw": fail,

@@ -101,6 +101,8 @@ class World:
 
     def advance(self, until: float) -> None:
         """Run the simulation up to the given time."""
+        if self.variant.growth is not None:
+            self.state.constants[c.MEM_RUN] = self.variant.model.run_mb * self.variant.growth.at(self.now)
         if self.now < self.variant.warm_up_seconds <= until:
             advance(self.state, float(self.variant.warm_up_seconds))
             self.warm_up_pod_seconds = self.billed_seconds()

@@ -1,0 +1,156 @@
+"""The mechanisms of the core, how each one is switched off, and the loads that exercise it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from benchmarks.control import exercises as x
+from benchmarks.control.exercises import Exercise, scenario
+from benchmarks.control.overrides import Argument, Returns
+
+NEVER = 1e9
+
+
+@dataclass(frozen=True, slots=True)
+class Ablation:
+    """The core without one mechanism."""
+
+    mechanism: str
+    values: Mapping[str, object]
+    """Arguments of `overrides.With`."""
+    exercises: tuple[Exercise, ...]
+
+
+_LOADS = (x.BURSTY, x.MLARGE_8)
+_HEAVY = (x.HEAVY_STEADY, x.HEAVY_BURSTY)
+_POOL, _POOL_BURST, _HEALTHY_BURST = scenario("pool-of-4"), scenario("pool-of-8-burst"), scenario("first-burst")
+_ALTERNATING, _DEPENDENCY = scenario("alternating-provider"), scenario("shared-dependency")
+
+ABLATIONS: dict[str, tuple[Ablation, ...]] = {
+    "Capacity": (
+        Ablation("the concurrency ceiling", {"estimators.curve.ceiling": Returns(None)}, (_POOL, _POOL_BURST)),
+        Ablation(
+            "planning only for proven concurrency", {"estimators.capacity.EXTRA_RUNS": 1000}, (_POOL, _POOL_BURST)
+        ),
+        Ablation(
+            "admitting runs above the ceiling",
+            {"estimators.capacity.worker_cap": Argument(0, ("state", "capacity", "ceiling"))},
+            (scenario("pool-removed"),),
+        ),
+        Ablation(
+            "a horizon that follows the run time",
+            {"estimators.capacity._horizon": Returns(None)},
+            (scenario("pool-appears"), x.LONG_RUNS_POOL),
+        ),
+        Ablation(
+            "limiting the evidence of one cohort",
+            {"estimators.curve.ONE_COHORT": NEVER},
+            (_ALTERNATING, scenario("long-batches")),
+        ),
+        Ablation("limiting old evidence", {"estimators.curve.FLOOR": NEVER}, (scenario("pool-appears"),)),
+        Ablation("the cap for a shared bottleneck", {"estimators.bottleneck.SLOWDOWN": NEVER}, (_DEPENDENCY,)),
+        Ablation(
+            "steering by the latency objective", {"estimators.latency.is_missed": Returns(False)}, (x.TIGHT_LATENCY,)
+        ),
+    ),
+    "Replicas": (
+        Ablation(
+            "scale-out for a jump in arrivals",
+            {"estimators.load._coming": Returns(0.0)},
+            (x.BURSTY, x.WAVES_8, _HEALTHY_BURST, _POOL_BURST),
+        ),
+        Ablation("the mean of three scrapes", {"estimators.load.MEAN_SECONDS": 1.0}, _LOADS),
+        Ablation("the reserve", {"sizing.replicas.RESERVE": 0.0}, _LOADS),
+        Ablation("headroom", {"sizing.replicas.SPARE": 0.0}, _LOADS),
+        Ablation("less headroom for long runs", {"sizing.replicas._turnover": Returns(1.0)}, (x.TASKS_8,)),
+        Ablation("learning from late runs", {"estimators.objectives.PRIOR_SECONDS": NEVER}, (x.MLARGE_8,)),
+        Ablation("scale-out ahead of a rising load", {"sizing.replicas.MAX_RISE": 0.0}, (x.BURSTY,)),
+        Ablation("scale-out for a surge", {"estimators.load.SURGE_GROWTH": 0.0}, (x.RAMP, x.WAVES_8)),
+        Ablation(
+            "fewer pods for a queue of short runs", {"estimators.load.QUEUE_DRAIN_SECONDS": 1e-9}, (x.SHORT_RUNS_8,)
+        ),
+        Ablation(
+            "counting starting pods in a surge",
+            {"estimators.load._share_without_pods": Returns(1.0)},
+            (x.WAVES_8, x.SLOW_START_8),
+        ),
+        Ablation(
+            "learning the startup time", {"estimators.startup._first_ready_times": Returns(())}, (x.SLOW_START_8,)
+        ),
+        Ablation(
+            "scale-in stabilization",
+            {"sizing.replicas.HOLD_SECONDS": 1.0, "sizing.replicas.HOLD_START_UPS": 0.0},
+            (x.WAVES_8,),
+        ),
+        Ablation("longer stabilization for slow pods", {"sizing.replicas.HOLD_START_UPS": 0.0}, (x.SLOW_START_8,)),
+        Ablation("the tolerance band", {"sizing.replicas.BAND": 0.0}, (x.BURSTY,)),
+        Ablation("protection of long runs", {"estimators.drain.CUT_SHARE": NEVER}, (x.TASKS_8,)),
+    ),
+    "Routing": (
+        Ablation("headroom for separate queues", {"estimators.routing.SEPARATE_QUEUES": NEVER}, (x.BURSTY_RANDOM_8,)),
+        Ablation("more of it after late runs", {"estimators.routing.MAX_CAUTION": 1.0}, (x.BURSTY_RANDOM_8,)),
+        Ablation("the minimum utilization", {"estimators.routing.MIN_UTILIZATION": 0.01}, (x.ONE_WORKER,)),
+        Ablation("no pods that get no traffic", {"estimators.routing.UNEVEN_SECONDS": NEVER}, (scenario("pinned"),)),
+    ),
+    "Workers and memory": (
+        Ablation(
+            "growing workers in steps",
+            {"sizing.workers.STEP": 64.0, "sizing.workers.SURGE_STEP": 64.0},
+            (x.HEAVY_STEADY, x.LATE_SAMPLES),
+        ),
+        Ablation("larger steps in a surge", {"sizing.workers.SURGE_STEP": 1.35}, (_HEALTHY_BURST, x.LATE_SAMPLES)),
+        Ablation("the minimum gain in workers", {"sizing.workers.MIN_GAIN": 1.0}, (x.HEAVY_STEADY,)),
+        Ablation("the worker cap from the CPU limit", {"estimators.fit.CPU_SHARE": NEVER}, (x.CPU_LIMIT,)),
+        Ablation("the reserve for a large run", {"estimators.fit.fit_with_outlier": Returns(None)}, _HEAVY),
+        Ablation("a reserve for unseen peaks", {"estimators.fit.TAIL_FACTOR": 1.0}, _HEAVY),
+        Ablation("a larger reserve in a new service", {"estimators.fit.TAIL_WARM_UP_SECONDS": 1.0}, _HEAVY),
+        Ablation(
+            "fewer workers after OOM kills", {"estimators.fit.KILL_FACTOR": 1.0}, (x.HEAVY_STEADY, x.SUDDEN_GROWTH)
+        ),
+        Ablation("the budget for OOM kills", {"estimators.fit.KILL_BUDGET": 0.0}, _HEAVY),
+        Ablation(
+            "the steepest plausible memory line", {"estimators.footprint.steepest_line": Argument(1)}, (x.LATE_SAMPLES,)
+        ),
+        Ablation(
+            "allowing for late memory samples", {"estimators.footprint.MEMORY_LAG_SECONDS": 0.0}, (x.LATE_SAMPLES,)
+        ),
+        Ablation(
+            "detecting that runs have grown",
+            {"estimators.footprint._current_run_bytes": Argument(1, ("run",))},
+            (x.SUDDEN_GROWTH, x.FULL_PODS_GROWTH),
+        ),
+        Ablation(
+            "following a drift in the size of runs", {"estimators.footprint.DRIFT_SAMPLES": 1e-9}, (x.SLOW_GROWTH,)
+        ),
+        Ablation(
+            "detecting memory that does not follow runs",
+            {"estimators.footprint.UNRESPONSIVE": 0.0},
+            (scenario("page-cache"),),
+        ),
+        Ablation("a share of memory that runs always get", {"estimators.fit.RUN_SHARE": 0.0}, (x.LARGE_BASE,)),
+    ),
+    "Provider failures": (
+        Ablation(
+            "holding capacity in an outage",
+            {"estimators.provider.hides_demand": Returns(False)},
+            (x.TOTAL_OUTAGE, x.PARTIAL_OUTAGE),
+        ),
+        Ablation("scale-out in a partial outage", {"constraints.limits.DEGRADED_GROWTH": 1}, (x.PARTIAL_OUTAGE,)),
+        Ablation(
+            "holding capacity while runs fail", {"estimators.objectives.budget_burns": Returns(False)}, (x.RATE_LIMIT,)
+        ),
+        Ablation(
+            "breaker tuning, against its initial values",
+            {"tune_breaker": False},
+            (x.TOTAL_OUTAGE, x.PARTIAL_OUTAGE, x.HALF_OUTAGE),
+        ),
+        Ablation("tightening the breaker", {"sizing.breaker._tightened": Argument(1)}, (x.TOTAL_OUTAGE, x.HALF_OUTAGE)),
+        Ablation("a longer wait in a long outage", {"sizing.breaker.WAIT_SHARE_OF_OUTAGE": 0.0}, (x.TOTAL_OUTAGE,)),
+        Ablation("the breaker's hysteresis", {"estimators.provider.HYSTERESIS": 0.0}, (x.HALF_OUTAGE,)),
+    ),
+    "Cache": (
+        Ablation("cache tuning, against a fixed 256 MiB", {"tune_cache": False}, (x.TIGHT_CACHE, x.ROOMY_CACHE)),
+        Ablation("growing a cache that evicts", {"sizing.cache.EVICTING_SHARE": NEVER}, (x.ROOMY_CACHE,)),
+    ),
+}
