@@ -74,7 +74,8 @@ async def hang(_request: web.Request) -> web.Response:
 )
 async def test_each_request_outcome_has_its_own_status(handler: Handler, status: str) -> None:
     async with pods_that(a=handler) as url:
-        generator = Generator(url, rate_per_second=50, max_duration_seconds=0.5, timeout_seconds=0.5)
+        timeout_seconds = 0.5 if status == "timeout" else 30
+        generator = Generator(url, rate_per_second=50, max_duration_seconds=0.5, timeout_seconds=timeout_seconds)
         await generator.run()
     assert generator.records
     assert {record.status for record in generator.records} == {status}
