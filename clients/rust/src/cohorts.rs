@@ -22,8 +22,11 @@ impl Horizon {
         Some(self.0.load(Ordering::Relaxed) as f64).filter(|seconds| *seconds > 0.0).unwrap_or(DEFAULT_HORIZON_SECONDS)
     }
 
-    pub(crate) fn set(&self, seconds: u64) {
-        self.0.store(seconds, Ordering::Relaxed);
+    /// Takes the horizon from a `tuning.json`. Without a valid one, the default applies.
+    pub(crate) fn read(&self, content: &[u8]) {
+        let file: serde_json::Value = serde_json::from_slice(content).unwrap_or_default();
+        let seconds = file["measurement"]["horizonSeconds"].as_f64().filter(|each| (1.0..=86_400.0).contains(each));
+        self.0.store(seconds.unwrap_or_default() as u64, Ordering::Relaxed);
     }
 }
 

@@ -1,4 +1,4 @@
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 const MAX_FILE_BYTES: usize = 64 * 1024; // the operator writes less than 1 KiB
 const GENERATION_MAX: u64 = (1 << 53) - 1; // the largest integer that every JSON parser represents exactly
@@ -54,8 +54,6 @@ pub struct Tuning {
     pub settings: Settings,
     /// Dotted paths of the keys that this version ignores.
     pub unknown: Vec<String>,
-    /// `measurement.horizonSeconds`, or 0 if the key is absent.
-    pub horizon_seconds: u64,
 }
 
 /// Why a settings file cannot be used.
@@ -71,7 +69,7 @@ pub fn parse(content: &[u8], defaults: &Settings) -> Result<Tuning, Broken> {
     }
     let document = serde_json::from_slice(content).map_err(|error| format!("tuning.json: {error}"))?;
     let mut tuning = Tuning { settings: *defaults, ..Tuning::default() };
-    tuning.read("", &document)?;
+    tuning.read("", object("", &document)?)?;
     if tuning.generation == 0 {
         return Err("tuning.json: generation is missing".into());
     }
@@ -79,14 +77,14 @@ pub fn parse(content: &[u8], defaults: &Settings) -> Result<Tuning, Broken> {
 }
 
 impl Tuning {
-    fn read(&mut self, section: &str, found: &Value) -> Result<(), Broken> {
-        let why = || format!("tuning.json: {section} must be an object, not {found}");
-        for (key, value) in found.as_object().ok_or_else(why)? {
+    fn read(&mut self, section: &str, found: &Map<String, Value>) -> Result<(), Broken> {
+        for (key, value) in found {
             if let Some((target, minimum, maximum)) = self.leaf(section, key) {
                 *target = whole(key, value, minimum, maximum)?;
-            } else if let ("", "workers" | "cache" | "circuitBreaker" | "measurement") = (section, key.as_str()) {
-                self.read(key, value)?;
-            } else {
+            } else if section.is_empty() && matches!(key.as_str(), "workers" | "cache" | "circuitBreaker") {
+                self.read(key, object(key, value)?)?;
+            } else if (section, key.as_str()) != ("", "measurement") {
+                // `Horizon` reads that section.
                 self.unknown.push(format!("{section}.{key}").trim_start_matches('.').to_owned());
             }
         }
@@ -101,7 +99,6 @@ impl Tuning {
             ("workers", "maxConcurrent") => (&mut workers.max_concurrent, 1, 10_000),
             ("cache", "maxBytes") => (&mut cache.max_bytes, 0, 1 << 40),
             ("cache", "ttlSeconds") => (&mut cache.ttl_seconds, 1, 604_800),
-            ("measurement", "horizonSeconds") => (&mut self.horizon_seconds, 1, 86_400),
             ("circuitBreaker", _) => match key {
                 "failureRateThresholdPercent" => (&mut breaker.failure_rate_threshold_percent, 1, 100),
                 "waitDurationInOpenStateSeconds" => (&mut breaker.wait_duration_in_open_state_seconds, 1, 3_600),
@@ -113,6 +110,10 @@ impl Tuning {
             _ => return None,
         })
     }
+}
+
+fn object<'a>(name: &str, value: &'a Value) -> Result<&'a Map<String, Value>, Broken> {
+    value.as_object().ok_or_else(|| format!("tuning.json: {name} must be an object, not {value}").into())
 }
 
 fn whole(key: &str, value: &Value, minimum: u64, maximum: u64) -> Result<u64, Broken> {

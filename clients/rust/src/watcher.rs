@@ -107,7 +107,7 @@ impl<N> Watcher<N> {
         if !tuning.unknown.is_empty() {
             log::warn!("Ignoring unknown keys in tuning.json: {}", tuning.unknown.join(", "));
         }
-        self.horizon.set(tuning.horizon_seconds);
+        self.horizon.read(self.seen[0].as_deref().unwrap_or_default());
         match (self.apply)(&tuning.settings, native) {
             InForce::All => {
                 self.generation.set(tuning.generation as i64); // below 2^53, so the cast is exact

@@ -32,7 +32,7 @@ fn schema() -> Vec<(String, String, i64, i64)> {
             None => leaves.push((String::new(), section.clone(), bounds(below).0, bounds(below).1)),
         }
     }
-    leaves.retain(|(_, key, _, _)| key != "preferredConcurrent"); // for gates only
+    leaves.retain(|(_, key, _, _)| !["preferredConcurrent", "horizonSeconds"].contains(&key.as_str())); // hints
     leaves
 }
 
@@ -50,7 +50,6 @@ fn written(tuning: &Tuning) -> Value {
         "generation": tuning.generation,
         "workers": {"maxConcurrent": workers.max_concurrent},
         "cache": {"maxBytes": cache.max_bytes, "ttlSeconds": cache.ttl_seconds},
-        "measurement": {"horizonSeconds": tuning.horizon_seconds},
         "circuitBreaker": {
             "failureRateThresholdPercent": breaker.failure_rate_threshold_percent,
             "waitDurationInOpenStateSeconds": breaker.wait_duration_in_open_state_seconds,
@@ -85,7 +84,7 @@ fn every_schema_key_is_accepted_only_within_its_bounds() {
 fn absent_key_keeps_the_default() {
     let tuning = parse(br#"{"generation": 2, "cache": {"ttlSeconds": 5.0}}"#, &DEFAULTS).unwrap();
     let cache = Cache { ttl_seconds: 5, ..DEFAULTS.cache };
-    assert_eq!(tuning, Tuning { generation: 2, settings: Settings { cache, ..DEFAULTS }, ..Tuning::default() });
+    assert_eq!(tuning, Tuning { generation: 2, settings: Settings { cache, ..DEFAULTS }, unknown: vec![] });
 }
 
 #[test]

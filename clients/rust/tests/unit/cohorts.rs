@@ -49,7 +49,7 @@ fn the_shared_cases() {
             } else if let Some(run) = step["fail"].as_u64() {
                 runs[run as usize] = None;
             } else if let Some(seconds) = step["horizon"].as_u64() {
-                cohorts.horizon.set(seconds);
+                cohorts.horizon.0.store(seconds, Ordering::Relaxed);
             } else {
                 expect(&registry, &step["expect"], case);
             }
