@@ -47,6 +47,21 @@ def test_runs_that_are_slow_whenever_pods_are_full_show_no_ceiling_if_the_provid
         assert curve.proven(learned) >= 12
 
 
+@pytest.mark.parametrize(
+    "duration",
+    [lambda rng, _: 0.01 if rng.random() < 0.6 else rng.uniform(4, 12), lambda _, level: 5 + 0.005 * level],
+    ids=["cache hits among slow runs", "a tiny but exact slowdown"],
+)
+def test_durations_that_mislead_latency_based_limiters_show_no_ceiling(duration):
+    def uneven(rng):
+        speeds = {level: [log(min(HORIZON / duration(rng, level), 1000)) for _ in range(20)] for level in LEVELS[:10]}
+        levels = tuple(Level(level, len(each), sum(each)) for level, each in speeds.items())
+        return Cohort(0.0, 15.0, levels, sum(speed**2 for each in speeds.values() for speed in each))
+
+    for rng in map(random.Random, range(5)):
+        assert set(learn(uneven(rng) for _ in range(30))[1]) == {None}
+
+
 def test_one_cohort_sets_no_ceiling():
     assert learn([cohort(random.Random(0), LEVELS[:8], pool=2, runs=10_000)])[1] == [None]
 

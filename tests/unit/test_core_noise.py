@@ -19,7 +19,7 @@ SEEDS = range(10)
 
 
 def settings_over_time(runs: float, seed: int, hours: int = 1) -> list[tuple[int, int]]:
-    """Return workers and cache size after each change, with 10 % noise on runs and memory."""
+    """Return workers and cache size after each decision, with 10 % noise on runs and memory."""
     chance = random.Random(seed)
     policy = replace(POLICY, interval_seconds=15, workers=WorkerPolicy(min=1, max=64, initial=8))
     loop, limit = Loop(policy, Target(1, 1, memory_limit_bytes=2048 * MEBIBYTE)), 8
@@ -29,12 +29,16 @@ def settings_over_time(runs: float, seed: int, hours: int = 1) -> list[tuple[int
         held = (200 + 32 + 40 * each) * MEBIBYTE * chance.uniform(0.9, 1.1)
         memory: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held}
         limit = workers(loop.tick(seconds=15, in_flight=each * pods, in_flight_max=each, worker_limit=limit, **memory))
-    return [settings for settings, _ in groupby((workers(each), cache_bytes(each)) for each in loop.decisions)]
+    return [(workers(each), cache_bytes(each)) for each in loop.decisions]
+
+
+def distinct(settings):
+    return [each for each, _ in groupby(settings)]
 
 
 @pytest.mark.parametrize("runs", [2.0, 3.0, 4.0])
 def test_steady_load_with_enough_workers_changes_nothing(runs: float) -> None:
-    [(limit, _)] = settings_over_time(runs, seed=0)
+    [(limit, _)] = distinct(settings_over_time(runs, seed=0))
     assert limit == 8
 
 
@@ -52,9 +56,10 @@ def test_recommendation_does_not_follow_each_scrape() -> None:
 
 
 def test_workers_approach_the_fit_from_below_and_settle() -> None:
-    hours = [settings_over_time(12.0, seed) for seed in SEEDS]
+    both = [settings_over_time(12.0, seed, hours=2) for seed in SEEDS]
+    hours = [distinct(each[:240]) for each in both]
     assert max(limit for hour in hours for limit, _ in hour) <= 1.15 * FITS
     assert min(hour[-1][0] for hour in hours) >= 0.8 * FITS
     assert sum(map(len, hours)) <= 13 * len(hours)
-    later = sum(len(settings_over_time(12.0, seed, hours=2)) for seed in SEEDS) - sum(map(len, hours))
+    later = sum(len(distinct(each)) for each in both) - sum(map(len, hours))
     assert later <= 2, "changes in the second hour, of all seeds together"
