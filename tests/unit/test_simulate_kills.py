@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import GIBIBYTE, Variant, Workers
@@ -15,11 +16,12 @@ SECONDS = 3600
 RATE = 2.0
 
 
-def test_pods_oom_killed_at_their_initial_workers_recover_with_fewer() -> None:
+@pytest.mark.parametrize("seed", range(5))
+def test_pods_oom_killed_at_their_initial_workers_recover_with_fewer(seed: int) -> None:
     """Eight runs need 1.8 GB, and the memory limit is 1 GiB."""
-    times = arrivals.poisson(np.full(SECONDS, RATE), 1.0, np.random.default_rng(1))
+    times = arrivals.poisson(np.full(SECONDS, RATE), 1.0, np.random.default_rng(seed))
     trace = Trace("steady", times, float(SECONDS), service_seconds=np.full(len(times), 6.0))
-    case = prepare(trace, Variant(workers=Workers.FREE, memory_limit_bytes=GIBIBYTE), 0, reference=False)
+    case = prepare(trace, Variant(workers=Workers.FREE, memory_limit_bytes=GIBIBYTE), seed, reference=False)
     timeline = Timeline()
     world, _, _ = play(case, Agentscaler(), timeline)
     assert timeline.workers[0] == 8
