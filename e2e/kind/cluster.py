@@ -69,7 +69,7 @@ class KindCluster(Administrator):
     def _token(self) -> str:
         """Return a token of an administrator ServiceAccount. kind's own kubeconfig has only a certificate."""
         kubectl: list[str | Path] = [
-            kubectl_binary(),
+            tools.ensure("kubectl")["kubectl"],
             f"--kubeconfig={self._kind_kubeconfig}",
             "--namespace=kube-system",
         ]
@@ -154,7 +154,13 @@ class KindCluster(Administrator):
         finally:
             self._restart_prometheus(default)
 
-    def _restart_prometheus(self, manifest: str) -> None:
+    def configure_prometheus(self, configuration: str) -> None:
+        """Restart Prometheus with another prometheus.yml. Its data is lost."""
+        metadata = {"name": "prometheus", "namespace": "monitoring"}
+        data = {"prometheus.yml": configuration}
+        self._restart_prometheus({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
+
+    def _restart_prometheus(self, manifest: str | dict[str, Any]) -> None:
         self.apply(manifest)
         self.kubectl("rollout", "restart", "deployment/prometheus", "--namespace=monitoring")
         self.wait_rolled_out("monitoring", "prometheus")

@@ -63,9 +63,11 @@ class Registry:
 
     Attributes:
         kind_options: Options for ``kind create cluster``.
+        can_pull: Whether the node can pull published images.
     """
 
     kind_options: tuple[str, ...] = ()
+    can_pull = True
 
     def node_image(self) -> str:
         """Return the name of the node image."""

@@ -57,6 +57,11 @@ def registry(engine: Engine) -> Registry:
     return Registry() if is_reachable else LocalImages(engine)
 
 
+def node_image(source: Registry) -> str:
+    """Return the image that ``AGENTSCALER_NODE_IMAGE`` names, or else the pinned one, which may have to be built."""
+    return os.environ.get("AGENTSCALER_NODE_IMAGE") or source.node_image()
+
+
 def _registry_is_reachable() -> bool:
     try:
         response = requests.get(REGISTRY, timeout=REGISTRY_SECONDS)

@@ -24,11 +24,11 @@ AGENT = f"agentscaler.dev/reference-agent:{VERSION}"
 FASTAPI = f"agentscaler.dev/fastapi-agent:{VERSION}"
 
 # The user is numeric, because the kubelet cannot verify that a named user is not root.
-_PROMETHEUS_DOCKERFILE = """
+_PROGRAM_DOCKERFILE = """
 FROM scratch
-COPY prometheus /bin/prometheus
+COPY program {path}
 USER 65534:65534
-ENTRYPOINT ["/bin/prometheus"]
+ENTRYPOINT ["{path}"]
 """
 
 
@@ -54,26 +54,25 @@ class Images:
         return self.operator.rpartition(":")[2]
 
 
-def build(engine: Engine, registry: Registry) -> Images:
+def build(engine: Engine, registry: Registry, *, agents: bool = True) -> Images:
     """Build the images that have changed.
 
     Args:
         engine: The engine that builds them.
         registry: The source of the base images.
+        agents: Whether to build the reference agent and the FastAPI agent.
     """
-    agents = ROOT / "e2e/agents"
-    registry.supply(ROOT / "Dockerfile", agents / "reference/Dockerfile", agents / "fastapi/Dockerfile")
+    registry.supply(ROOT / "Dockerfile")
     with stage("build the operator image"):
         operator = build_operator(engine, ROOT)
         engine.docker("tag", operator, f"{OPERATOR}:{VERSION}")  # the chart's default tag
-    with stage("build the reference agent image"):
-        arguments = ("--file", agents / "reference/Dockerfile", "--tag", AGENT)
-        engine.docker("build", "--quiet", "--network=host", *arguments, ROOT)
-    with stage("build the FastAPI agent image"):
-        arguments = ("--file", agents / "fastapi/Dockerfile", "--tag", FASTAPI)
-        engine.docker("build", "--quiet", "--network=host", *arguments, ROOT)
+    for name, image in (("reference", AGENT), ("fastapi", FASTAPI)) if agents else ():
+        dockerfile = ROOT / "e2e/agents" / name / "Dockerfile"
+        registry.supply(dockerfile)
+        with stage(f"build the {name} agent image"):
+            engine.docker("build", "--quiet", "--network=host", "--file", dockerfile, "--tag", image, ROOT)
     with stage("build the Prometheus image"):
-        prometheus = _prometheus(engine)
+        prometheus = of_program(engine, "prometheus-kubernetes", "/bin/prometheus")
     return Images(operator=operator, agent=AGENT, fastapi=FASTAPI, prometheus=prometheus)
 
 
@@ -86,13 +85,14 @@ def build_operator(engine: Engine, tree: Path) -> str:
     return name
 
 
-def _prometheus(engine: Engine) -> str:
-    binary = tools.ensure("prometheus-kubernetes")["prometheus-kubernetes"]
+def of_program(engine: Engine, program: str, path: str) -> str:
+    """Build an image that contains only one of the harness's programs, at this path. Return its name."""
+    binary = tools.ensure(program)[program]
     name = f"agentscaler.dev/{binary.parent.name.replace('-', ':', 1)}"  # the tag is the cache key
     if not engine.has_image(name):
-        with tempfile.TemporaryDirectory(prefix="agentscaler-prometheus-") as scratch:
+        with tempfile.TemporaryDirectory(prefix="agentscaler-program-") as scratch:
             context = Path(scratch)
-            shutil.copy(binary, context / "prometheus")
-            (context / "Dockerfile").write_text(_PROMETHEUS_DOCKERFILE)
+            shutil.copy(binary, context / "program")
+            (context / "Dockerfile").write_text(_PROGRAM_DOCKERFILE.format(path=path))
             engine.docker("build", "--quiet", "--network=host", "--tag", name, context)
     return name

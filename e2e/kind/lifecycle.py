@@ -27,7 +27,7 @@ READY = "ready"
 
 
 @contextmanager
-def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
+def kind_cluster(name: str | None = None, *, agents: bool = True) -> Iterator[KindCluster]:
     """Create a cluster with the images and Prometheus, but without the operator.
 
     If another process holds a cluster of this name (``python -m e2e.kind up``), it is reused and left running. A
@@ -36,6 +36,7 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
 
     Args:
         name: Name of the cluster. Default: ``AGENTSCALER_CLUSTER``, or ``agentscaler``.
+        agents: Whether to build and load the images of the reference agent and the FastAPI agent.
     """
     name = name or os.environ.get("AGENTSCALER_CLUSTER") or "agentscaler"
     with ExitStack() as stack:
@@ -44,8 +45,8 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
         registry = host.registry(engine)
         # Build this repository's images while the cluster starts.
         builder = stack.enter_context(ThreadPoolExecutor(1))
-        building = builder.submit(images.build, engine, registry)
-        node = registry.node_image()
+        building = builder.submit(images.build, engine, registry, agents=agents)
+        node = host.node_image(registry)
         mark = stack.enter_context((_mark_directory() / name).open("a+"))
         try:
             fcntl.flock(mark, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -62,9 +63,8 @@ def kind_cluster(name: str | None = None) -> Iterator[KindCluster]:
         # kind's kube-proxy requests no CPU and starves on a busy node. Services then route to pods that terminated ten
         # seconds ago, and a scenario loses runs for reasons unrelated to the product.
         cluster.kubectl("set", "resources", "--namespace=kube-system", "daemonset/kube-proxy", "--requests=cpu=50m")
-        cluster.load_images(
-            built.operator, f"{images.OPERATOR}:{images.VERSION}", built.agent, built.fastapi, built.prometheus
-        )
+        examples = (built.agent, built.fastapi) if agents else ()
+        cluster.load_images(built.operator, f"{images.OPERATOR}:{images.VERSION}", *examples, built.prometheus)
         with stage("wait for Prometheus, cluster DNS and kube-proxy"):
             cluster.apply(PROMETHEUS.read_text().replace("@IMAGE@", built.prometheus))
             cluster.wait_rolled_out("monitoring", "prometheus")

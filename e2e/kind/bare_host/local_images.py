@@ -15,6 +15,7 @@ class LocalImages(Registry):
     """A substitute for a registry."""
 
     kind_options = ("--config", str(node_image.FILES / "cluster.yaml"))
+    can_pull = False
 
     def __init__(self, engine: Engine) -> None:
         """Build the Debian image first, because the node and agent images need it and are built concurrently."""
