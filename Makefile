@@ -24,7 +24,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-protocols test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-gate bench-control clean
+.PHONY: help linux setup tools demo test test-fast test-protocols test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-gate bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -109,6 +109,9 @@ bench-gate: linux setup ## Measure the gate's overhead against a direct connecti
 bench-control: setup ## Compare scaling quality with other autoscalers on recorded loads (JSON=file saves the results, FULL=1 runs all variants)
 	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full)
 
+bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 21 minutes on an idle machine; BASELINE=ref adds another commit)
+	$(BIN)/python -m benchmarks.live $(if $(BASELINE),--baseline $(BASELINE))
+
 COMPILE = $(VENV)-lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras --no-annotate --no-header \
   --no-emit-index-url --no-emit-trusted-host --no-emit-find-links
 
@@ -121,6 +124,7 @@ lock: ## Upgrade the dependencies and rewrite the lock files
 	$(COMPILE) -o e2e/agents/celery/requirements.lock e2e/agents/celery/requirements.in
 	$(COMPILE) -o e2e/agents/gunicorn/requirements.lock e2e/agents/gunicorn/requirements.in
 	$(COMPILE) -o benchmarks/gate/openai.lock benchmarks/gate/openai.in
+	$(COMPILE) -c requirements.lock -o benchmarks/live/pods/requirements.lock benchmarks/live/pods/requirements.in
 	$(COMPILE) -o e2e/agents/langgraph/requirements.lock e2e/agents/langgraph/requirements.in
 	$(COMPILE) -o e2e/agents/mcp/requirements.lock e2e/agents/mcp/requirements.in
 	$(COMPILE) -o e2e/protocols/requirements.lock e2e/protocols/requirements.in

@@ -30,7 +30,7 @@ def install(
 ) -> None:
     """Download or compile missing tools, and list them."""
     try:
-        default = tools.FAMILY_OF if every else tools.ALL if full else map(tools.quickest, tools.ESSENTIAL)
+        default = tools.FOR_CI if every else tools.ALL if full else map(tools.quickest, tools.ESSENTIAL)
         binaries = tools.ensure(*(names or default))
         if every:  # the kind node runs the newer versions that the Go modules pin
             tools.ensure(*tools.CONTROL_PLANE, "kubectl", compiled=True)

@@ -23,6 +23,7 @@ class Family:
         packages: Go package by binary name. For a crate, the value is the binary name too.
         flags: Extra arguments for ``go build``.
         for_kind: Whether only the tests in e2e/ need them, so that `make tools` skips them.
+        on_demand: Whether only a benchmark needs them, so that even `harness tools --all` skips them.
         home: Directory of the go.mod. Default: ``name`` under ``tools/``.
         crate: Whether the family is a Rust crate.
     """
@@ -31,6 +32,7 @@ class Family:
     packages: dict[str, str]
     flags: tuple[str, ...] = ()
     for_kind: bool = False
+    on_demand: bool = False
     home: Path | None = None
     crate: bool = False
 
@@ -153,9 +155,23 @@ FAMILIES = (
         home=ROOT / "e2e/agents/rust",
         crate=True,
     ),
+    *(
+        Family(
+            name,
+            {name: f"github.com/kedacore/keda/v2/cmd/{command}"},
+            # KEDA has thousands of packages and is mostly idle, so they are compiled without optimization.
+            ("-gcflags=all=-N -l -dwarf=false", "-gcflags=std=", "-ldflags", STRIP),
+            for_kind=True,
+            on_demand=True,
+            home=MODULES / "keda",
+        )
+        for name, command in (("keda", "operator"), ("keda-adapter", "adapter"))
+    ),
 )
 FAMILY_OF = {binary: family for family in FAMILIES for binary in family.packages}
 ALL = tuple(binary for binary, family in FAMILY_OF.items() if not family.for_kind)
+FOR_CI = tuple(binary for binary, family in FAMILY_OF.items() if not family.on_demand)
+"""The programs that `harness tools --all` installs."""
 CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd")
 """The programs that `ControlPlane` runs."""
 

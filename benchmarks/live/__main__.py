@@ -1,0 +1,96 @@
+"""Run Agentscaler beside KEDA on kind under the same seeded load. The exit code is 1 if the run is invalid."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import platform
+import signal
+import sys
+import time
+from pathlib import Path
+
+from benchmarks.live import build, deploy, keda, plan, plot, report, validity
+from benchmarks.live.recorder import Recorder, save_logs
+from benchmarks.live.recording import SETUP, Recording, Setup
+from e2e.kind import host, images
+from e2e.kind.lifecycle import kind_cluster
+from e2e.kind.stages import stage
+from harness.workspace import Workspace
+
+CLUSTER = "agentscaler-live"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.live", description=__doc__)
+    parser.add_argument("--baseline", metavar="REF", help="also run Agentscaler as of this Git reference")
+    parser.add_argument("--short", action="store_true", help="test the benchmark with a load of 4 minutes")
+    instead = parser.add_mutually_exclusive_group()
+    instead.add_argument("--build-only", action="store_true", help="build the images, so that a run starts sooner")
+    instead.add_argument("--report", type=Path, metavar="DIRECTORY", help="write the report from saved raw data")
+    args = parser.parse_args()
+    if args.report:
+        if not (args.report / SETUP).exists():
+            parser.error(f"{args.report} has no {SETUP}. Name the directory of a run, below build/live.")
+        return _report(args.report)
+    try:
+        baseline = build.commit_of(args.baseline) if args.baseline else None
+    except RuntimeError:
+        parser.error(f"The baseline {args.baseline} is not a commit of this repository.")
+    if args.build_only:
+        _build(baseline)
+        return 0
+    directory = images.ROOT / "build/live" / time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    directory.mkdir(parents=True)
+    print(f"The raw data goes to {directory}.", flush=True)
+    _measure(plan.SHORT if args.short else plan.FULL, baseline, directory)
+    return _report(directory)
+
+
+def _build(baseline: str | None) -> None:
+    with host.docker_engine() as engine, Workspace(None, "live") as scratch:
+        registry = host.registry(engine)
+        build.build(engine, registry, baseline, scratch.path)
+        images.build(engine, registry, agents=False)
+        host.node_image(registry)
+
+
+def _measure(load: plan.Plan, baseline: str | None, directory: Path) -> None:
+    commit = build.current_commit()
+    with kind_cluster(CLUSTER, agents=False) as cluster:
+        setup = Setup(
+            plan=load,
+            commit=commit,
+            baseline=baseline,
+            keda_version=keda.VERSION,
+            kubernetes_version=cluster.get("/version")["gitVersion"].removeprefix("v"),
+            machine=f"{os.cpu_count()} cores ({platform.machine()})",
+            date=time.strftime("%Y-%m-%d", time.gmtime()),
+        )
+        setup.write(directory)
+        built = build.build(cluster.engine, cluster.registry, baseline, cluster.directory)
+        try:
+            deploy.deploy(cluster, built, setup.arms)
+            with stage("run the load"):
+                Recorder(cluster, load, setup.arms, directory).record()
+        finally:
+            save_logs(cluster, setup.arms, directory)
+
+
+def _report(directory: Path) -> int:
+    """Write the report beside the raw data. Only a valid run of the full plan replaces the one in benchmarks/."""
+    recording = Recording.read(directory)
+    text, timeline = report.markdown(recording), plot.svg(recording)
+    is_valid = not validity.problems(recording)
+    is_published = is_valid and recording.setup.plan == plan.FULL
+    print(text)
+    for place in (directory, images.ROOT / "benchmarks") if is_published else (directory,):
+        (place / "live.md").write_text(text)
+        (place / report.PLOT).write_text(timeline)
+        print(f"Wrote {place / 'live.md'}.")
+    return 0 if is_valid else 1
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # leave through the context managers
+    sys.exit(main())

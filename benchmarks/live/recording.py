@@ -1,0 +1,119 @@
+"""The raw data from which the report is computed, and its files."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+from benchmarks.live.arms import Arm, arms
+from benchmarks.live.plan import Plan
+
+SETUP, RUNS, SAMPLES, CPU = "setup.json", "runs.jsonl", "samples.jsonl", "cpu.jsonl"
+
+
+@dataclass(frozen=True)
+class Setup:
+    """What was measured, when and where."""
+
+    plan: Plan
+    commit: str
+    baseline: str | None
+    keda_version: str
+    kubernetes_version: str
+    machine: str
+    date: str
+
+    @property
+    def arms(self) -> list[Arm]:
+        return arms(baseline=self.baseline is not None)
+
+    def write(self, directory: Path) -> None:
+        (directory / SETUP).write_text(json.dumps(asdict(self), indent=1))
+
+
+@dataclass(frozen=True)
+class Run:
+    """One request, as the client saw it.
+
+    Attributes:
+        second: Its planned arrival time. Every `second` in the raw data counts from the start of the load.
+        lag_seconds: How much later the load generator sent it.
+        seconds: Its duration.
+        unqueued_seconds: Its duration if it had never waited.
+        error: Empty if it succeeded.
+    """
+
+    arm: str
+    number: int
+    second: float
+    lag_seconds: float
+    seconds: float
+    unqueued_seconds: float
+    pod: str
+    error: str
+
+
+@dataclass(frozen=True)
+class Sample:
+    """The state of an arm.
+
+    Attributes:
+        replicas: The Deployment's desired replicas.
+        pods: Pods that hold resources, including those that are starting or terminating.
+        pending: Names of the pods in the phase Pending.
+        has_metrics: Whether the autoscaler reports that it can read its metrics.
+    """
+
+    arm: str
+    second: float
+    replicas: int
+    pods: int
+    ready: int
+    pending: tuple[str, ...]
+    has_metrics: bool
+
+
+@dataclass(frozen=True)
+class CpuTime:
+    """The machine's cumulative CPU time, in clock ticks of all cores."""
+
+    second: float
+    busy_ticks: int
+    total_ticks: int
+
+
+@dataclass(frozen=True)
+class Recording:
+    setup: Setup
+    runs: tuple[Run, ...]
+    samples: tuple[Sample, ...]
+    cpu: tuple[CpuTime, ...]
+
+    @classmethod
+    def read(cls, directory: Path) -> Recording:
+        setup = json.loads((directory / SETUP).read_text())
+        return cls(
+            Setup(**setup | {"plan": Plan.from_json(setup["plan"])}),
+            tuple(Run(**row) for row in _rows(directory / RUNS)),
+            tuple(Sample(**row | {"pending": tuple(row["pending"])}) for row in _rows(directory / SAMPLES)),
+            tuple(CpuTime(**row) for row in _rows(directory / CPU)),
+        )
+
+    def runs_of(self, arm: Arm) -> list[Run]:
+        return [run for run in self.runs if run.arm == arm.name]
+
+    def samples_of(self, arm: Arm) -> list[Sample]:
+        return [sample for sample in self.samples if sample.arm == arm.name]
+
+
+def append(file: Path, row: dict[str, Any]) -> None:
+    """Add a line at once, so that an interrupted run keeps its data."""
+    with file.open("a") as output:
+        output.write(json.dumps(row) + "\n")
+
+
+def _rows(file: Path) -> Iterator[dict[str, Any]]:
+    return map(json.loads, file.read_text().splitlines() if file.exists() else ())

@@ -1,0 +1,193 @@
+"""The parts of `make bench-live` that need no cluster."""
+
+from __future__ import annotations
+
+import json
+import math
+from dataclasses import asdict, replace
+from xml.etree import ElementTree as ET
+
+import pytest
+import yaml
+
+from agentscaler.api.spec import AgentDeploymentSpec
+from benchmarks.live import analysis, manifests, plan, plot, recorder, recording, report, validity
+from benchmarks.live.arms import THREADS, Arm, Scaler
+from benchmarks.live.plan import Phase, Plan
+from benchmarks.live.recording import CpuTime, Recording, Run, Sample, Setup
+from harness import tools
+
+PLAN = Plan(tuple(Phase(name, 40, 0.5, 0.5) for name in ("steady", "burst", "steady", "burst", "quiet")))
+SETUP = Setup(PLAN, "aaaa", None, "2.21.0", "1.36.3", "2 cores", "2026-01-01")
+SECONDS = range(0, 201, 2)
+OURS, KEDA = Arm(Scaler.CURRENT, THREADS), Arm(Scaler.KEDA, THREADS)
+
+
+def run(second, seconds=10.0, error="", arm=OURS):
+    return Run(arm.name, 0, second, 0.0, seconds, 10.0, "pod", error)
+
+
+def samples(pods=lambda _: 1, arm=OURS):
+    return [Sample(arm.name, second, pods(second), pods(second), 1, (), has_metrics=True) for second in SECONDS]
+
+
+def cpu(share):
+    busy = [sum(round(400 * share(earlier)) for earlier in range(0, second, 2)) for second in SECONDS]
+    return tuple(CpuTime(second, ticks, 200 * second) for second, ticks in zip(SECONDS, busy, strict=True))
+
+
+def healthy(setup=SETUP):
+    runs = [run(second, arm=arm) for arm in setup.arms for second in PLAN.arrivals()[:: arm.agent.stride]]
+    return Recording(
+        setup, tuple(runs), tuple(each for arm in setup.arms for each in samples(arm=arm)), cpu(lambda _: 0.5)
+    )
+
+
+def changed(rows, arm, start, end, **fields):
+    return tuple(
+        replace(each, **fields) if each.arm == arm.name and start <= each.second < end else each for each in rows
+    )
+
+
+def row(text, title):
+    """Return the cells of a row in the first table, which is that of the agent with threads."""
+    line = next(line for line in text.splitlines() if line.startswith(f"| {title} |"))
+    return [cell.strip() for cell in line.split("|")[2:-1]]
+
+
+def test_the_seed_determines_the_arrivals_and_the_runs():
+    assert Plan.from_json(json.loads(json.dumps(asdict(plan.FULL)))).arrivals() == plan.FULL.arrivals()
+    assert replace(plan.FULL, seed=8).arrivals() != plan.FULL.arrivals()
+    assert plan.steps(7, 3) == plan.steps(7, 3)
+    assert plan.steps(7, 3) not in (plan.steps(7, 4), plan.steps(8, 3))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_arrivals_follow_the_phases(seed):
+    arrivals = replace(plan.FULL, seed=seed).arrivals()
+    assert arrivals == sorted(arrivals)
+    for phase, span in plan.FULL.spans():
+        expected = phase.seconds * (phase.first_per_second + phase.last_per_second) / 2
+        assert abs(sum(second in span for second in arrivals) - expected) <= 4 * math.sqrt(expected)
+
+
+def test_every_run_has_a_bounded_duration_and_ends_with_an_answer():
+    for number in range(200):
+        assert 5 <= plan.unqueued_seconds(7, number) <= 40
+        assert [step.tool_seconds is None for step in plan.steps(7, number)][-2:] == [False, True]
+
+
+def test_an_hpa_has_time_to_scale_in_after_each_burst():
+    first, second = plan.FULL.bursts
+    assert min(second.start - first.end, plan.FULL.seconds - second.end) > 300 + plan.MAX_RUN_SECONDS
+
+
+def test_p95_of_a_burst_covers_the_runs_that_arrived_in_it():
+    runs = [run(39, 170), *(run(40 + n / 10, n + 1) for n in range(100)), run(80, 170), run(125, 12)]
+    assert [burst.p95_seconds for burst in analysis.figures(PLAN, runs, samples()).bursts] == [95, 12]
+
+
+def test_failing_fast_does_not_improve_p95():
+    runs = [*(run(50) for _ in range(8)), run(50, 15.5), run(50, 0.1, "503")]
+    figures = analysis.figures(PLAN, runs, samples())
+    assert (figures.bursts[0].p95_seconds, figures.failed, figures.delayed) == (plan.TIMEOUT_SECONDS, 1, 1)
+
+
+def test_pod_figures():
+    figures = analysis.figures(PLAN, [], samples(lambda s: 1 if s < 20 or s >= 180 else 2 if s < 60 else 5))
+    first, second = figures.bursts
+    assert (first.replicas_at_start, first.scale_out_seconds) == (2, 20)
+    assert (second.replicas_at_start, second.scale_out_seconds) == (5, math.inf)
+    assert figures.pod_minutes == pytest.approx((40 * 1 + 40 * 2 + 120 * 5) / 60)
+    assert (figures.peak_pods, figures.one_pod_seconds) == (5, 20)
+
+
+def test_an_arm_that_scales_out_again_is_not_back_at_one_pod():
+    assert analysis.figures(PLAN, [], samples(lambda s: 1 if s < 190 else 2)).one_pod_seconds == math.inf
+
+
+def test_short_peaks_of_cpu_and_starting_pods_leave_a_run_valid():
+    data = healthy()
+    starting = changed(data.samples, OURS, 50, 70, pending=("a",))
+    starting = changed(starting, OURS, 70, 90, pending=("b",))
+    assert validity.problems(replace(data, samples=starting, cpu=cpu(lambda s: 1 if 50 <= s < 66 else 0.5))) == []
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        (lambda _: {"cpu": cpu(lambda s: 0.96 if 50 <= s < 80 else 0.3)}, "96% busy in the 30 s before second 80"),
+        (lambda d: {"samples": changed(d.samples, OURS, 50, 92, pending=("a",))}, "pod a stayed Pending for 40 s"),
+        (lambda d: {"samples": changed(d.samples, KEDA, 50, 90, has_metrics=False)}, "HPA had no metrics for 42 s"),
+        (lambda d: {"samples": d.samples[:-20]}, "not sampled for 40 s"),
+        (lambda d: {"runs": changed(d.runs, OURS, 40, 80, lag_seconds=2.5)}, "2.5 s late"),
+        (lambda d: {"runs": d.runs[:-1]}, "runs were recorded"),
+    ],
+)
+def test_an_invalid_run_is_reported_with_its_reason(change, message):
+    data = replace(healthy(), **change(healthy()))
+    (problem,) = validity.problems(data)
+    assert message in problem
+    assert f"**This run is invalid. Do not use its figures.**\n\n- {problem}" in report.markdown(data)
+
+
+def test_the_report_marks_only_missed_targets():
+    data = healthy(replace(SETUP, baseline="bbbb"))
+    runs = changed(data.runs, OURS, 0, 200, seconds=12)
+    pods = changed(data.samples, KEDA, 60, 201, replicas=4, pods=4)
+    pods = changed(pods, OURS, 70, 160, replicas=2, pods=2)
+    text = report.markdown(replace(data, runs=runs, samples=pods))
+    assert "The run is valid." in text
+    assert row(text, "First burst: p95") == ["10.0 s", "12.0 s", "1.20 x", "10.0 s", "1.00 x", "at most 1.25 x"]
+    assert row(text, "Second burst: p95")[2] == "**1.20 x**"
+    assert row(text, "First burst: first scale-out") == ["20 s", "30 s", "**+10 s**", "never", "**worse**", "no later"]
+    assert row(text, "Pod-minutes")[:3] == ["10.3", "4.8", "0.47 x"]
+    assert row(text, "Back at one pod after the second burst")[:3] == ["never", "0 s", "better"]
+
+
+def test_the_plot_has_a_line_for_each_arm_in_each_panel_and_one_for_the_cpu():
+    lines = ET.fromstring(plot.svg(healthy())).findall(".//{*}polyline")
+    assert len(lines) == 4 * len(plot.PANELS) + 1
+    assert all(line.get("points") for line in lines)
+
+
+def test_the_raw_data_can_be_read_back(tmp_path):
+    data = healthy()
+    data.setup.write(tmp_path)
+    for file, rows in ((recording.RUNS, data.runs), (recording.SAMPLES, data.samples), (recording.CPU, data.cpu)):
+        for each in rows:
+            recording.append(tmp_path / file, asdict(each))
+    assert Recording.read(tmp_path) == data
+
+
+def test_stolen_cpu_time_is_busy_and_waiting_for_io_is_not():
+    assert recorder.cpu_time(1, "cpu  10 20 30 400 50 1 2 7 0 0\ncpu0 1 1") == CpuTime(1, 70, 520)
+
+
+def test_a_sample_counts_terminating_pods_but_not_finished_ones_or_those_of_other_arms():
+    def item(name, namespace="current", **fields):
+        return {"metadata": {"name": name, "namespace": namespace, **fields.pop("meta", {})}, **fields}
+
+    def pod(name, phase, namespace="current", agent="threads", **meta):
+        status = {"phase": phase, "conditions": [{"type": "Ready", "status": str(phase == "Running")}]}
+        return item(name, namespace, meta={"labels": {"agentscaler.dev/name": agent}, **meta}, status=status)
+
+    pods = [
+        *(pod("a", "Running"), pod("b", "Pending"), pod("c", "Running", deletionTimestamp="now")),
+        *(pod("d", "Succeeded"), pod("e", "Running", "baseline"), pod("f", "Running", agent="async")),
+    ]
+    deployments = [item("threads", "baseline", spec={"replicas": 9}), item("threads", spec={"replicas": 2})]
+    sample = recorder.sample_of(OURS, 4, deployments, pods, [item("threads")])
+    assert sample == Sample(OURS.name, 4, replicas=2, pods=3, ready=1, pending=("b",), has_metrics=False)
+
+
+def test_agentscaler_gets_no_setting_beyond_the_example_except_providers_and_requests():
+    example = next(yaml.safe_load_all(manifests.EXAMPLE.read_text()))["spec"]
+    spec = manifests.of_arm(OURS)[0]["spec"]
+    AgentDeploymentSpec.model_validate(spec)
+    assert spec.keys() == example.keys()
+    assert spec["gate"].keys() - example["gate"].keys() == {"providers", "resources"}
+
+
+def test_ci_does_not_compile_keda():
+    assert tools.FAMILY_OF.keys() - {*tools.FOR_CI, *tools.ALL} == {"keda", "keda-adapter"}
