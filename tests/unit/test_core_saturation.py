@@ -241,9 +241,10 @@ def test_a_much_slower_provider_is_no_shared_bottleneck(seed):
     assert service.figures(900).late_percent < 1
 
 
-def test_errors_that_pods_do_not_cause_show_neither_a_ceiling_nor_a_bottleneck():
-    service = steady(Agent(error_ratio=0.06), 4, pods=4, step=1.0).run(600)
-    service.agent.seconds = 15
+@pytest.mark.parametrize("seed", SEEDS)
+def test_errors_that_pods_do_not_cause_show_neither_a_ceiling_nor_a_bottleneck(seed):
+    service = steady(Agent(error_ratio=0.06), 4, spec(workers={"max": 16}), pods=4, seed=seed, step=1.0).run(600)
+    service.agent.seconds = 25
     assert not found_bottleneck(service.run(600))
     assert ceilings(service) == {None}
 
@@ -276,3 +277,43 @@ def test_without_the_counters_a_missed_latency_objective_is_not_called_unreachab
     service = steady(Agent(counts_cohorts=False), 2, spec(5000), step=1.0).run(300)
     unreachable = condition(service.last, ConditionType.OBJECTIVE_UNREACHABLE)
     assert (unreachable.status, unreachable.reason) == (None, Reason.NOT_TESTED)
+
+
+def test_a_ceiling_does_not_make_an_unreachable_latency_objective_add_pods():
+    with_objective, without = (steady(POOL, 3, spec(target), pods=7).run(1500) for target in (8000, None))
+    assert with_objective.figures(600).pods <= 1.3 * without.figures(600).pods
+
+
+def test_one_batch_adds_no_pods_that_could_never_be_removed():
+    service = Service(Agent(seconds=60), rate=lambda at: 2 if 1500 <= at < 1510 else 0.02, pods=1, step=2.5)
+    service.policy = replace(service.policy, state_in_memory=True)
+    assert not any(each.work.jumped for _, each in service.run(1700).decisions)
+
+
+def test_sessions_that_outlast_every_horizon_are_planned_as_without_the_counters():
+    agent = Agent(seconds=40_000, sigma=0.1, timeout=inf, grace=inf)
+    service = Service(agent, spec(), rate=lambda at: 0.05 if at < 800 else 0, pods=1, step=5.0).run(1200)
+    assert service.last.settings.replicas <= service.last.work.running / 8 + 2
+
+
+def test_a_new_image_without_the_counters_loses_its_ceiling():
+    service = steady(Agent(counts_cohorts=False), 1, step=1.0)
+    service.state = replace(service.state, capacity=Capacity(ceiling=2))
+    assert service.run(60).state.capacity.ceiling == 2
+    service.agent.image = "agent:2"
+    assert service.run(30).state.capacity.ceiling is None
+
+
+@pytest.mark.parametrize(
+    "edited",
+    [
+        {"latency_limit": {"concurrency": 0}},
+        {"capacity": {"curve": {"scores": [-5.0] * 18}}},
+        {"capacity": {"curve": {"scores": [0.0] * 18, "freedom": -9.0}}},
+        {"backlog": {"at": 0, "load": 0, "usual_errors": -1, "pods": -1}},
+    ],
+)
+def test_edited_state_does_not_stop_decisions(edited):
+    service = steady(Agent(), 1, spec(20_000), step=1.0)
+    service.state = stored_memory.decode({"version": 5, **edited})
+    assert service.run(200).last.settings.replicas >= 1

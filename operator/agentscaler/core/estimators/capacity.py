@@ -49,7 +49,7 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
         capacity = replace(capacity, proven_concurrency=_found_concurrency(ctx))
     if cohort is None or not cohort.levels or not _is_complete(ctx, cohort):
         return capacity
-    known = capacity.curve if len(capacity.curve.scores) == len(LEVELS) else None
+    known = capacity.curve if curve.is_usable(capacity.curve) else None
     learned = curve.update(known or curve.assumed(capacity.proven_concurrency, capacity.ceiling), cohort)
     ceiling, proven = curve.ceiling(learned, capacity.ceiling), float(curve.proven(learned))
     return replace(capacity, curve=learned, ceiling=ceiling, proven_concurrency=proven)
@@ -71,18 +71,23 @@ def harmless_runs(ctx: DecisionContext) -> int:
     """Return the concurrency that is known, declared or assumed not to slow runs down."""
     policy, capacity = ctx.policy.workers, ctx.state.capacity
     fixed = 0 if policy.mode is Mode.AUTO else ctx.applied_workers
-    declared = policy.initial or fixed or (0 if capacity.counted else DEFAULT_WORKERS)
+    declared = policy.initial or fixed or (0 if _has_evidence(capacity) else DEFAULT_WORKERS)
     return ceiling(ctx) or max(ceil(capacity.proven_concurrency), declared, policy.min, 1)
 
 
 def trusted_runs(ctx: DecisionContext) -> float:
-    """Return the most runs that a pod is planned for. A step beyond what is known needs the counters."""
+    """Return the most runs that a pod is planned for. A step beyond what is known needs evidence."""
     capacity = ctx.state.capacity
-    if capacity.ceiling is not None or not capacity.counted:
+    if capacity.ceiling is not None or not _has_evidence(capacity):
         return harmless_runs(ctx)
     if capacity.proven_concurrency >= LEVELS[-1]:
         return inf
     return max(harmless_runs(ctx), round(STEP * capacity.proven_concurrency) + EXTRA_RUNS)
+
+
+def _has_evidence(capacity: Capacity) -> bool:
+    """Return whether the pods report runs that end within the horizon. Sessions that last for hours never do."""
+    return bool(capacity.counted and capacity.curve.points)
 
 
 def _found_concurrency(ctx: DecisionContext) -> float:
@@ -104,7 +109,10 @@ def _for_image(ctx: DecisionContext) -> Capacity:
     capacity, image = ctx.state.capacity, ctx.target.image
     if not image or image == capacity.image:
         return capacity
-    return replace(capacity, image=image, curve=Curve() if capacity.image else capacity.curve)
+    if not capacity.image:
+        return replace(capacity, image=image)
+    kept = None if capacity.counted is False else capacity.ceiling  # nothing else could remove it without the counters
+    return replace(capacity, image=image, curve=Curve(), ceiling=kept)
 
 
 def _horizon(ctx: DecisionContext) -> int | None:

@@ -46,6 +46,12 @@ def assumed(proven: float, ceiling: int | None) -> Curve:
     return Curve(tuple(0.0 if index == nearest else -ONE_COHORT for index in range(len(LEVELS))))
 
 
+def is_usable(curve: Curve) -> bool:
+    """Return whether a curve has a score for each candidate. Stored state may have been edited."""
+    scored = len(curve.scores) == len(LEVELS) and all(-FLOOR <= score <= 0 for score in curve.scores)
+    return scored and max(curve.scores) == 0 and curve.freedom > 0 and all(each.runs > 0 for each in curve.points)
+
+
 def update(curve: Curve, cohort: Cohort) -> Curve:
     """Return the curve with the evidence of one more cohort."""
     runs = sum(level.runs for level in cohort.levels)

@@ -6,11 +6,12 @@ falls while the objective is missed and waiting can explain that, and it rises a
 
 from __future__ import annotations
 
+from math import sqrt
 from statistics import fmean
 
 from agentscaler.core.estimators import provider
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
 from agentscaler.core.model.state import LatencyLimit
 
 TIGHTEN, RELAX, MARGIN = 0.8, 1.05, 0.9
@@ -27,31 +28,41 @@ def is_missed(ctx: DecisionContext) -> bool:
 
 
 def is_out_of_reach(ctx: DecisionContext) -> bool:
-    """Return whether the objective would be missed even without the waiting that is measured or still plausible."""
-    objective, capacity = ctx.policy.objectives.latency, ctx.state.capacity
-    busiest = max((each.busiest for each in ctx.state.work), default=0.0)
-    harmless = capacity.ceiling or (max(capacity.proven_concurrency, 1.0) if capacity.counted else busiest)
-    slowdown = busiest / harmless if busiest > harmless else 1.0
-    unloaded = (ctx.amount(SignalName.LATENCY) - ctx.amount(SignalName.QUEUE_WAIT)) / slowdown
-    return objective is not None and unloaded > objective.target_seconds
+    """Return whether the objective would clearly be missed even without waiting."""
+    objective = ctx.policy.objectives.latency
+    return objective is not None and MARGIN * _unloaded_seconds(ctx) > objective.target_seconds
 
 
 def learn_latency_limit(ctx: DecisionContext) -> LatencyLimit | None:
     """Move the limit by one step, once the signals show the effect of the last one."""
     objective, limit, work = ctx.policy.objectives.latency, ctx.state.latency_limit, ctx.work
-    if objective is None:
+    if objective is None or (limit is not None and not limit.concurrency > 0):
         return None
     latency, pause = ctx.value(SignalName.LATENCY), ctx.policy.window_seconds + ctx.state.learned.start_up_seconds
     if work is None or not work.certain or latency is None or (limit and 0 <= ctx.now - limit.at < pause):
         return limit
-    concurrency = fmean(each.running / max(each.pods, 1.0) for each in ctx.state.work)
-    if is_missed(ctx) and not is_out_of_reach(ctx):
+    concurrency = _concurrency(ctx)
+    if _unloaded_seconds(ctx) <= objective.target_seconds < latency:
         # Pods are already added for a surge, and they do not help against a failing or saturated dependency.
         is_new = ctx.known_for_seconds < ctx.policy.window_seconds
         if work.surge or is_new or provider.is_failing(ctx) or ctx.state.backlog is not None:
             return limit
-        return LatencyLimit(max(TIGHTEN * concurrency, MIN_CONCURRENCY), ctx.now)
+        return LatencyLimit(max(TIGHTEN * (limit.concurrency if limit else concurrency), MIN_CONCURRENCY), ctx.now)
     if limit is None or MARGIN * objective.target_seconds < latency <= objective.target_seconds:
         return limit
     relaxed = limit.concurrency / TIGHTEN if is_missed(ctx) else RELAX * limit.concurrency
     return LatencyLimit(relaxed, ctx.now) if relaxed < (ctx.applied_workers or 2 * concurrency) else None
+
+
+def _unloaded_seconds(ctx: DecisionContext) -> float:
+    """Return the latency without the waiting that is measured or still plausible."""
+    capacity, mean = ctx.state.capacity, _concurrency(ctx)
+    busy = mean + NOISE_SIGMAS * sqrt(mean)  # what the slowest few percent of the runs meet
+    harmless = capacity.ceiling or (max(capacity.proven_concurrency, 1.0) if capacity.counted else busy)
+    slowdown = busy / harmless if busy > harmless else 1.0
+    return (ctx.amount(SignalName.LATENCY) - ctx.amount(SignalName.QUEUE_WAIT)) / slowdown
+
+
+def _concurrency(ctx: DecisionContext) -> float:
+    """Return the mean runs per pod in the last minute."""
+    return max(fmean([each.running / max(each.pods, 1.0) for each in ctx.state.work] or [0.0]), 0.0)

@@ -70,12 +70,13 @@ def _coming(ctx: DecisionContext, before: Work, load: Sample) -> float:
     ending, run_seconds = ctx.amount(SignalName.REQUEST_RATE_60), ctx.amount(SignalName.SERVICE_TIME)
     # Between two scrapes, each run that arrives and each that ends moves the load by one.
     noise = sqrt(2.0 * min(ending * seconds, before.load) + 1.0)
-    if growth <= (0.0 if before.jumped else JUMP_SIGMAS * noise):
+    # Pods that keep state in memory are never removed, so they are not added on a forecast.
+    if ctx.policy.state_in_memory or growth <= (0.0 if before.jumped else JUMP_SIGMAS * noise):
         return 0.0
     lead = max(ctx.now - load.at, 0.0) + ctx.state.learned.start_up_seconds
     # A jump usually begins between two scrapes, and the runs that arrive before new pods do leave a backlog.
     added = JUMP_MARGIN * growth / seconds
-    return min((ending + added) * run_seconds, load.value + added * lead)
+    return min((ending + added) * run_seconds, load.value + added * lead, SURGE_GROWTH * load.value)
 
 
 def _lasting(before: list[float], load: float) -> float:

@@ -190,7 +190,8 @@ class Backlog:
     at: float
     """The start of the current wait: for a first measurement, for the effect of added pods, or for the next attempt."""
     load: float
-    """The load at which the backlog began."""
+    usual_errors: float
+    """The load at which the backlog began, and the share of runs that failed before it."""
     pods: float = 0.0
     """The pods at the last measurement; 0 before the first one."""
     goodput: float = 0.0
