@@ -72,6 +72,11 @@ def test_need_agrees_with_its_numbers(running: float, queued: float, start: str,
     assert message.endswith(end)
 
 
+def test_a_cache_below_one_mebibyte_is_not_shown_as_empty() -> None:
+    assert str(Cache(96 * 1024, 60)) == "96Ki, 60s"
+    assert str(Cache(MEBIBYTE)) == "1Mi"
+
+
 def test_settings_omit_values_that_are_not_set() -> None:
     assert str(Cache(256 * MEBIBYTE)) == "256Mi"
     assert str(Cache(0, 60)) == "0Mi, 60s"

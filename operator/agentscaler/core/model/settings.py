@@ -28,7 +28,8 @@ class Cache:
 
     def __str__(self) -> str:
         """Format the size and TTL, such as `256Mi, 900s`. Values that are not set are left out."""
-        return _listed((self.max_bytes and self.max_bytes / 2**20, "Mi"), (self.ttl_seconds, "s"))
+        unit, name = (2**10, "Ki") if 0 < (self.max_bytes or 0) < 2**20 else (2**20, "Mi")
+        return _listed((self.max_bytes and self.max_bytes / unit, name), (self.ttl_seconds, "s"))
 
 
 @dataclass(frozen=True)
