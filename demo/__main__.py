@@ -1,9 +1,9 @@
 """The entry point of `make demo`.
 
-KEEP=1 leaves everything running, OPERATOR=off runs without the operator, GATE=1 runs an unmodified agent behind a gate,
-and TRACE=file replays a recorded load. JSON=file and REPORT=file.html save the results.
+KEEP=1 leaves everything running, OPERATOR=off runs without the operator, and TRACE=file replays a recorded load.
+JSON=file and REPORT=file.html save the results.
 
-The exit code is 0 if the objectives were met, 1 if they were not, and 2 if the demo could not finish.
+The exit code is 0 if the objectives and goals were met, 1 if they were not, and 2 if the demo could not finish.
 """
 
 from __future__ import annotations
@@ -24,10 +24,11 @@ from rich.console import Console
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.simulation_extra import extra
+from demo.goals import is_reached
 from demo.judge import Span
 from demo.observed import Observations
 from demo.options import options
-from demo.plan import QUIET_RATE, Event, Phase, manifest
+from demo.plan import CLIENT_TIMEOUT_SECONDS, GOAL_TIMEOUT_SECONDS, QUIET_RATE, Event, Phase, manifest
 from demo.report import judged, keep, show
 from demo.stage import Stage, stage
 from demo.view import View
@@ -36,9 +37,7 @@ from harness import tools
 
 STEP_SECONDS = 0.5
 LOAD_WINDOW_SECONDS = 15.0
-LAST_RESPONSES_SECONDS = 25.0
-CEILING_EFFECT_SECONDS = 30.0
-"""A phase that waits for a ceiling continues for this long afterwards, so that its effect on latency is measured."""
+LAST_RESPONSES_SECONDS = CLIENT_TIMEOUT_SECONDS + 5.0
 
 
 def main() -> int:
@@ -66,7 +65,7 @@ def main() -> int:
     for note in config.script.notes:
         console.print(note, markup=False, highlight=False, soft_wrap=True)
     began = time.time()
-    wanted, observed = manifest(gated=config.gated), Observations()
+    wanted, observed = manifest(), Observations()
     view = View(observed, console, operator_on=operator_on)
     view.say(
         "Starting the control plane, the provider, Prometheus, the agents" + (", the operator" if operator_on else "")
@@ -123,11 +122,12 @@ def _run_phase(
     """Run one phase and perform its acts on schedule. `late_seconds` is the queue-wait target."""
     phase, began = phases[number], time.time()
     parts.load.set_rate(rate := phase.runs_per_second(0.0))
-    longer = f", or up to {phase.max_seconds:g} s while no ceiling is found" if phase.max_seconds else ""
-    view.say(f"--- {phase.name}: {phase.load} for {phase.seconds:g} s{longer}")
+    goal = phase.goal if parts.operator else None
+    view.say(f"--- {phase.name}: {phase.load} for {phase.seconds:g} s" + (f", and until {goal}" if goal else ""))
     events = sorted(phase.events)
     total, left = (sum(each.seconds for each in some) for some in (phases, phases[number:]))
-    while (elapsed := time.time() - began) < (seconds := _duration(phase, observed)) or events:
+    reached = goal is None
+    while (elapsed := time.time() - began) < (phase.seconds if reached else GOAL_TIMEOUT_SECONDS) or events:
         # Set it only on a change, because an act may have set another rate.
         if (wanted := phase.runs_per_second(elapsed)) != rate:
             parts.load.set_rate(rate := wanted)
@@ -138,25 +138,17 @@ def _run_phase(
             if event is Event.METRICS_DISAPPEAR:
                 observed.metrics_missing_since = time.time()
         parts.check()
-        if message := parts.pressure.step(time.time(), observed.pods):
-            view.say(f"+++ {message}")
         progress = view.progress
         progress.phase, progress.phase_left_seconds = phase.name, max(0.0, phase.seconds - elapsed)
         progress.left_seconds = left - min(elapsed, phase.seconds)
         progress.done_share = 1 - progress.left_seconds / total
         with suppress(requests.RequestException):
-            progress.load = parts.load.stats(time.time() - LOAD_WINDOW_SECONDS, late_seconds=late_seconds)
-        time.sleep(min(STEP_SECONDS, max(0.0, began + seconds - time.time()) + 0.01))
+            observed.load = parts.load.stats(time.time() - LOAD_WINDOW_SECONDS, late_seconds=late_seconds)
+        time.sleep(STEP_SECONDS)
+        reached = goal is None or is_reached(phase, observed, began, time.time())
     if any(event is Event.PROMETHEUS_RESTARTS for _, event in phase.events):
         parts.prometheus.wait_ready()
-    return Span(phase, began, time.time())
-
-
-def _duration(phase: Phase, observed: Observations) -> float:
-    """Return how long a phase lasts, which can depend on when the operator finds a concurrency ceiling."""
-    has_operator = bool(observed.objects)
-    searching = has_operator and observed.ceiling_at(time.time() - CEILING_EFFECT_SECONDS) is None
-    return max(phase.seconds, phase.max_seconds) if searching else phase.seconds
+    return Span(phase, began, time.time(), None if goal is None else reached)
 
 
 def _await_last_responses(parts: Stage, view: View, ended: float) -> None:
@@ -179,7 +171,7 @@ def _keep_running(parts: Stage, console: Console) -> None:
         f"export PATH={shlex.quote(f'{Path(sys.executable).parent}:{kubectl.parent}')}:$PATH\n"
         f"kubectl get agd; kubectl agentscaler explain researcher; kubectl edit agd researcher\n"
         f"Prometheus  {parts.prometheus.url}\n"
-        f"Load        curl -X PUT {parts.load.url}/load -d '{{\"rate\": 20}}' -H 'Content-Type: application/json'\n"
+        f"Load        curl -X PUT {parts.load.url}/load -d '{{\"rate\": 8}}' -H 'Content-Type: application/json'\n"
         f'Provider    curl -X PUT {parts.upstream.url}/mode -d \'{{"mode": "failing"}}\' '
         f"-H 'Content-Type: application/json'   (healthy, failing, rate_limited, slow, outage)",
         soft_wrap=True,

@@ -1,7 +1,6 @@
 """Judgment of one phase against the manifest's objectives, from the load generator's records and process memory.
 
-Latency, errors and memory do not come from Prometheus or the operator. The operator supplies only its decisions and the
-concurrency ceiling that it detected.
+Latency, errors and memory do not come from Prometheus or the operator. The operator supplies only its decisions.
 """
 
 from __future__ import annotations
@@ -13,14 +12,14 @@ from itertools import pairwise
 from typing import Any
 
 from agentscaler.core.model.policy import Policy
-from demo.observed import Json, Observations, describe_ceiling
-from demo.plan import POOL_SIZE, Phase
+from demo.observed import Json, Observations
+from demo.plan import Phase
 from harness.load_generator import Record
 
 MEMORY_GRACE_SECONDS = 20.0
 """How long a phase may exceed the memory objective. The operator has to observe the excess before it can react."""
-CEILING_RANGE = range(POOL_SIZE, 2 * POOL_SIZE + 1)
-"""A lower ceiling leaves connections idle. At twice the pool size, a run in a full pod takes twice as long."""
+IN_PROGRESS_SECONDS = 10.0
+"""A decision based on the last samples may still be being written when the metrics disappear."""
 SETTINGS = ("replicas", "workers", "cache", "circuitBreaker", "ceiling")
 
 
@@ -31,6 +30,8 @@ class Span:
     phase: Phase
     began: float
     ended: float
+    reached: bool | None = None
+    """Whether the phase reached its goal. None if it has none, or if there is no operator."""
 
 
 @dataclass(frozen=True)
@@ -47,7 +48,7 @@ class Verdict:
     memory_over_seconds: float
     oom_kills: int
     broken: tuple[str, ...]
-    """A description of each missed objective. Empty if all were met."""
+    """A description of each missed objective or goal. Empty if all were met."""
 
 
 @dataclass(frozen=True)
@@ -88,15 +89,18 @@ def verdict(
     over = sum(b.at - a.at for a, b in pairwise(pods) if a.worst_rss_bytes > memory * limit_bytes)
     kills = pods[-1].oom_kills - pods[0].oom_kills if pods else 0
     broken = []
-    if late_share > 1 - wait.quantile + 1e-9:
+    if not span.phase.backlog and late_share > 1 - wait.quantile + 1e-9:
         broken.append(f"queueWait: {late_share:.1%} of runs waited longer than {wait.target_seconds:g} s")
     if runs and (failed - provider_errors) / len(runs) > errors:
         broken.append(f"errorRate: {(failed - provider_errors) / len(runs):.1%} of runs failed")
     if over > MEMORY_GRACE_SECONDS or kills:
         broken.append(f"memory: above {memory:.0%} for {over:.0f} s, {kills} OOMKilled")
-    # There is no AgentDeployment without the operator.
-    if span.phase.saturates and observed.objects and (ceiling := observed.ceiling_at(span.ended)) not in CEILING_RANGE:
-        broken.append(f"ceiling: {describe_ceiling(ceiling)}, expected {CEILING_RANGE[0]} to {CEILING_RANGE[-1]}")
+    if counts["lost"]:
+        broken.append(f"lost runs: {counts['lost']}")
+    if span.phase.without_metrics and (reductions := _reductions(span, observed)):
+        broken.append(f"reductions of replicas or workers without metrics: {reductions}")
+    if span.reached is False:
+        broken.append(f"goal not reached: {span.phase.goal}")
     return Verdict(
         requests=len(runs),
         late_share=late_share,
@@ -108,6 +112,14 @@ def verdict(
         oom_kills=kills,
         broken=tuple(broken),
     )
+
+
+def _reductions(span: Span, observed: Observations) -> int:
+    """Return how often replicas or workers were reduced in a phase, after the metrics had disappeared."""
+    since = max(span.began, observed.metrics_missing_since + IN_PROGRESS_SECONDS)
+    replicas = [b.at for a, b in pairwise(observed.sizes) if b.replicas < a.replicas]
+    workers = [b.at for a, b in pairwise(observed.settings_writes) if _workers(b.settings) < _workers(a.settings)]
+    return sum(since <= at < span.ended for at in (*replicas, *workers))
 
 
 def _caused_by_provider(record: Record, outages: Sequence[tuple[float, float]]) -> bool:
@@ -177,7 +189,7 @@ def _workers(settings: Json) -> Any:
 
 def _cache(settings: Json) -> Any:
     size = settings.get("cache", {}).get("maxBytes")
-    return None if size is None else f"{size / 2**20:.0f}Mi"
+    return None if size is None else f"{size / 2**10:.0f}Ki"
 
 
 def _breaker(settings: Json) -> Any:

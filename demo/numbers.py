@@ -1,4 +1,4 @@
-"""The checks of a demo run, each with a measured value and a target."""
+"""The figures of a demo run, each with a measured value and a target. They do not affect the exit code."""
 
 from __future__ import annotations
 
@@ -7,27 +7,12 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
-from demo.judge import CEILING_RANGE, Span, Verdict, changed_settings
+from demo.judge import Span, Verdict
 from demo.observed import Observations, SettingsWrite
-from demo.plan import POOL_SIZE, RUN_SECONDS, Event
-from harness.load_generator import Record, summarize
+from demo.plan import CEILING_RANGE, POOL_SIZE, RUN_SECONDS, Event, Goal
 
 REACTION_TARGET_SECONDS = 15.0
 DELIVERY_TARGET_SECONDS = 5.0
-EARLY_SECONDS = 20.0
-LATENCY_WINDOW_SECONDS = 20.0
-RECOVERED_FACTOR = 2.0
-"""Latency has recovered when its median is at most this multiple of the median in the phase before the saturation."""
-IN_PROGRESS_SECONDS = 1.0
-"""A decision based on the last samples may still be being written when the metrics disappear."""
-EXPECTED_CAUSES = {
-    "replicas": ("Demand", "WorkerBound", "ReplicaBound", "MemoryLimited"),
-    "workers": ("Economy", "MemoryPressure"),
-    "cache": ("MemoryBound", "MemoryLimited"),
-    "circuitBreaker": ("DependencyBound",),
-}
-"""The expected causes for a change of each setting: the decision's diagnosis, or the reason of the rule that changed
-it. Both count because a decision has only one diagnosis, and a recent outage can mask memory pressure."""
 
 
 @dataclass(frozen=True)
@@ -45,20 +30,15 @@ def numbers(
     spans: Sequence[Span],
     verdicts: Sequence[Verdict],
     wasted_off_per_minute: float | None,
-    records: Sequence[Record] = (),
 ) -> list[Check]:
     """Return the checks of a run with the operator. Omit those of phases that did not run, as in a trace replay."""
-    spike = next((span for span in spans if span.phase.rate >= 5 and not span.phase.curve), None)
-    outage = next((span for span in spans if span.phase.provider_outage), None)
-    saturation = next((pair for pair in pairwise(spans) if pair[1].phase.saturates), None)
-    scripted = not any(span.phase.curve for span in spans)
+    by_goal = {span.phase.goal: span for span in spans}
+    busy, spike, outage = by_goal.get(Goal.WORKERS_CAPPED), by_goal.get(Goal.SCALED_OUT), outage_of(spans)
     return [
+        *((_ceiling(observed, spans[0].began, busy),) if busy else ()),
         *((_reaction(observed, spike),) if spike else ()),
-        _delivery(observed, needed=scripted),
-        *(_reductions_without_metrics(observed, spans) if any(span.phase.without_metrics for span in spans) else ()),
+        _delivery(observed, needed=busy is not None),
         *(_outage(observed, outage, wasted_off_per_minute) if outage else ()),
-        *(_saturation(observed, records, *saturation) if saturation else ()),
-        *(_causes(observed) if scripted else ()),
         _count("requests lost", sum(verdict.lost for verdict in verdicts)),
         _count("pods OOMKilled", sum(verdict.oom_kills for verdict in verdicts)),
     ]
@@ -72,28 +52,21 @@ def wasted_per_minute(observed: Observations, began: float, ended: float) -> flo
     return 60.0 * (inside[-1].failed - inside[0].failed) / (inside[-1].at - inside[0].at)
 
 
-def recovered_at(span: Span) -> float:
-    """Return the time at which the provider recovered."""
-    return span.began + next(at for at, event in span.phase.events if event is Event.PROVIDER_RECOVERS)
+def outage_of(spans: Sequence[Span]) -> Span | None:
+    """Return the phase in which the provider fails, if there is one."""
+    return next((span for span in spans if any(event is Event.PROVIDER_FAILS for _, event in span.phase.events)), None)
 
 
 def _reaction(observed: Observations, spike: Span) -> Check:
     """Measure the time until enough capacity was requested. It is 0 if there was enough before the spike."""
     runs = spike.phase.runs_per_second(0.0) * RUN_SECONDS
-
-    def has_capacity(at: float) -> bool:
-        size, settings = observed.replicas_at(at), observed.settings_at(at)
-        return bool(size and settings and size.replicas * settings["workers"]["maxConcurrent"] >= runs)
-
-    moments = (spike.began, *(each.at for each in observed.sizes), *(each.at for each in observed.settings_writes))
-    delays = min(
-        (at - spike.began for at in moments if spike.began <= at < spike.ended and has_capacity(at)), default=None
-    )
-    return _seconds("spike: time until enough capacity was requested", delays, REACTION_TARGET_SECONDS)
-
-
-def _workers(write: SettingsWrite) -> int:
-    return int(write.settings["workers"]["maxConcurrent"])
+    enough = (size.at for size in observed.sizes if size.replicas * POOL_SIZE > runs and size.at < spike.ended)
+    before = observed.replicas_at(spike.began)
+    if before and before.replicas * POOL_SIZE > runs:
+        delay: float | None = 0.0
+    else:
+        delay = next((at - spike.began for at in enough if at >= spike.began), None)
+    return _seconds("spike: time until enough capacity was requested", delay, REACTION_TARGET_SECONDS)
 
 
 def _delivery(observed: Observations, *, needed: bool) -> Check:
@@ -130,90 +103,26 @@ def _seconds_until_applied(observed: Observations, write: SettingsWrite) -> floa
     return max(delays) if delays else None
 
 
-def _reductions_without_metrics(observed: Observations, spans: Sequence[Span]) -> list[Check]:
-    since = observed.metrics_missing_since + IN_PROGRESS_SECONDS
-    until = max(span.ended for span in spans if span.phase.without_metrics)
-    replicas = sum(since <= b.at < until and b.replicas < a.replicas for a, b in pairwise(observed.sizes))
-    workers = sum(since <= b.at < until and _workers(b) < _workers(a) for a, b in pairwise(observed.settings_writes))
-    what = "reductions while metrics were unavailable"
-    return [_count(f"{what}: replicas", replicas), _count(f"{what}: workers", workers)]
-
-
 def _outage(observed: Observations, outage: Span, wasted_off_per_minute: float | None) -> list[Check]:
-    recovered = recovered_at(outage)
-    changed = sum(outage.began <= b.at < recovered and a.replicas != b.replicas for a, b in pairwise(observed.sizes))
-    breakers = [
-        (a.settings.get("circuitBreaker"), b.settings.get("circuitBreaker"))
-        for a, b in pairwise(observed.settings_writes)
-        if outage.began <= b.at < outage.ended
-    ]
-    changes_made = sum(before != after for before, after in breakers)
-    early = wasted_per_minute(observed, outage.began, outage.began + EARLY_SECONDS)
-    late = wasted_per_minute(observed, outage.began + EARLY_SECONDS, recovered)
-    overall = wasted_per_minute(observed, outage.began, recovered)
+    added = sum(outage.began <= b.at < outage.ended and b.replicas > a.replicas for a, b in pairwise(observed.sizes))
+    wasted = wasted_per_minute(observed, outage.began, outage.ended)
     # Shown without a target, because it comes from another demo run with a different number of requests.
     without = "" if wasted_off_per_minute is None else f"; without the operator {wasted_off_per_minute:.0f}"
-    fell = early is not None and late is not None and late < early
     return [
-        _count("replica changes during the outage and the 429s", changed),
-        Check("circuit breaker changes during the outage", str(changes_made), ">= 1", changes_made >= 1),
-        Check(
-            f"failed provider calls per minute (first {EARLY_SECONDS:g} s, later, overall)",
-            f"{early or 0:.0f}, {late or 0:.0f}, {overall or 0:.0f}{without}",
-            "later < first",
-            fell,
-        ),
+        _count("outage: scale-outs", added),
+        Check("outage: failed provider calls per minute", f"{wasted or 0:.0f}{without}", "", good=None),
     ]
 
 
-def _saturation(observed: Observations, records: Sequence[Record], before: Span, span: Span) -> list[Check]:
-    detected = [each for each in observed.ceilings if each.runs is not None]
-    first = next((each.at - span.began for each in detected if span.began <= each.at <= span.ended), None)
-    ceiling = observed.ceiling_at(span.ended)
-
-    def median_latency(since: float, until: float) -> float:
-        return summarize(records, since=since, until=until).latency_seconds.p50 or 0.0
-
-    count = int((span.ended - span.began) / LATENCY_WINDOW_SECONDS)
-    ends = [span.ended - n * LATENCY_WINDOW_SECONDS for n in range(count)]
-    windows = [median_latency(end - LATENCY_WINDOW_SECONDS, end) for end in ends]
-    baseline, last = median_latency(before.began, before.ended), windows[0]
-    return [
-        _count("ceilings detected before the agent saturated", sum(each.at < span.began for each in detected)),
-        Check(
-            f"saturation: concurrency ceiling for a pool of {POOL_SIZE}",
-            "none detected" if ceiling is None or first is None else f"{ceiling}, first detected after {first:.0f} s",
-            f"{CEILING_RANGE[0]} to {CEILING_RANGE[-1]}",
-            first is not None and ceiling in CEILING_RANGE,
-        ),
-        Check(
-            f"saturation: median latency (before, worst and last {LATENCY_WINDOW_SECONDS:g} s)",
-            f"{baseline:.1f} s, {max(windows):.1f} s, {last:.1f} s",
-            f"last <= {RECOVERED_FACTOR:g} x before",
-            0 < last <= RECOVERED_FACTOR * baseline,
-        ),
-    ]
-
-
-def _causes(observed: Observations) -> list[Check]:
-    found: dict[str, set[str]] = {setting: set() for setting in EXPECTED_CAUSES}
-    tuned = {name for write in observed.settings_writes for name in write.settings}
-    for record in observed.records.values():
-        for setting in changed_settings(record["decision"]):
-            found[setting].add(record["decision"]["diagnosis"])
-            found[setting] |= {
-                step["reason"] for step in record["decision"].get("steps", ()) if step["knob"] == setting
-            }
-    return [
-        Check(
-            f"{setting} changed because of {' or '.join(expected)}",
-            "yes" if found[setting] & set(expected) else f"no ({', '.join(sorted(found[setting])) or 'unchanged'})",
-            "yes",
-            bool(found[setting] & set(expected)),
-        )
-        for setting, expected in EXPECTED_CAUSES.items()
-        if setting != "cache" or setting in tuned  # a gate has no cache
-    ]
+def _ceiling(observed: Observations, began: float, busy: Span) -> Check:
+    first = next((each.at - began for each in observed.ceilings if each.runs is not None), None)
+    ceiling = observed.ceiling_at(busy.ended)
+    return Check(
+        f"concurrency ceiling for a pool of {POOL_SIZE}",
+        "none detected" if ceiling is None or first is None else f"{ceiling}, first detected after {first:.0f} s",
+        f"{CEILING_RANGE[0]} to {CEILING_RANGE[-1]}",
+        ceiling in CEILING_RANGE,
+    )
 
 
 def _seconds(what: str, value: float | None, bar: float) -> Check:

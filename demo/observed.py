@@ -77,6 +77,8 @@ class Observations:
     """The AgentDeployment after each change."""
     records: dict[float, Json] = field(default_factory=dict)
     """Full records of decisions by their time."""
+    load: Json = field(default_factory=dict)
+    """The load generator's statistics for the last few seconds."""
     metrics_missing_since: float = 0.0
     """When the last of the agents' series disappeared from Prometheus."""
     listeners: list[Callable[[str], None]] = field(default_factory=list)

@@ -22,8 +22,6 @@ class Options:
     report: Path | None
     """Path of the HTML report."""
     script: Script
-    gated: bool
-    """Whether an unmodified agent runs behind a gate."""
 
 
 def options(environment: Mapping[str, str]) -> Options:
@@ -40,13 +38,9 @@ def options(environment: Mapping[str, str]) -> Options:
     if column and not trace:
         raise CliError("COLUMN selects a column of a trace file. Set TRACE=file too.", exit_code=2)
     operator_on = environment.get("OPERATOR", "on") != "off"
-    keep_running, gated = (environment.get(name, "") not in {"", "0"} for name in ("KEEP", "GATE"))
-    if gated and not operator_on:
-        raise CliError("GATE=1 needs the operator, which adds the gate sidecars. Remove OPERATOR=off.", exit_code=2)
     return Options(
         operator_on=operator_on,
-        keep_running=keep_running,
-        gated=gated,
+        keep_running=environment.get("KEEP", "") not in {"", "0"},
         json=environment.get("JSON") or None,
         report=report,
         script=extra("demo.replay").load(trace, column or None) if trace else Script(),

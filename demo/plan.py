@@ -18,29 +18,45 @@ MANIFEST = Path(__file__).parents[1] / "examples" / "demo.yaml"
 NAMESPACE = "default"
 TIME_SCALE = 0.1
 """The same as in the manifest. It also scales the provider's delays."""
-QUIET_RATE, RUN_SECONDS = 5.0, 0.9
-"""Runs per second and mean run time, which give a concurrency of 4 to 5."""
+QUIET_RATE, RUN_SECONDS = 2.0, 1.5
+"""Runs per second, and the run time that the manifest sets. They give a concurrency of 3."""
 POD_STARTUP_SECONDS = 8.0
 SCRAPE_SECONDS = 5
-CLIENT_TIMEOUT_SECONDS = 20.0
+CLIENT_TIMEOUT_SECONDS = 60.0
 SEED = 7
-POOL_SIZE = 3
-"""Connections per pod in the saturation phase. Two pods then barely serve the load of that phase."""
+PROMPTS = 200
+"""Number of different prompts. Their popularity follows Zipf's law, so the response cache has hits and evictions."""
+POOL_SIZE = 4
+"""Connections per pod. This is the true concurrency ceiling, which the operator has to find."""
+CEILING_RANGE = range(POOL_SIZE - 1, POOL_SIZE + 2)
+"""The ceilings within a quarter of the true one."""
 
 
 class Event(StrEnum):
     """An event that the demo injects. Its value is the message that announces it."""
 
-    PROVIDER_FAILS = "Every call to the provider now fails or hangs."
-    PROVIDER_THROTTLES = "The provider now returns 429 above one call per second."
-    PROVIDER_RECOVERS = "The provider has recovered."
-    RUNS_GROW = "Memory per run now grows until a pod exceeds the memory objective."
-    RUNS_SHRINK = "Memory per run is back to normal."
+    POOL_STARTS = f"Each run needs a connection from a pool of {POOL_SIZE} per pod. No metric shows the pool."
     METRICS_DISAPPEAR = "The agents' metrics disappear from Prometheus."
     LOAD_FALLS = "The load falls to the level of the quiet phase."
     PROMETHEUS_KILLED = "Prometheus is killed. It will find the agents again after a restart."
     PROMETHEUS_RESTARTS = "Prometheus is restarted."
-    POOL_STARTS = f"Each run now needs a connection from a pool of {POOL_SIZE} per pod."
+    PROVIDER_FAILS = "The provider now returns 503 for every call."
+    PROVIDER_RECOVERS = "The provider has recovered."
+
+
+class Goal(StrEnum):
+    """What the operator has to achieve in a phase. Its value describes it."""
+
+    CACHE_GROWS = "the cache grows because it evicts entries"
+    WORKERS_CAPPED = f"workers are capped for a concurrency ceiling of {CEILING_RANGE[0]} to {CEILING_RANGE[-1]}"
+    SCALED_OUT = "added pods clear the backlog"
+    SCALED_IN = "the service scales in"
+    BREAKER_TIGHTENED = "the breaker threshold is lowered because the provider fails"
+    RUNS_SUCCEED = "all runs succeed again"
+
+
+GOAL_TIMEOUT_SECONDS = 300.0
+"""A phase waits this long for its goal. It is several times the usual time, so that a busy machine passes too."""
 
 
 @dataclass(frozen=True)
@@ -57,16 +73,13 @@ class Phase:
     without_metrics: bool = False
     """Whether the operator has no metrics, so that it must not reduce anything."""
     provider_outage: bool = False
-    """Whether the provider has an outage. Its errors are counted separately."""
+    """Whether the provider has an outage, or breakers may still be open after one. Errors are counted separately."""
     curve: tuple[float, ...] = ()
     """For a trace: the runs per second in equal steps of the phase. `rate` is then their mean."""
-    max_seconds: float = 0.0
-    """If set, the phase continues up to this time while the operator has not found a concurrency ceiling."""
-
-    @property
-    def saturates(self) -> bool:
-        """Whether a connection pool limits the pods, so that the operator has to find their concurrency ceiling."""
-        return any(event is Event.POOL_STARTS for _, event in self.events)
+    goal: Goal | None = None
+    """If set, the phase continues after `seconds` until the operator has reached this goal."""
+    backlog: bool = False
+    """Whether runs have to wait whatever the operator does. The queue-wait objective is then not judged."""
 
     def runs_per_second(self, elapsed_seconds: float) -> float:
         """Return the load at this time after the start of the phase."""
@@ -84,27 +97,25 @@ class Phase:
 
 
 PHASES = (
-    # The operator needs a minute of metrics to learn the usual run time.
-    Phase("quiet", 70, 1),
-    Phase("spike x5", 45, 5),
-    Phase("calm", 65, 1),
+    Phase("quiet", 30, 1, ((0, Event.POOL_STARTS),), goal=Goal.CACHE_GROWS),
+    # Two pods can serve this load, but random arrivals often put a pod above its pool size.
+    Phase("busy", 30, 1.8, goal=Goal.WORKERS_CAPPED),
+    # This load needs at least four pods, so runs queue until new pods are ready.
+    Phase("spike x4", 30, 4, goal=Goal.SCALED_OUT, backlog=True),
+    Phase("peak", 20, 4),
+    # Together, these two phases outlast the manifest's scale-in stabilization window.
+    Phase("metrics missing", 50, 4, ((0, Event.METRICS_DISAPPEAR), (1, Event.LOAD_FALLS)), without_metrics=True),
     Phase(
-        "outage, then 429s",
-        70,
-        1,
-        ((0, Event.PROVIDER_FAILS), (25, Event.PROVIDER_THROTTLES), (50, Event.PROVIDER_RECOVERS)),
-        provider_outage=True,
+        "Prometheus down", 15, 1, ((0, Event.PROMETHEUS_KILLED), (15, Event.PROMETHEUS_RESTARTS)), without_metrics=True
     ),
-    # The last 15 s let the workers recover, so that the next phase does not begin with too few of them.
-    Phase("memory pressure", 70, 2, ((0, Event.RUNS_GROW), (55, Event.RUNS_SHRINK))),
-    Phase("second peak", 25, 3),
-    Phase("metrics missing", 60, 3, ((0, Event.METRICS_DISAPPEAR), (20, Event.LOAD_FALLS)), without_metrics=True),
+    Phase("quiet again", 30, 1, goal=Goal.SCALED_IN),
+    # Last, because the operator keeps its pods for a while after an outage.
     Phase(
-        "Prometheus down", 20, 1, ((0, Event.PROMETHEUS_KILLED), (20, Event.PROMETHEUS_RESTARTS)), without_metrics=True
+        "outage", 20, 1, ((0, Event.PROVIDER_FAILS),), provider_outage=True, goal=Goal.BREAKER_TIGHTENED, backlog=True
     ),
-    Phase("quiet again", 90, 1),
-    # Last, because the ceiling would limit the workers in every later phase. An ambiguous trial has to be repeated.
-    Phase("saturation", 260, 1.3, ((0, Event.POOL_STARTS),), max_seconds=600),
+    Phase(
+        "recovery", 15, 1, ((0, Event.PROVIDER_RECOVERS),), provider_outage=True, goal=Goal.RUNS_SUCCEED, backlog=True
+    ),
 )
 
 
@@ -117,9 +128,6 @@ class Script:
     """Name of the replayed trace, or empty for the built-in phases."""
     notes: tuple[str, ...] = ()
     """Notes on how the trace was scaled to the machine."""
-
-
-THROTTLED_RATE = 1.0
 
 
 @dataclass(frozen=True)
@@ -141,19 +149,10 @@ class Manifest:
         return ratio * self.memory_limit_bytes
 
 
-def manifest(*, gated: bool = False) -> Manifest:
-    """Return the manifest to apply, with its effective policy.
-
-    Args:
-        gated: Whether an unmodified agent runs behind a gate.
-    """
+def manifest() -> Manifest:
+    """Return the manifest to apply, with its effective policy."""
     body = yaml.safe_load(MANIFEST.read_text(encoding="utf-8"))
     container = body["spec"]["template"]["spec"]["containers"][0]
-    if gated:
-        container["command"] = ["python", "-m", "e2e.agents.reference.plain"]
-        container["env"] = [{"name": "OPENAI_BASE_URL", "value": "$(UPSTREAM_URL)"}]
-        body["spec"]["gate"] = {"providers": ["openai"]}
-        del body["spec"]["tuning"]["cache"]  # a gate has no cache
     spec = parse_spec(body["spec"])
     limit = limits(container).memory_bytes
     assert limit is not None

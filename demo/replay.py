@@ -13,7 +13,7 @@ from agentscaler.cli.formatting import age
 from agentscaler.simulate.traces.recording import Rates, Recording
 from agentscaler.simulate.traces.table import Floats, TraceError
 from agentscaler.simulate.traces.trace import read
-from demo.plan import PHASES, QUIET_RATE, SEED, TIME_SCALE, Phase, Script
+from demo.plan import QUIET_RATE, SEED, TIME_SCALE, Phase, Script
 
 PARTS = 6
 MIN_SECONDS, MAX_SECONDS = 120.0, 360.0
@@ -23,8 +23,8 @@ STEP_SECONDS = 5.0
 MIN_VALUES = 36
 """Minimum number of steps to replay. One hour of a coarse recording would be a flat line."""
 PEAK_RATE = 25.0
-"""Runs per second, as in the built-in spike. Eight pods can serve this on two cores."""
-LEAD_IN = PHASES[0]
+"""Runs per second. The pods can serve this on two cores, because a replay has no connection pool."""
+LEAD_IN = Phase("quiet", 70, 1)
 """A quiet first phase, so that the trace is not judged while the operator waits for its first samples."""
 
 

@@ -13,7 +13,7 @@ from rich.table import Table
 
 from agentscaler.core.model.policy import Policy
 from demo.judge import SETTINGS, Changes, Span, Verdict, changes_in, verdict
-from demo.numbers import Check, numbers, recovered_at, wasted_per_minute
+from demo.numbers import Check, numbers, outage_of, wasted_per_minute
 from demo.observed import Observations
 from demo.plan import Script
 from harness.load_generator import Record
@@ -45,7 +45,7 @@ class Report:
 
     @property
     def held(self) -> bool:
-        """Whether the objectives were met in every phase."""
+        """Whether the objectives and goals were met in every phase."""
         return not any(each.broken for each in self.verdicts)
 
     @property
@@ -96,15 +96,15 @@ def judged(
     script: Script,
 ) -> Report:
     """Judge a demo run from its timelines and the load generator's records."""
-    outages = [span for span in spans if span.phase.provider_outage]
+    outage = outage_of(spans)
     verdicts = tuple(verdict(policy, span, records, observed, limit_bytes, outages=_outages(spans)) for span in spans)
     return Report(
         operator_on=operator_on,
         spans=tuple(spans),
         verdicts=verdicts,
         changes=tuple(changes_in(span, observed) for span in spans),
-        numbers=tuple(numbers(observed, spans, verdicts, wasted_without_operator(), records)) if operator_on else (),
-        wasted_per_minute=wasted_per_minute(observed, outages[0].began, recovered_at(outages[0])) if outages else None,
+        numbers=tuple(numbers(observed, spans, verdicts, wasted_without_operator())) if operator_on else (),
+        wasted_per_minute=wasted_per_minute(observed, outage.began, outage.ended) if outage else None,
         seconds=seconds,
         trace=script.trace,
         notes=script.notes,
@@ -142,10 +142,10 @@ def _row(span: Span, judged: Verdict, changes: Changes) -> PhaseRow:
         name=span.phase.name,
         changed="\n".join(changed) or "none",
         whys="\n".join(changes.whys),
-        late=f"{judged.late_share:.1%}",
+        late=f"{judged.late_share:.1%}" + (" (not judged)" if span.phase.backlog else ""),
         errors=errors,
         memory=f"{judged.worst_memory_ratio:.0%}",
-        objectives="\n".join(judged.broken) or "met",
+        objectives="\n".join(judged.broken) or (f"met, and {span.phase.goal}" if span.reached else "met"),
         pods=f"{low}..{high} / {f'{changes.hpa[0]}..{changes.hpa[1]}' if changes.hpa else '?'}",
         met=not judged.broken,
     )

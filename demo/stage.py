@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from copy import deepcopy
@@ -16,20 +15,20 @@ from typing import Any
 import yaml
 
 from agentscaler.core.model.settings import Settings
+from agentscaler.kube.manifests.gate_sidecar import add_gate
 from demo.plan import (
     CLIENT_TIMEOUT_SECONDS,
     NAMESPACE,
     POD_STARTUP_SECONDS,
     POOL_SIZE,
+    PROMPTS,
     QUIET_RATE,
     SCRAPE_SECONDS,
     SEED,
-    THROTTLED_RATE,
     TIME_SCALE,
     Event,
     Manifest,
 )
-from demo.pressure import FACTORS, GATED_FACTORS, Pressure
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.fleet import Fleet
@@ -40,8 +39,8 @@ from harness.upstream import Upstream
 from harness.workspace import Workspace
 
 ROOT = Path(__file__).parents[1]
-READY_TIMEOUT_SECONDS = 90.0
-STALE_TIMEOUT_SECONDS = 30.0
+READY_TIMEOUT_SECONDS = 180.0
+STALE_TIMEOUT_SECONDS = 60.0
 MAX_DURATION_SECONDS = 12 * 3600.0
 """With KEEP=1, the load stops after this time."""
 
@@ -55,7 +54,6 @@ class Stage:
     fleet: Fleet
     prometheus: Prometheus
     load: Load
-    pressure: Pressure
     operator: Process | None
     operator_url: str
     processes: tuple[Process, ...]
@@ -65,19 +63,13 @@ class Stage:
         for process in self.processes:
             process.check()
 
-    def perform(self, event: Event) -> None:  # noqa: C901 - one flat case for each act
+    def perform(self, event: Event) -> None:
         """Inject an event."""
         match event:
             case Event.PROVIDER_FAILS:
-                self.upstream.mode(mode="failing", error_share=1.0)
-            case Event.PROVIDER_THROTTLES:
-                self.upstream.mode(mode="rate_limited", requests_per_second=THROTTLED_RATE)
+                self.upstream.mode(mode="outage")
             case Event.PROVIDER_RECOVERS:
                 self.upstream.mode(mode="healthy")
-            case Event.RUNS_GROW:
-                self.pressure.begin(time.time())
-            case Event.RUNS_SHRINK:
-                self.pressure.end()
             case Event.METRICS_DISAPPEAR:
                 self.fleet.hide(NAMESPACE)
                 wait_until(
@@ -118,7 +110,7 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
                 http_sd_urls=[fleet.sd_url],
                 program=tools.quickest("prometheus"),
                 # A gate does not export its agent's memory, so it comes from the kubelet, as in a cluster.
-                static_targets=[(f"127.0.0.1:{fleet.port}", {"job": "cadvisor"})] if manifest.spec.gate else (),
+                static_targets=[(f"127.0.0.1:{fleet.port}", {"job": "cadvisor"})],
             )
         )
         operator_port = free_port()
@@ -147,16 +139,15 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
                 max_duration_seconds=MAX_DURATION_SECONDS,
                 timeout_seconds=CLIENT_TIMEOUT_SECONDS,
                 seed=SEED,
+                keys=PROMPTS,
             )
         )
         parts = (upstream.process, *cluster.processes, fleet.process, load.process, *([operator] if operator else []))
-        factors = GATED_FACTORS if manifest.spec.gate else FACTORS
-        pressure = Pressure(load, manifest.memory_allowed_bytes, factors)
-        yield Stage(cluster, upstream, fleet, prometheus, load, pressure, operator, operator_url, parts)
+        yield Stage(cluster, upstream, fleet, prometheus, load, operator, operator_url, parts)
 
 
 def plain_objects(manifest: Manifest) -> list[dict[str, Any]]:
-    """Return a Deployment and a ConfigMap with the same pods and initial values, for a run without the operator."""
+    """Return a Deployment and a ConfigMap with the same pods, gates and initial values, but no operator."""
     policy, name = manifest.policy, manifest.name
     cache, ttl = policy.cache.max_bytes, policy.cache.ttl_seconds
     threshold = policy.breaker.failure_rate_threshold_percent
@@ -179,8 +170,11 @@ def plain_objects(manifest: Manifest) -> list[dict[str, Any]]:
     labels = {"app": name}
     template["metadata"]["labels"] |= labels
     volume = {"name": "settings", "configMap": {"name": f"{name}-settings", "optional": True}}
-    template["spec"]["volumes"] = [volume]
-    template["spec"]["containers"][0]["volumeMounts"] = [{"name": "settings", "mountPath": "/etc/agentscaler"}]
+    pod = template["spec"]
+    pod["volumes"] = [volume]
+    assert manifest.spec.gate is not None
+    mount = {"name": "settings", "mountPath": "/etc/agentscaler"}
+    add_gate(pod, pod["containers"][0], manifest.spec.gate, "agentscaler.dev/operator", mount)
     return [
         {
             "apiVersion": "v1",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from rich.console import Console, Group, RenderableType
@@ -34,8 +34,6 @@ class Progress:
     phase_left_seconds: float = 0.0
     done_share: float = 0.0
     left_seconds: float = 0.0
-    load: Json = field(default_factory=dict)
-    """Load statistics for the last few seconds."""
 
 
 class View:
@@ -84,14 +82,14 @@ class View:
         grid = Table.grid(padding=(0, 2))
         grid.add_row(
             Text(p.phase, style="bold reverse"),
-            f"{p.phase_left_seconds:.0f} s left",
+            f"{p.phase_left_seconds:.0f} s left" if p.phase_left_seconds else "waiting for its goal",
             ProgressBar(total=1.0, completed=p.done_share, width=40),
-            f"{age(p.left_seconds)} left in total",
+            f"at least {age(p.left_seconds)} left in total",
         )
         return grid
 
     def _load(self) -> RenderableType:
-        load = self.progress.load
+        load = self._world.load
         if not load:
             return Text("No load yet.", style="dim")
         counts, latency = load["counts"], load["latency_seconds"]

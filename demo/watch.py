@@ -28,7 +28,6 @@ from demo.plan import NAMESPACE
 from harness.cluster import ControlPlane
 from harness.fleet import Fleet
 
-AGENT_POLL_SECONDS = 0.4
 POLL_SECONDS = 1.0
 RECORDS_POLL_SECONDS = 2.0
 TIMEOUT_SECONDS = 3.0
@@ -105,7 +104,7 @@ def follow(observed: Observations, cluster: ControlPlane, fleet: Fleet, upstream
     follower.watch(cluster, f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments", name, _on_deployment(observed))
     settings = f"{name}-settings"
     follower.watch(cluster, f"/api/v1/namespaces/{NAMESPACE}/configmaps", settings, _on_config_map(observed))
-    follower.every(AGENT_POLL_SECONDS, _agents(observed, fleet, name))
+    follower.every(POLL_SECONDS, _agents(observed, fleet, name))
     follower.every(POLL_SECONDS, _upstream(observed, upstream_url))
     follower.every(POLL_SECONDS, _pods(observed, fleet))
     return follower

@@ -2,7 +2,7 @@
 
 `python -m e2e.agents.upstream --port N` serves:
 
-`POST /complete {"seconds": s}` responds after s seconds.
+`POST /complete {"seconds": s}` responds after s seconds. So does `POST /v1/complete`.
 
 `POST /v1/chat/completions` implements OpenAI's API, with or without streaming, and responds after `--answer-seconds`.
 
@@ -116,6 +116,7 @@ class Upstream:
         application.add_routes(
             [
                 web.post("/complete", self.complete),
+                web.post("/v1/complete", self.complete),
                 web.post("/v1/chat/completions", self.chat),
                 web.post("/v1/embeddings", self.embeddings),
                 web.put("/mode", self.put_mode),

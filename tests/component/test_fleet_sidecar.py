@@ -26,7 +26,7 @@ def fleet(cluster: ControlPlane, namespace: str, upstream: Upstream) -> Iterator
 @pytest.fixture
 def pods(cluster: ControlPlane, namespace: str, fleet: Fleet) -> list[str]:
     """Two pods of the demo's agent, each behind its gate."""
-    template = manifest(gated=True).body["spec"]["template"]
+    template = manifest().body["spec"]["template"]
     labels = template["metadata"]["labels"] | {"app": NAME}
     template["metadata"]["labels"] = labels
     pod = template["spec"]

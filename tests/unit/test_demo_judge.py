@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from agentscaler.kube.manifests.gate_sidecar import CONTAINER
 from demo.judge import Span, changes_in, verdict
 from demo.numbers import Check, numbers
 from demo.observed import AgentSample, Ceiling, Observations, PodsSample, Replicas, SettingsWrite, UpstreamSample
-from demo.plan import Event, Phase, manifest
+from demo.plan import Event, Goal, Phase, manifest
 from demo.stage import plain_objects
 from harness.load_generator import Record
 
 POLICY = manifest().policy
 LIMIT = 320 * 2**20
-SPIKE = Span(Phase("spike", 60, 5), 100, 160)
-OUTAGE = Span(Phase("outage", 60, 1, ((50, Event.PROVIDER_RECOVERS),), provider_outage=True), 200, 260)
+SPIKE = Span(Phase("spike", 60, 5, goal=Goal.SCALED_OUT), 100, 160)
+OUTAGE = Span(Phase("outage", 60, 1, ((0, Event.PROVIDER_FAILS),), provider_outage=True), 200, 260)
 ILL = ((200.0, 260.0),)
 BLIND = Span(Phase("gone", 60, 1, without_metrics=True), 300, 360)
-SATURATION = Span(Phase("saturation", 100, 2, ((0, Event.POOL_STARTS),)), 400, 500)
+BUSY = Span(Phase("busy", 100, 2, goal=Goal.WORKERS_CAPPED), 400, 500)
 
 
 def run(at: float, status: Any = "ok", wait: float | None = 0.1) -> Record:
@@ -52,7 +54,7 @@ def a_world() -> Observations:
 
 
 def found(observed: Observations, what: str) -> Check:
-    spans = (SPIKE, OUTAGE, BLIND)
+    spans = (SPIKE, OUTAGE, BLIND, BUSY)
     verdicts = [verdict(POLICY, span, (), observed, LIMIT) for span in spans]
     return next(n for n in numbers(observed, spans, verdicts, None) if n.what.startswith(what))
 
@@ -64,7 +66,7 @@ def test_phase_without_late_or_failed_runs_passes() -> None:
 
 
 def test_phase_fails_if_late_runs_exceed_the_quantile() -> None:
-    runs = [run(110, wait=3.5)] + [run(120)] * 18
+    runs = [run(110, wait=5.5)] + [run(120)] * 18
     assert "queueWait" in verdict(POLICY, SPIKE, runs, a_world(), LIMIT).broken[0]
     assert not verdict(POLICY, SPIKE, [*runs, run(121)], a_world(), LIMIT).broken
 
@@ -120,7 +122,7 @@ def test_story_lists_the_changes_of_each_setting() -> None:
 
 def test_reaction_and_delivery_are_measured_from_what_agents_report() -> None:
     observed = a_world()
-    assert found(observed, "spike: time until enough capacity was requested").value == "5.0 s"
+    assert found(observed, "spike: time until enough capacity was requested").value == "8.0 s"
     assert found(observed, "time until all agents applied").value == "1.5 s; 1.5 s of 1 writes"
 
 
@@ -130,93 +132,64 @@ def test_setting_that_an_agent_never_applies_misses_the_target() -> None:
     assert found(observed, "time until all agents applied").good is False
 
 
-def test_reduction_without_metrics_is_counted() -> None:
+def test_reduction_without_metrics_fails_the_phase() -> None:
+    def broken(observed: Observations) -> tuple[str, ...]:
+        return verdict(POLICY, BLIND, [run(310)], observed, LIMIT).broken
+
     observed = a_world()
-    assert found(observed, "reductions while metrics were unavailable: replicas").good
-    observed.sizes.append(Replicas(302.5, 5, 5))
-    assert found(observed, "reductions while metrics were unavailable: replicas").good  # decided before
-    observed.sizes.append(Replicas(310, 4, 4))
-    assert found(observed, "reductions while metrics were unavailable: replicas").value == "1"
+    observed.sizes.append(Replicas(302.5, 5, 5))  # decided before
+    assert broken(observed) == ()
+    observed.sizes.append(Replicas(330, 4, 4))
+    assert broken(observed) == ("reductions of replicas or workers without metrics: 1",)
+    observed.settings_writes.append(SettingsWrite(340, 4, tuned(7)))
+    assert broken(observed) == ("reductions of replicas or workers without metrics: 2",)
 
 
-def test_wasted_calls_must_fall_and_the_breaker_must_change() -> None:
+def test_one_lost_run_fails_the_phase() -> None:
+    runs = [run(110, "lost", None), *[run(120)] * 200]
+    assert verdict(POLICY, SPIKE, runs, a_world(), LIMIT).broken == ("lost runs: 1",)
+
+
+def test_missed_goal_fails_the_phase() -> None:
+    missed, reached = (verdict(POLICY, replace(SPIKE, reached=each), (), a_world(), LIMIT) for each in (False, True))
+    assert missed.broken == (f"goal not reached: {Goal.SCALED_OUT}",)
+    assert reached.broken == ()
+
+
+def test_a_backlog_excuses_late_runs_but_not_failed_ones() -> None:
+    span = replace(SPIKE, phase=replace(SPIKE.phase, backlog=True))
+    late = verdict(POLICY, span, [run(110, wait=9)], a_world(), LIMIT)
+    assert (late.late_share, late.broken) == (1, ())
+    assert "errorRate" in verdict(POLICY, span, [run(110, "timeout", None)], a_world(), LIMIT).broken[0]
+
+
+def test_outage_figures_show_scale_outs_and_failed_calls() -> None:
     observed = a_world()
-    assert found(observed, "failed provider calls").value == "180, 20, 84"
-    assert found(observed, "failed provider calls").good
-    assert found(observed, "circuit breaker changes").good
-    observed.upstream[-1] = UpstreamSample(250, 900, 900)
-    assert found(observed, "failed provider calls").good is False
-
-
-def test_change_for_another_reason_does_not_count() -> None:
-    observed = a_world()
-    before = {"replicas": 2, "workers": 4, "cache": {}, "breaker": {}}
-    decision = {"diagnosis": "MemoryBound", "current": before, "settings": before | {"replicas": 3}, "hpa_replicas": 2}
-    observed.records[110.0] = {"decision": decision}
-    assert found(observed, "replicas changed because of").value == "no (MemoryBound)"
-    decision["diagnosis"] = "WorkerBound"
-    assert found(observed, "replicas changed because of").good
-
-
-def test_reason_of_a_step_counts_in_addition_to_the_diagnosis() -> None:
-    observed = a_world()
-    before = {"replicas": 2, "workers": 4, "cache": {"max_bytes": 2}, "breaker": {}}
-    step = {"rule": "memory-invariant", "knob": "cache", "reason": "MemoryLimited"}
-    decision = {"diagnosis": "DependencyBound", "current": before, "settings": before | {"cache": {"max_bytes": 1}}}
-    observed.records[110.0] = {"decision": decision | {"hpa_replicas": 2}}
-    assert found(observed, "cache changed because of").value == "no (DependencyBound)"
-    observed.records[110.0] = {"decision": decision | {"hpa_replicas": 2, "steps": [step]}}
-    assert found(observed, "cache changed because of").good
-
-
-def test_absent_cache_has_no_figure() -> None:
-    observed = a_world()
-    assert found(observed, "cache changed because of")
-    observed.settings_writes = [
-        each._replace(settings={"workers": each.settings["workers"]}) for each in observed.settings_writes
-    ]
-    with pytest.raises(StopIteration):
-        found(observed, "cache changed because of")
+    assert found(observed, "outage: failed provider calls").value == "84"
+    assert found(observed, "outage: scale-outs").good
+    observed.sizes.append(Replicas(210, 7, 6))
+    assert found(observed, "outage: scale-outs").good is False
 
 
 @pytest.mark.parametrize(
-    ("ceilings", "kept"),
+    ("ceilings", "value", "good"),
     [
-        ([], False),
-        ([Ceiling(450, 4)], True),
-        ([Ceiling(450, 2)], False),
-        ([Ceiling(450, 7)], False),
-        ([Ceiling(501, 4)], False),
-        ([Ceiling(450, 4), Ceiling(490, None)], False),
+        ([], "none detected", False),
+        ([Ceiling(450, 4)], "4, first detected after 350 s", True),
+        ([Ceiling(450, 8)], "8, first detected after 350 s", False),
     ],
 )
-def test_the_saturation_phase_must_end_with_a_ceiling_near_the_pool_size(ceilings: list[Ceiling], kept: bool) -> None:
-    observed = Observations(objects=[(0.0, {"status": {}})], ceilings=ceilings)
-    assert (verdict(POLICY, SATURATION, [run(410)], observed, LIMIT).broken == ()) is kept
-    assert verdict(POLICY, SPIKE, [run(110)], observed, LIMIT).broken == ()
-
-
-def test_saturation_numbers_show_the_ceiling_and_whether_latency_recovered() -> None:
-    def measured(observed: Observations, last_latency: float) -> list[tuple[str, bool | None]]:
-        records = [
-            Record(at, at + took, "ok", took, "pod-1", 0) for at, took in ((310, 1), (430, 6), (490, last_latency))
-        ]
-        found = numbers(observed, (BLIND, SATURATION), (), None, records)
-        return [(each.value, each.good) for each in found if each.what.startswith(("ceilings", "saturation"))]
-
-    observed = Observations(ceilings=[Ceiling(470, 4)])
-    assert measured(observed, 1.5) == [
-        ("0", True),
-        ("4, first detected after 70 s", True),
-        ("1.0 s, 6.0 s, 1.5 s", True),
-    ]
-    assert changes_in(SATURATION, observed).paths == {"ceiling": "none -> 4"}
-    assert [good for _, good in measured(Observations(ceilings=[Ceiling(350, 4)]), 2.5)] == [False] * 3
+def test_ceiling_figure_is_compared_with_the_pool_size(ceilings: list[Ceiling], value: str, good: bool) -> None:
+    observed = Observations(ceilings=ceilings)
+    check = found(observed, "concurrency ceiling")
+    assert (check.value, check.good) == (value, good)
+    assert changes_in(BUSY, observed).paths == ({"ceiling": f"none -> {ceilings[0].runs}"} if ceilings else {})
 
 
 def test_initial_values_are_rendered_without_the_operator() -> None:
     config_map, deployment = plain_objects(manifest())
     assert deployment["spec"]["replicas"] == POLICY.replicas.min
     assert f'"maxConcurrent": {POLICY.workers.initial}' in config_map["data"]["tuning.json"]
-    mounted = deployment["spec"]["template"]["spec"]["containers"][0]["volumeMounts"]
-    assert mounted == [{"name": "settings", "mountPath": "/etc/agentscaler"}]
+    (gate,) = deployment["spec"]["template"]["spec"]["initContainers"]
+    assert gate["name"] == CONTAINER
+    assert {"name": "settings", "mountPath": "/etc/agentscaler"} in gate["volumeMounts"]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import replace
 from html import unescape
 from io import StringIO
 from typing import Any
@@ -13,7 +12,7 @@ import plotly.graph_objects  # type: ignore[import-untyped]  # it has no types
 import pytest
 from rich.console import Console
 
-from demo import plan, timelines
+from demo import timelines
 from demo.judge import Span
 from demo.observed import (
     AgentSample,
@@ -26,14 +25,21 @@ from demo.observed import (
     UpstreamSample,
 )
 from demo.page import html
-from demo.plan import Script, manifest
+from demo.plan import Event, Goal, Phase, Script, manifest
 from demo.report import Report, judged, show
 from demo.timelines import Clock
 from harness.load_generator import Record
 
 BEGAN = 1_000.0
 WANTED = manifest()
-PHASES = (replace(plan.PHASES[0], seconds=20), *plan.PHASES[1:])
+PHASES = (
+    Phase("quiet", 20, 1),
+    Phase("spike x5", 45, 5, goal=Goal.SCALED_OUT),
+    Phase("calm", 65, 1),
+    Phase("outage", 70, 1, ((0, Event.PROVIDER_FAILS),), provider_outage=True),
+    Phase("metrics missing", 100, 1, without_metrics=True),
+    Phase("quiet again", 140, 1),
+)
 """The synthetic timelines below have their spike after 20 s."""
 END = sum(phase.seconds for phase in PHASES)
 SHORT_NAMES = "replicas 2 -> 6: <b>all</b> workers are busy </script> & queueing"
@@ -100,7 +106,7 @@ def some_records() -> list[Record]:
         spike, outages = 20 <= second < 65, 130 <= second < 180
         for n in range(25 if spike else 5):
             at = BEGAN + second + n / 25
-            wait = 4.0 if 20 <= second < 22 else 0.05
+            wait = 6.0 if 20 <= second < 22 else 0.05
             made.append(Record(at, at + 0.9 + wait, "error" if outages else "ok", 0.9 + wait, "pod-0", wait))
     return made
 
@@ -145,7 +151,7 @@ def test_every_phase_is_a_band_of_every_figure(text: str) -> None:
 def test_report_has_both_tables(text: str) -> None:
     for phase in PHASES:
         assert f"<td>{phase.name}</td>" in text
-    assert "<td>5.0 s</td>" in text  # the time until more workers were requested
+    assert "<td>5.0 s</td>" in text  # the time until more replicas were requested
     assert "replicas 2 -&gt; 6" in text
 
 
@@ -181,7 +187,7 @@ def test_lines_show_what_was_measured(text: str) -> None:
     assert (lines["replicas"]["x"], lines["replicas"]["y"]) == ([0, 25, 34, 400, END], [2, 6, 6, 3, 3])
     assert lines["workers per pod"]["y"] == [6, 15, 15, 15]
     assert (lines["concurrency ceiling"]["x"], lines["concurrency ceiling"]["y"]) == ([420, END], [4, 4])
-    assert (lines["latency p50"]["y"][0], lines["latency p95"]["y"][4]) == pytest.approx((0.95, 4.9))
+    assert (lines["latency p50"]["y"][0], lines["latency p95"]["y"][4]) == pytest.approx((0.95, 6.9))
     assert max(lines["total workers"]["y"]) == 90
     assert max(lines["runs over the wait target"]["y"]) == pytest.approx(40)
     assert lines["objective"]["y"][0] == pytest.approx(0.7 * 320)

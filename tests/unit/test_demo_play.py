@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from io import StringIO
 from pathlib import Path
 from typing import Any, cast
 
@@ -11,31 +12,29 @@ import pytest
 from rich.console import Console
 
 from demo import __main__ as demo
-from demo.observed import Ceiling, Observations
-from demo.plan import Event, Phase
+from demo.observed import Observations, Replicas
+from demo.plan import Event, Goal, Phase
 from demo.stage import Stage
 from demo.view import View
 
 
 class Recorded:
-    """A fake of the stage, its load and its memory pressure."""
+    """A fake of the stage and its load."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, operator_on: bool = True) -> None:
         self.rates: list[float] = []
-        self.load = self.pressure = self
+        self.load = self
+        self.operator = self if operator_on else None
 
     def set_rate(self, rate: float) -> None:
         self.rates.append(rate)
 
     def perform(self, event: Event) -> None:
         assert event is Event.LOAD_FALLS
-        self.rates.append(5.0)
+        self.rates.append(2.0)
 
     def check(self) -> None:
         """No process exits in these tests."""
-
-    def step(self, *_: object) -> str:
-        return ""
 
     def stats(self, *_: object, **__: object) -> dict[str, Any]:
         return {}
@@ -57,22 +56,25 @@ def test_the_load_changes_when_the_curve_does() -> None:
 
 
 def test_load_changed_by_an_action_is_not_overridden() -> None:
-    assert rates_of(Phase("gone", 0.7, 3, ((0.0, Event.LOAD_FALLS),)), Phase("next", 0.1, 1)) == [15.0, 5.0, 5.0]
+    assert rates_of(Phase("gone", 0.7, 3, ((0.0, Event.LOAD_FALLS),)), Phase("next", 0.1, 1)) == [6.0, 2.0, 2.0]
 
 
 @pytest.mark.parametrize(
-    ("has_operator", "ceiling_age", "seconds"),
-    [(True, None, 600), (True, 5, 600), (True, 60, 260), (False, None, 260)],
-    ids=["no ceiling", "new ceiling", "ceiling in effect", "no operator"],
+    ("operator_on", "scales_in", "reached", "at_least"),
+    [(True, True, True, 0.8), (True, False, False, 2.0), (False, False, None, 0.1)],
+    ids=["goal reached", "goal missed", "no operator"],
 )
-def test_the_saturation_phase_waits_for_a_ceiling(has_operator: bool, ceiling_age: int | None, seconds: int) -> None:
-    observed = Observations()
-    if has_operator:
-        observed.objects.append((0.0, {}))
-    if ceiling_age is not None:
-        observed.ceilings.append(Ceiling(time.time() - ceiling_age, 4))
-    assert demo._duration(Phase("saturation", 260, 1, max_seconds=600), observed) == seconds
-    assert demo._duration(Phase("quiet", 70, 1), observed) == 70
+def test_a_phase_waits_for_its_goal(
+    monkeypatch: pytest.MonkeyPatch, operator_on: bool, scales_in: bool, reached: bool | None, at_least: float
+) -> None:
+    monkeypatch.setattr(demo, "GOAL_TIMEOUT_SECONDS", 300.0 if scales_in else 2.0)
+    now = time.time()
+    observed = Observations(sizes=[Replicas(0, 4, 4), Replicas(now + 0.8, 2 if scales_in else 4, 4)])
+    view = View(observed, Console(file=StringIO()), operator_on=operator_on)
+    stage, phases = cast("Stage", Recorded(operator_on=operator_on)), (Phase("quiet", 0.1, 1, goal=Goal.SCALED_IN),)
+    span = demo._run_phase(0, phases, stage, observed, view, late_seconds=3.0)
+    assert span.reached is reached
+    assert at_least <= span.ended - now < 300
 
 
 def test_invalid_trace_exits_before_anything_starts(

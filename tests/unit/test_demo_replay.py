@@ -77,7 +77,7 @@ def test_the_load_of_a_phase_follows_its_curve() -> None:
     phase = Phase("part", 20, 3, curve=(10.0, 20.0))
     assert [phase.runs_per_second(at) for at in (0, 9.9, 10, 19.9, 25)] == [10, 10, 20, 20, 20]
     assert phase.load == "10.0 to 20.0 runs/s"
-    assert {PHASES[1].runs_per_second(at) for at in (0.0, 44.0)} == {25.0}
+    assert {PHASES[2].runs_per_second(at) for at in (0.0, 29.0)} == {8.0}
 
 
 def test_counts_rates_and_lists_of_requests_are_read(tmp_path: Path) -> None:
@@ -133,12 +133,6 @@ def test_missing_trace_and_unwritable_report_are_rejected(tmp_path: Path) -> Non
 def test_demo_plays_the_scripted_phases_by_default() -> None:
     assert options({}).script == Script(PHASES)
     assert options({"OPERATOR": "off", "KEEP": "0", "TRACE": "", "REPORT": ""}).operator_on is False
-    assert options({"GATE": "1"}).gated
-
-
-def test_gate_without_the_operator_is_rejected() -> None:
-    with pytest.raises(CliError, match="GATE=1 needs the operator"):
-        options({"GATE": "1", "OPERATOR": "off"})
 
 
 def test_figures_of_scripted_phases_are_omitted_for_a_trace() -> None:
