@@ -28,6 +28,7 @@ class Agent:
         threads: Size of its thread pool, or 0 if it serves runs on the event loop.
         stride: It gets the runs whose number is a multiple of this.
         keda_target: KEDA's target of in-flight requests per pod. It was chosen with knowledge of the agent.
+        delay_seconds: Its load starts this much later, so that the pods of both agents do not start at once.
     """
 
     name: str
@@ -35,10 +36,11 @@ class Agent:
     threads: int
     stride: int
     keda_target: int
+    delay_seconds: float = 0.0
 
 
 THREADS = Agent("threads", "Agent with 8 threads", threads=8, stride=2, keda_target=5)
-ASYNC = Agent("async", "Asynchronous agent", threads=0, stride=1, keda_target=30)
+ASYNC = Agent("async", "Asynchronous agent", threads=0, stride=1, keda_target=30, delay_seconds=60.0)
 AGENTS = (THREADS, ASYNC)
 
 

@@ -100,8 +100,8 @@ def provider() -> list[Object]:
 
 
 def load(plan: Plan, arms: Sequence[Arm]) -> list[Object]:
-    strides = {arm.name: arm.agent.stride for arm in arms}
-    return in_namespace(LOAD_NAMESPACE, _pod("load", json.dumps(asdict(plan)), json.dumps(strides)))
+    shares = {arm.name: (arm.agent.stride, arm.agent.delay_seconds) for arm in arms}
+    return in_namespace(LOAD_NAMESPACE, _pod("load", json.dumps(asdict(plan)), json.dumps(shares)))
 
 
 def _pod(module: str, *arguments: str) -> Object:

@@ -74,7 +74,7 @@ class Recorder:
         return response.text.splitlines() if response.ok else []
 
     def _has_ended(self) -> bool:
-        overtime = self._second() - self._plan.seconds
+        overtime = self._second() - self._plan.seconds - max(arm.agent.delay_seconds for arm in self._arms)
         if overtime < 0:
             return False
         return overtime > TIMEOUT_SECONDS or self._cluster.get(LOAD_POD)["status"]["phase"] != "Running"
@@ -85,7 +85,7 @@ class Recorder:
         deployments = self._list("/apis/apps/v1/deployments")
         pods = self._list("/api/v1/pods")
         scalers = self._list(AGENT_DEPLOYMENTS) + self._list(HPAS)
-        samples = [sample_of(arm, second, deployments, pods, scalers) for arm in self._arms]
+        samples = [sample_of(arm, second - arm.agent.delay_seconds, deployments, pods, scalers) for arm in self._arms]
         for sample in samples:
             recording.append(self._directory / recording.SAMPLES, asdict(sample))
         for file, objects in (("status.jsonl", scalers), ("pods.jsonl", pods)):

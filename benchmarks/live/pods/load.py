@@ -1,7 +1,7 @@
 """The load generator. It sends each run to all arms at its planned time, however many runs are still open.
 
-The arguments are the plan and the stride of each arm, as JSON. The first line of output is the start time, and each
-further line is a `recording.Run`. Each arm has a pool of keep-alive connections. The client does not retry.
+The arguments are the plan and each arm's stride and delay, as JSON. The first line of output is the start time, and
+each further line is a `recording.Run`. Each arm has a pool of keep-alive connections. The client does not retry.
 """
 
 from __future__ import annotations
@@ -41,23 +41,26 @@ async def _send(session: aiohttp.ClientSession, arm: str, seed: int, number: int
     print(json.dumps({"arm": arm, "number": number, **rounded, "pod": pod, "error": error}), flush=True)
 
 
-async def generate(plan: Plan, strides: Mapping[str, int]) -> None:
+async def generate(plan: Plan, shares: Mapping[str, tuple[int, float]]) -> None:
     start = time.time() + LEAD_SECONDS
     print(start, flush=True)
     timeout = aiohttp.ClientTimeout(total=TIMEOUT_SECONDS)
     async with AsyncExitStack() as stack:
-        sessions = [
-            (arm, aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), timeout=timeout)) for arm in strides
-        ]
-        for _, session in sessions:
+        sessions = {
+            arm: aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), timeout=timeout) for arm in shares
+        }
+        for session in sessions.values():
             await stack.enter_async_context(session)
         tasks = await stack.enter_async_context(asyncio.TaskGroup())
-        for number, due in enumerate(plan.arrivals()):
-            await asyncio.sleep(start + due - time.time())
-            sessions.append(sessions.pop(0))  # so that no arm is always first
-            for arm, session in sessions:
-                if number % strides[arm] == 0:
-                    tasks.create_task(_send(session, arm, plan.seed, number, due=due, start=start))
+        sends = sorted(
+            (due + delay, (position + number // stride) % len(shares), arm, number, due)  # no arm is always first
+            for position, (arm, (stride, delay)) in enumerate(shares.items())
+            for number, due in enumerate(plan.arrivals())
+            if number % stride == 0
+        )
+        for second, _, arm, number, due in sends:
+            await asyncio.sleep(start + second - time.time())
+            tasks.create_task(_send(sessions[arm], arm, plan.seed, number, due=due, start=start + second - due))
 
 
 if __name__ == "__main__":
