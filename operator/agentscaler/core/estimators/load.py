@@ -54,7 +54,7 @@ def measure_work(ctx: DecisionContext) -> tuple[Work, ...]:
         lasting = lasting if surged else max(lasting, _lasting(recent, running + in_time))
     elif service < inf and any(each.running > (ceiling(ctx) or inf) * each.pods for each in past[-2:]):
         # The same holds for the runs that wait inside the agent.
-        ahead = lasting = min(lasting, max(ending + _growth(counts, RATE_SECONDS), 0.0) * service)
+        ahead = lasting = min(lasting, max(ending + _growth(counts, RATE_SECONDS), 0.0) * service + queued)
     coming = _coming(ctx, past[-1], Sample(at, load)) if past and past[-1].certain else 0.0
     jumped, lasting = coming > lasting, max(lasting, coming)
     ahead = max(lasting, ahead)  # in this order, because absurd inputs can make `ahead` NaN
