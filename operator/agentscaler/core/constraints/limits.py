@@ -67,6 +67,11 @@ def _no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iter
     yield Limit(cause, min=ctx.current.workers, knob=SettingName.WORKERS, numbers=numbers)
 
 
+def _started_replicas(ctx: DecisionContext) -> int:
+    """Return the replicas to keep so that no started pod is removed."""
+    return ctx.target.replicas - (0 if ctx.target.ignores_readiness else unstarted_replicas(ctx))
+
+
 def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Do not keep pods that get no traffic or add no throughput, even while runs fail."""
     if (reached := reached_replicas(ctx)) is not None:
@@ -89,8 +94,7 @@ def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep started pods while any of them may have a job that it would lose. Totals do not show which pods are busy."""
     if ctx.knowledge is not Knowledge.EXTERNAL and not ctx.target.worker_gate:
         return
-    unstarted = 0 if ctx.target.ignores_readiness else unstarted_replicas(ctx)
-    started = min(ctx.current.replicas, ctx.target.replicas - unstarted)
+    started = min(ctx.current.replicas, _started_replicas(ctx))
     jobs = queue.running_jobs(ctx)
     if jobs is None and background.has_failed(ctx):  # the running jobs are then missing from the demand
         yield Limit(Cause.UNKNOWN_DEMAND, min=ctx.current.replicas)
@@ -171,7 +175,7 @@ def state(ctx: DecisionContext) -> Iterator[Limit]:
 
 def scale_in_preconditions(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep the started replicas while the remaining pods could not take over, or the idlest pods cannot be chosen."""
-    started = ctx.target.replicas - (0 if ctx.target.ignores_readiness else unstarted_replicas(ctx))
+    started = _started_replicas(ctx)
     if ctx.target.workers_pending:
         yield Limit(Cause.WAITING_FOR_REPORT, min=started)
     if ctx.target.pod_runs_unknown:

@@ -63,7 +63,7 @@ def idle_pods(ctx: DecisionContext) -> int:
         return 0
     # The runs of the busiest pod occupy only that pod. This matters most where no busy pod can be removed.
     together = max(ctx.work.busiest - 1.0, 0.0) if ctx.has_only_gauge else 0.0
-    return unstarted_replicas(ctx) + max(ctx.serving_pods - ceil(ctx.work.running + ctx.work.queued - together), 0)
+    return unstarted_replicas(ctx) + max(ctx.serving_pods - ceil(ctx.work.load - together), 0)
 
 
 def tokens_after(ctx: DecisionContext, gone: int) -> float:

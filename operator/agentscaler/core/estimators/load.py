@@ -36,7 +36,7 @@ def measure_work(ctx: DecisionContext) -> tuple[Work, ...]:
     service = ctx.value(SignalName.SERVICE_TIME) or inf
     load, in_time = running + queued, ctx.wait_target_seconds * ending
     past = [each for each in ctx.state.work if at - RATE_SECONDS - GROWTH_SECONDS < each.at < at]
-    counts = [*(Sample(each.at, each.running + each.queued) for each in past), Sample(at, load)]
+    counts = [*(Sample(each.at, each.load) for each in past), Sample(at, load)]
     recent = [each.value for each in counts[:-1] if at - each.at < MEAN_SECONDS]
     lasting, surge = _lasting(recent, load), queued > in_time
     ahead = min(lasting, running)

@@ -70,10 +70,10 @@ def diagnose(ctx: DecisionContext) -> Diagnosis:
 
 
 def _diagnose_utilization(ctx: DecisionContext, work: Work, workers: int) -> Diagnosis:
-    if (unseen := background.runs(ctx)) > work.running + work.queued:
+    if (unseen := background.runs(ctx)) > work.load:
         capacity = background_runs_per_pod(ctx) * ctx.serving_pods
         return Diagnosis.OVERSIZED if unseen < IDLE_SHARE * capacity else Diagnosis.STEADY
-    if work.running + work.queued == 0 and (ctx.has_only_gauge or ctx.value(SignalName.REQUEST_RATE_60) == 0):
+    if work.load == 0 and (ctx.has_only_gauge or ctx.value(SignalName.REQUEST_RATE_60) == 0):
         return Diagnosis.IDLE
     return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * ctx.serving_pods else Diagnosis.STEADY
 

@@ -117,7 +117,7 @@ def _is_idle(ctx: DecisionContext) -> bool:
     work = ctx.work
     if work is None:
         return ctx.knowledge is Knowledge.EXTERNAL
-    if not work.certain or work.running + work.queued:
+    if not work.certain or work.load:
         return False
     if _rests_after_window(ctx):
         return not ctx.amount(SignalName.REQUEST_RATE_60)  # short runs can start and end between two scrapes
@@ -155,7 +155,7 @@ def _queue_limits(ctx: DecisionContext, need: int) -> Iterator[Limit]:
 
 def _explain_need(work: Work, replicas: int, workers: int, slots_needed: float) -> str:
     load = f"{work.running:.0f} running and {counted(round(work.queued), 'queued run')}"
-    if slots_needed > work.running + work.queued:  # a queue of short runs needs fewer workers than it has runs
+    if slots_needed > work.load:  # a queue of short runs needs fewer workers than it has runs
         load += f" ({min(slots_needed, REPLICA_COUNT_BOUND):.0f} with forecast and headroom)"
     each = " each" if replicas > 1 else ""
     return f"{load} need {counted(replicas, 'replica')} with {counted(workers, 'worker')}{each}"
