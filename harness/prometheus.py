@@ -76,7 +76,6 @@ class Prometheus(Startable):
                 f"--storage.tsdb.path={self._data}",
                 f"--web.listen-address={address}",
                 "--web.enable-lifecycle",
-                "--query.timeout=10s",
                 *(OLDER_FLAGS if self._is_older else NEWER_FLAGS),
                 *extra_flags,
             ],

@@ -162,7 +162,9 @@ class Stage:
 
 
 def server(url: str, **fields: object) -> Server:
-    return Server(**{"name": "main", "url": url, "scrape_interval_seconds": STEP_SECONDS, **fields})  # type: ignore[arg-type]  # fields of the test's choice
+    """Return a server whose timeout a busy machine does not reach. Tests of timeouts set their own."""
+    defaults = {"name": "main", "url": url, "scrape_interval_seconds": STEP_SECONDS, "timeout_seconds": 60.0}
+    return Server(**{**defaults, **fields})  # type: ignore[arg-type]  # fields of the test's choice
 
 
 def request(workload: str = "researcher", namespace: str = "agents", **fields: object) -> SignalRequest:

@@ -89,7 +89,7 @@ def url() -> Iterator[str]:
 
 @pytest.fixture
 async def signals(url: str) -> AsyncIterator[Collector]:
-    made = collector(url, timeout_seconds=60.0)
+    made = collector(url)
     yield made
     await made.close()
 

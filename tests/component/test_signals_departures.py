@@ -34,7 +34,7 @@ def url() -> Iterator[str]:
 async def observe(url: str, departures: Departures) -> Observation:
     pending: asyncio.Future[Mapping[str, Departures]] = asyncio.get_running_loop().create_future()
     pending.set_result({"agents/researcher": departures})
-    signals = collector(url, timeout_seconds=30.0)
+    signals = collector(url)
     seen = await signals.collect([request()], NOW, pending)
     await signals.close()
     return seen["agents/researcher"]

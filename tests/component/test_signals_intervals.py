@@ -94,7 +94,7 @@ def url() -> Iterator[str]:
 @asynccontextmanager
 async def detecting(url: str, clock: Clock | None = None, seconds: int | None = None) -> AsyncIterator[Collector]:
     """Create a collector for a server without a configured scrape interval, unless `seconds` is given."""
-    main = server(url, scrape_interval_seconds=seconds, timeout_seconds=30.0)
+    main = server(url, scrape_interval_seconds=seconds)
     signals = Collector({"main": main}, PRESETS, clock=clock or Clock())
     try:
         yield signals

@@ -35,7 +35,7 @@ def url() -> Iterator[str]:
 
 @pytest.fixture
 async def signals(url):
-    made = collector(url, timeout_seconds=60, scrape_interval_seconds=None)
+    made = collector(url, scrape_interval_seconds=None)
     yield made
     await made.close()
 

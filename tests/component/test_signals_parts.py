@@ -72,7 +72,7 @@ class Passes:
 @asynccontextmanager
 async def passes_of(url, **fields):
     async with in_front_of(url, lambda _, __: None) as proxy:
-        made = Passes(proxy, **{"timeout_seconds": 60, **fields})
+        made = Passes(proxy, **fields)
         yield made
         await made.signals.close()
 
@@ -162,7 +162,7 @@ async def test_group_whose_queries_all_fail_does_not_fail_the_server(url):
     async with in_front_of(
         url, lambda _, form: web.Response(status=503) if "listed-0" in form["query"] else None
     ) as proxy:
-        signals = collector(proxy.url, timeout_seconds=60)
+        signals = collector(proxy.url)
         for _ in range(2):
             seen = await signals.collect(everyone, START)
             assert [each.value(SignalName.IN_FLIGHT) for each in seen.values()] == [5, None]

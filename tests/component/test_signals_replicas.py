@@ -44,7 +44,7 @@ def url() -> Iterator[str]:
 
 
 async def observe(url: str, workload: str, **server: object) -> Observation:
-    signals = collector(url, demand_templates=TEMPLATES, timeout_seconds=30.0, **server)
+    signals = collector(url, demand_templates=TEMPLATES, **server)
     template = "queue" if workload in COPIES else ""
     seen = await signals.collect([request(workload, external_template=template)], NOW)
     await signals.close()
@@ -70,7 +70,7 @@ async def test_every_signal_is_counted_once(url: str, workload: str, server: dic
 
 
 async def test_history_and_pod_load_are_counted_once(url: str) -> None:
-    signals = collector(url, timeout_seconds=30.0)
+    signals = collector(url)
     past = (await signals.history([request("operator")], NOW))["agents/operator"]
     pods = await signals.pods_in_flight("main", "generic", "agents", "operator", NOW)
     await signals.close()

@@ -65,7 +65,7 @@ def without_rules(_, form):
 async def observed(url, requests, rule=lambda _, __: None, times=(RECORDED_UNTIL,), **fields):
     """Return the observations and the queries of the last pass."""
     async with in_front_of(url, rule) as proxy:
-        signals = collector(proxy.url, timeout_seconds=60, **fields)
+        signals = collector(proxy.url, **fields)
         for at in times:
             proxy.seen.clear()
             seen = await signals.collect(requests, at)
