@@ -38,7 +38,8 @@ def _labels(series: str) -> bytes:
     found = _SERIES.fullmatch(series)
     if found is None:
         raise ValueError(f"{series!r} is not a metric name with labels.")
-    labels = ((name, json.loads(quoted)) for name, quoted in _LABEL.findall(found[2] or ""))  # JSON's escapes
+    # The escapes are those of JSON, but control characters are not escaped.
+    labels = ((name, json.loads(quoted, strict=False)) for name, quoted in _LABEL.findall(found[2] or ""))
     pairs = sorted([("__name__", found[1]), *labels])
     return b"".join(_field(1, _field(1, name.encode()) + _field(2, value.encode())) for name, value in pairs)
 

@@ -11,9 +11,13 @@ from pathlib import Path
 import psutil
 import pytest
 
+from harness import tools
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 
 ROOT = Path(__file__).parents[2]
+
+
+ETCD = tools.preferred("etcd")
 
 
 def family(pid: int) -> list[psutil.Process]:
@@ -35,7 +39,7 @@ def test_nothing_is_left_when_the_parent_ends(number: signal.Signals) -> None:
             directory = Path(parent.stdout.readline().partition("=")[2].strip()).parent
             children = family(parent.pid)
             names = {child.name() for child in children}
-            assert {"etcd", "kube-apiserver", "kube-scheduler", "prometheus"} <= names
+            assert {ETCD, "kube-apiserver", "kube-scheduler", tools.preferred("prometheus")} <= names
             assert any("harness.kubelet" in child.cmdline() for child in children)
             assert directory.exists()
             directories = guarded(children)
@@ -57,7 +61,7 @@ def test_nothing_is_left_after_sigterm_during_startup() -> None:
     ) as parent:
         try:
             wait_until(
-                lambda: "etcd" in {child.name() for child in family(parent.pid)}, WAIT_TIMEOUT_SECONDS, "its first part"
+                lambda: ETCD in {child.name() for child in family(parent.pid)}, WAIT_TIMEOUT_SECONDS, "its first part"
             )
             children = family(parent.pid)
             directories = guarded(children)
@@ -77,6 +81,7 @@ def test_a_child_dies_with_its_parent_whatever_thread_started_it(tmp_path: Path)
     script = """
 import sys, threading, time
 from pathlib import Path
+from harness import tools
 from harness.process import Process
 child = Process(["sleep", "60"], Path(sys.argv[1]))
 thread = threading.Thread(target=child.start)
