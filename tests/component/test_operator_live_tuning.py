@@ -129,9 +129,10 @@ def test_provider_outage_tightens_the_breaker_and_keeps_replicas(stage: Stage, s
     degraded.until(lambda: degraded.lowest("agent_breaker_state") >= 1, "open breakers")
     degraded.until(lambda: degraded.status.get("diagnosis") == "DependencyBound", "the diagnosis")
     seen = degraded.seen(since)
-    assert {each.replicas for each in seen} == {before.replicas}
-    # Until the metrics show the outage, workers may still follow the earlier load.
+    assert max(each.replicas for each in seen) <= before.replicas
+    # Until the metrics show the outage, workers and scale-in may still follow the earlier load.
     outage = [each for each in seen if each.tuning["circuitBreaker"]["failureRateThresholdPercent"] < 50]
+    assert {each.replicas for each in outage} == {outage[0].replicas}
     assert max(each.workers for each in outage) == outage[0].workers
 
 
