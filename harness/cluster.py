@@ -33,7 +33,7 @@ CONTROLLERS = (
 )
 """Only the controllers that the tests need. The other thirty use half of the controller manager's idle CPU time."""
 NODE = {"cpu": "32", "memory": "64Gi", "pods": "1000"}
-OLD_ETCD_FLAGS = ("--experimental-watch-progress-notify-interval=1s",)
+OLD_ETCD_FLAGS = ("--experimental-watch-progress-notify-interval=5s",)
 """The API server cannot request progress notifications from etcd 3.4.16. Periodic ones keep its watch cache current."""
 OLD_ETCD_APISERVER_FLAGS = ("--feature-gates=WatchList=false",)
 """Streaming lists fail on that etcd. Recent clients retry them forever, unless the API server rejects them up front."""

@@ -111,7 +111,8 @@ async def test_update_converges_after_a_kill_at_any_write(stage: Stage) -> None:
 
 async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stage) -> None:
     tuning = {"replicas": {"min": 1, "max": 20}}
-    stage.apply(tuning=tuning, replicas=5)
+    template = {**TEMPLATE, "metadata": INSTANT_STARTUP}
+    stage.apply(template=template, tuning=tuning, replicas=5)
     at_any_write = {1: False, 5: False}
     for writes in range(1, MAX_WRITES):
         for size in (1, 5):
@@ -121,7 +122,7 @@ async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stag
             stage.agents.values = {}
             await stage.tick(2)
             assert stage.deployment()["spec"]["replicas"] != size
-            stage.apply(tuning=tuning, replicas=size)
+            stage.apply(template=template, tuning=tuning, replicas=size)
             kill_after(stage.api, writes)
             killed = await ticks_until_killed(stage, 8)
             at_any_write[size] = not killed

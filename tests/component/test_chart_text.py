@@ -119,7 +119,7 @@ def test_every_string_value_is_covered() -> None:
 def read(manifests: str, unquoted: str = "") -> list[Json]:
     """Parse the manifests. An unquoted `unquoted` is flagged, because other parsers may not read it as a string."""
 
-    class Loader(yaml.SafeLoader):
+    class Loader(yaml.CSafeLoader):
         def resolve(self, kind: type[yaml.Node], value: str, implicit: Any) -> str:
             tag = str(super().resolve(kind, value, implicit))  # type: ignore[no-untyped-call]  # PyYAML's own
             plain = kind is yaml.ScalarNode and implicit == (True, False)
@@ -156,12 +156,22 @@ def helm(request: pytest.FixtureRequest, tmp_path: Path) -> Helm:
     return Helm(request.param, tmp_path)
 
 
+@pytest.fixture(scope="module")
+def plain(tmp_path_factory: pytest.TempPathFactory) -> list[Json]:
+    """The objects for strings that need no quotes."""
+    helm = Helm("helm", tmp_path_factory.mktemp("plain"))
+    return read(helm.manifests(given(NAME, TEXT), release=NAME, namespace=NAME))
+
+
+def test_unquoted_strings_are_flagged() -> None:
+    assert read('{plain: y, quoted: "y"}', "y") == [{"plain": ("not quoted", "y"), "quoted": "y"}]
+
+
 @pytest.mark.parametrize(("name", "text"), [*((name, name) for name in NAMES), *((NAME, text) for text in TEXTS)])
-def test_strings_are_rendered_unchanged(tmp_path: Path, name: str, text: str) -> None:
+def test_strings_are_rendered_unchanged(tmp_path: Path, plain: list[Json], name: str, text: str) -> None:
     helm = Helm("helm", tmp_path)
-    plain = helm.manifests(given(NAME, TEXT), release=NAME, namespace=NAME)
     made = read(helm.manifests(given(name, text), release=name, namespace=name), text)
-    assert ordered(made) == ordered(replaced(read(plain), {NAME: name, TEXT: text}))
+    assert ordered(made) == ordered(replaced(plain, {NAME: name, TEXT: text}))
 
 
 def test_numeric_namespace_is_accepted(helm: Helm) -> None:
@@ -177,8 +187,8 @@ def test_numeric_namespace_is_accepted(helm: Helm) -> None:
     assert operator_config(objects)["prometheus"]["main"]["parameters"] == {"dedup": "true", "n": "20240115"}
     (binding,) = (
         each
-        for each in yaml.safe_load_all(helm.manifests({}, "--set", "namespaces={20240115}"))
-        if each and each["metadata"]["name"] == "agentscaler-operator" and each["kind"] == "RoleBinding"
+        for each in read(helm.manifests({}, "--set", "namespaces={20240115}"))
+        if each["metadata"]["name"] == "agentscaler-operator" and each["kind"] == "RoleBinding"
     )
     assert binding["metadata"]["namespace"] == "20240115"
 
@@ -203,7 +213,7 @@ def test_number_given_for_a_string_is_rejected_with_the_fix(helm: Helm, values: 
 
 def test_set_string_is_accepted(helm: Helm) -> None:
     flags = ("--set-string", "image.tag=1.10", "--set-string", "podAnnotations.scrape=true")
-    objects = [each for each in yaml.safe_load_all(helm.manifests({}, *flags)) if each]
+    objects = read(helm.manifests({}, *flags))
     template = of(objects, "Deployment")["spec"]["template"]
     assert template["spec"]["containers"][0]["image"] == "agentscaler.dev/operator:1.10"
     assert template["metadata"]["annotations"]["scrape"] == "true"

@@ -104,7 +104,7 @@ def policies(draw: st.DrawFn, *, auto: bool = False) -> Policy:
 @st.composite
 def observations(draw: st.DrawFn, now: float) -> Observation:
     """Draw any mixture of healths and values, from zero to absurdly large."""
-    random = draw(st.randoms(use_true_random=False))
+    random = draw(st.randoms(use_true_random=True))  # Hypothesis draws one seed instead of 200 values
     trust = draw(st.sampled_from([1.0, 0.9, 0.3]))
     load = draw(st.sampled_from([0.0, 1.0, 30.0, 5000.0]))
     signals: dict[SignalName, Signal] = {}
