@@ -25,6 +25,7 @@ from agentscaler.core.model.observation import Health, Observation, Signal, Sign
 from agentscaler.core.model.policy import QuantileObjective
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
+from agentscaler_runtime.cohorts import MAX_WAIT_SHARE
 
 MIB, EPOCH, HOUR = 2**20, 1_800_000_000.0, 3600.0
 BUCKETS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 120, 300, 600)
@@ -332,6 +333,8 @@ class Service:
         scraped = self.now - self.scrape * (int(pod.name.removeprefix("pod-")) * 0.618 % 1)
         while pod.uncounted and pod.uncounted[0].started + self.horizon <= scraped:
             run = pod.uncounted.popleft()
+            if run.started - run.arrived > MAX_WAIT_SHARE * self.horizon:
+                continue
             speed = log(min(max(self.horizon / (run.succeeded - run.started), 1.0), MAX_SPEED))
             self._cohort = self._cohort.joined(Cohort(0.0, 0.0, (Level(run.level, 1.0, speed),), speed * speed))
 

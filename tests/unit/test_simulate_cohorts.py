@@ -56,6 +56,11 @@ def test_failed_abandoned_and_long_runs_have_the_speed_one() -> None:
     assert list(w.state.fate) == [c.FAILED, c.DONE, c.ABANDONED, c.DONE]
 
 
+def test_a_run_that_has_queued_for_long_is_not_counted() -> None:
+    w = world(workload([1.0, 1.0, 1.0], 10.0), 1, Variant().with_workers(1))
+    assert counted(w, 200.0) == {1: runs(6, 6)}
+
+
 def test_a_removed_pod_takes_its_uncounted_runs_with_it() -> None:
     w = world(workload([1.0, 80.0, 200.0], [6.0, 5.0, 3.0]), 1)
     w.advance(100.0)

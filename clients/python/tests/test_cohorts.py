@@ -15,6 +15,7 @@ from agentscaler_runtime import MeasurementSettings, RejectedError, Runtime, Set
 from agentscaler_runtime.asgi import Message, Middleware, Receive, Send
 from agentscaler_runtime.cohort_metrics import CohortCollector, SharedCohortCounters
 from agentscaler_runtime.cohorts import LEVELS, Admitted, Cohorts
+from agentscaler_runtime.limiter import Admission
 from clients.python.tests.support import Clock, sample, settle, until
 
 CASES = json.loads((Path(__file__).parents[2] / "testdata" / "cohorts.json").read_text())["cases"]
@@ -109,6 +110,15 @@ async def test_the_queue_and_reserved_workers_affect_neither_level_nor_speed(tmp
         await asyncio.gather(*runs)
         clock.now += 49
         check(runtime.metrics.cohorts, {"1": [5], "2": [5]})
+
+
+async def test_a_run_that_has_queued_for_long_counts_only_toward_the_level_of_others(tmp_path: Path) -> None:
+    async with Runtime(settings_directory=tmp_path) as runtime:
+        clock = on_clock(runtime)
+        async with runtime.run(Admission(waited_seconds=16)), runtime.run(Admission(waited_seconds=14)):
+            clock.now += 10
+        clock.now += 51
+        check(runtime.metrics.cohorts, {"2": [6]})
 
 
 async def test_the_horizon_comes_from_the_file_or_else_from_the_defaults(tmp_path: Path) -> None:

@@ -17,6 +17,9 @@ from typing import Final, NamedTuple
 LEVELS: Final = (1, 2, 3, 4, 5, 6, 8, 10, 12, 16, 20, 24, 32, 40, 48, 64, 96, 128)
 """The upper bounds of the concurrency levels. The last level includes every higher concurrency."""
 MAX_SPEED: Final = 1000.0
+MAX_WAIT_SHARE: Final = 0.25
+"""A run that has queued for more than this share of the horizon is not counted. Its client may time out however fast
+the agent is, and queued runs always meet a full pod, so that would look like an effect of concurrency."""
 BATCHES_PER_HORIZON: Final = 1000
 """Runs wait for their horizon in batches. This bounds the memory, and delays a run by at most 0.1% of the horizon."""
 
@@ -69,7 +72,7 @@ class Cohorts:
         self._batches: deque[_Batch] = deque()
         self._totals = Sums()
 
-    def start(self, running_elsewhere: int = 0) -> Admitted:
+    def start(self, running_elsewhere: int = 0, wait_seconds: float = 0.0) -> Admitted:
         """Record the admission of a run. `running_elsewhere` counts the runs of the pod's other processes."""
         with self._lock:
             now, batches = self._clock(), self._batches
@@ -78,7 +81,7 @@ class Cohorts:
                 self._count_due(now)
                 batches.append(_Batch(now + self._horizon_seconds / BATCHES_PER_HORIZON, Sums()))
             level = bisect_left(LEVELS, min(self._running + running_elsewhere, LEVELS[-1]))
-            batch = batches[-1].sums
+            batch = batches[-1].sums if wait_seconds <= MAX_WAIT_SHARE * self._horizon_seconds else Sums()
             batch.runs[level] += 1  # with the speed 1, whose logarithm is 0, unless it succeeds in time
             return Admitted(now, level, batch)
 

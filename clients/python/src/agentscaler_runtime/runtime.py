@@ -269,7 +269,7 @@ class Runtime:
         outer = reservation_of_run.get()
         reservation_of_run.set(reservation)
         run = Run(wait_seconds)
-        admitted = self.metrics.cohorts.start(self._running_elsewhere)
+        admitted = self.metrics.cohorts.start(self._running_elsewhere, wait_seconds)
         status = "error"
         try:
             yield run

@@ -8,6 +8,8 @@ from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.state import State
 
+MAX_WAIT_SHARE = 0.25
+"""As in the gate, a run that has queued for more than this share of the horizon is not counted."""
 GOLDEN_RATIO = 0.6180339887498949
 """The fractions of its multiples spread evenly over the unit interval."""
 
@@ -34,6 +36,8 @@ def count_runs(s: State, p: int, t: float) -> None:
             return
         s.pod_ints[p, c.UNCOUNTED_HEAD] = s.behind[r]
         s.pod_ints[p, c.UNCOUNTED] -= 1
+        if s.wait[r] > MAX_WAIT_SHARE * horizon:
+            continue
         s.cohorts[s.met[r], c.COHORT_RUNS] += 1
         if s.fate[r] == c.DONE:
             seconds = min(max(s.latency[r] - s.wait[r], horizon / s.constants[c.MAX_SPEED]), horizon)
