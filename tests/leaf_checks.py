@@ -29,7 +29,7 @@ from agentscaler.signals.query import external
 from agentscaler.signals.query.plan import plan
 from agentscaler.status.facts import Inputs
 from tests.api_corpus import owned
-from tests.worlds import LEARNED, MEBIBYTE, TARGET, Loop
+from tests.worlds import FOOTPRINT, MEBIBYTE, TARGET, Loop
 
 Ticks = tuple[tuple[int, dict[str, Any]], ...]
 """Pairs of a number of 5 s passes and the signals that differ from a light load."""
@@ -127,7 +127,7 @@ class Decides:
     limit_bytes: int | None = 1024 * MEBIBYTE
 
     def check(self, path: str) -> None:
-        assert any(self.differs(path, memory) for memory in (ControllerState(), ControllerState(learned=LEARNED)))
+        assert any(self.differs(path, memory) for memory in (ControllerState(), ControllerState(footprint=FOOTPRINT)))
 
     def differs(self, path: str, memory: ControllerState) -> bool:
         first, second = changed(self.base, path, self.one), changed(self.base, path, self.other)

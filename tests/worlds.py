@@ -21,7 +21,7 @@ from agentscaler.core.model.policy import (
     ScalingRules,
     WorkerPolicy,
 )
-from agentscaler.core.model.state import Capacity, ControllerState, Learned, Moments
+from agentscaler.core.model.state import Capacity, ControllerState, Footprint, Moments
 from agentscaler.core.model.target import Target
 
 MEBIBYTE = 2**20
@@ -44,9 +44,9 @@ SPIKE: dict[str, Any] = {"in_flight": 8.0, "in_flight_max": 4.0, "queue_depth": 
 FLOOD: dict[str, Any] = SPIKE | {"queue_depth": 200.0}
 """A load that more workers alone cannot serve, so it needs more pods too."""
 BUSY: dict[str, Any] = {"in_flight": 20.0, "in_flight_max": 5.0, "request_rate_60": 40.0, "request_rate_300": 40.0}
-LEARNED = Learned(
+FOOTPRINT = Footprint(
     # 150 MiB base and 20 MiB a run, exactly: pairs (0, 150), (2, 190), (4, 230) MiB, ten of each.
-    memory=Moments(
+    moments=Moments(
         n=30,
         x=60,
         y=(150 + 190 + 230) * 10 * MEBIBYTE,

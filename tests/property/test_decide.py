@@ -20,7 +20,7 @@ from agentscaler.core.model.decision import Decision, Step
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.settings import SettingName
-from agentscaler.core.model.state import ControllerState, Learned, Moments
+from agentscaler.core.model.state import ControllerState, Footprint, Moments
 from agentscaler.core.model.target import Target
 from agentscaler.core.sizing import proposal
 from agentscaler.stored.stored_memory import decode, encode
@@ -132,10 +132,10 @@ def test_a_queue_that_becomes_a_surge_gets_no_fewer_pods(service_seconds: float,
     assert sizes == sorted(sizes)
 
 
-def learned_line(base_bytes: float, per_run_bytes: float) -> Learned:
+def learned_line(base_bytes: float, per_run_bytes: float) -> Footprint:
     """Return the learned state for exactly this memory line, from ten samples each of 0, 2 and 4 runs."""
     n, x, xx, b, m = 30.0, 60.0, 200.0, base_bytes, per_run_bytes
-    return Learned(memory=Moments(n, x, n * b + x * m, xx, x * b + xx * m, n * b * b + 2 * b * m * x + m * m * xx))
+    return Footprint(moments=Moments(n, x, n * b + x * m, xx, x * b + xx * m, n * b * b + 2 * b * m * x + m * m * xx))
 
 
 @given(
@@ -167,7 +167,7 @@ def test_base_and_workers_and_cache_fit_the_objective(
         cache_bytes=0.0,
     )
     memory = ControllerState(
-        learned=learned_line(base, per_run), known_since=START - 9999, manual_replicas=1, decided_at=START - 5
+        footprint=learned_line(base, per_run), known_since=START - 9999, manual_replicas=1, decided_at=START - 5
     )
     decision = decide(policy, Target(1, 1, memory_limit_bytes=limit), seen, memory, START)
     workers, cache = decision.settings.workers, decision.settings.cache.max_bytes or 0

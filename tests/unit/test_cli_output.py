@@ -23,7 +23,7 @@ from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import Policy
-from agentscaler.core.model.state import Capacity, ControllerState, Curve, Learned, PodLimit, Point
+from agentscaler.core.model.state import Capacity, ControllerState, Curve, Footprint, PodLimit, Point, Startup
 from agentscaler.core.model.target import Target
 from agentscaler.stored import stored_memory
 from agentscaler.stored.decision_records import DecisionRecord, to_json
@@ -169,10 +169,8 @@ def test_explain_starts_with_the_decision_and_ends_with_the_signals() -> None:
 
 
 def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> None:
-    learned = Learned(
-        start_up_seconds=12.0, start_up_seen_at=NOW, run_bytes=2.5 * 2**20, memory_excess_bytes=40 * 2**20
-    )
-    state = ControllerState(learned=learned, pod_limit=PodLimit(most_workers=17.4))
+    footprint = Footprint(run_bytes=2.5 * 2**20, excess_bytes=40 * 2**20)
+    state = ControllerState(startup=Startup(12.0, NOW), footprint=footprint, pod_limit=PodLimit(most_workers=17.4))
     body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
     record = a_record(replace(a_decision(), state=state))
     for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
@@ -212,7 +210,7 @@ def test_explain_does_not_present_defaults_as_learned() -> None:
 
 
 def test_explain_does_not_present_the_noise_floor_as_memory_per_run() -> None:
-    state = ControllerState(learned=Learned(run_bytes=MIN_RUN_BYTES, memory_excess_bytes=4096.0))
+    state = ControllerState(footprint=Footprint(run_bytes=MIN_RUN_BYTES, excess_bytes=4096.0))
     record = a_record(replace(a_decision(), state=state))
     text = " ".join(printed(explained(from_record(dict(BODY), record), full=False, now=NOW)).split())
     assert "Memory per run: too small to measure Pod startup" in text

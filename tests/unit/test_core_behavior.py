@@ -23,7 +23,7 @@ from agentscaler.core.model.policy import (
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.state import Change, ControllerState, Sample
 from agentscaler.simulate.baselines.hpa_rule import stabilized
-from tests.worlds import LEARNED, MEBIBYTE, POLICY, TARGET, Loop
+from tests.worlds import FOOTPRINT, MEBIBYTE, POLICY, TARGET, Loop
 
 NOW = 1000.0
 
@@ -147,5 +147,5 @@ def test_setting_without_bounds_is_left_to_the_agent() -> None:
 )
 def test_applied_workers_by_mode(mode: Mode, initial: int | None, applied: int | None) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=mode, min=2, max=32, initial=initial))
-    loop = Loop(policy, state=ControllerState(Settings(2, 4), learned=LEARNED))
+    loop = Loop(policy, state=ControllerState(Settings(2, 4), footprint=FOOTPRINT))
     assert loop.tick().settings.workers == applied

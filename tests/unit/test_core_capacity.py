@@ -22,7 +22,7 @@ from tests.closed_loop import Agent, Service
 from tests.flow import BASE_BYTES, RUN_BYTES, Flow
 from tests.worlds import (
     BUSY,
-    LEARNED,
+    FOOTPRINT,
     MEBIBYTE,
     POLICY,
     PROVEN,
@@ -36,7 +36,7 @@ from tests.worlds import (
 )
 
 WIDE = replace(POLICY, replicas=replace(POLICY.replicas, max=100))
-KNOWN = ControllerState(learned=LEARNED)
+KNOWN = ControllerState(footprint=FOOTPRINT)
 """A pod uses 150 MiB plus 20 MiB per run. The memory objective allows 819 MiB."""
 FITS = 30
 """The runs that fit in addition to the minimum cache of 64 MiB."""
@@ -267,9 +267,9 @@ def test_small_external_demand_does_not_remove_headroom() -> None:
 
 
 def test_headroom_for_a_single_run_is_capped() -> None:
-    learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=5e5, seconds=86400.0))
+    state = replace(KNOWN, lateness=Lateness(runs=1e6, late=5e5, seconds=86400.0))
     policy = replace(FIXED, workers=WorkerPolicy(mode=Mode.OFF, initial=1))
-    loop = Loop(policy, replace(TARGET, replicas=9, ready_replicas=9), ControllerState(learned=learned))
+    loop = Loop(policy, replace(TARGET, replicas=9, ready_replicas=9), state)
     assert steady(loop, 200, 1.0).settings.replicas == 2
 
 
@@ -329,14 +329,14 @@ def test_behavior_converges_to_the_same_count_from_both_sides() -> None:
 
 @pytest.mark.parametrize(("late", "pods"), [(0.0, 14), (0.007, 16), (0.5, 19)])
 def test_late_runs_increase_headroom(late: float, pods: int) -> None:
-    learned = replace(LEARNED, lateness=Lateness(runs=1e6, late=late * 1e6, seconds=86400.0))
-    loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), ControllerState(learned=learned))
+    state = replace(KNOWN, lateness=Lateness(runs=1e6, late=late * 1e6, seconds=86400.0))
+    loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), state)
     assert steady(loop, 200, 100.0).settings.replicas == pods
 
 
 @pytest.mark.parametrize("pods", [0.0, 1e-300])
 def test_memory_sample_from_less_than_one_pod_is_ignored(pods: float) -> None:
-    assert Loop(WIDE, state=KNOWN).tick(pods_reporting=pods).state.learned.memory == LEARNED.memory
+    assert Loop(WIDE, state=KNOWN).tick(pods_reporting=pods).state.footprint.moments == FOOTPRINT.moments
 
 
 def test_unknown_cache_size_is_not_mistaken_for_grown_runs() -> None:
@@ -382,7 +382,7 @@ def test_workers_shrink_without_a_line_when_mean_memory_exceeds_the_objective() 
 def test_cache_gets_the_memory_that_workers_leave() -> None:
     loop = Loop(WIDE, state=KNOWN)
     decision = steady(loop, 200, 2.0)
-    line = fitted_line(decision.state.learned)
+    line = fitted_line(decision.state.footprint)
     assert line is not None
     held = line[0] + workers(decision) * line[1] + cache_bytes(decision)
     assert 0.9 <= held / (0.8 * 1024 * MEBIBYTE) <= 1.01
@@ -490,8 +490,8 @@ def test_pods_are_not_rolled_for_a_few_more_workers(by_restart: bool, opened: bo
 
 
 def test_reserve_for_a_large_run_decays_within_a_day() -> None:
-    learned = replace(LEARNED, memory_excess_bytes=600.0 * MEBIBYTE)
-    loop = Loop(WIDE, state=ControllerState(learned=learned))
+    footprint = replace(FOOTPRINT, excess_bytes=600.0 * MEBIBYTE)
+    loop = Loop(WIDE, state=ControllerState(footprint=footprint))
     wary = steady(loop, 120, 60.0, seconds=60.0).settings.replicas
     assert steady(loop, 24 * 60, 60.0, seconds=60.0).settings.replicas < wary
 

@@ -13,7 +13,7 @@ from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Behavior, Mode, Range, ReplicaPolicy, ScalingRules, WorkerPolicy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
-from tests.worlds import BUSY, LEARNED, MEBIBYTE, POLICY, SPIKE, START, TARGET, Loop, cache_bytes, workers
+from tests.worlds import BUSY, FOOTPRINT, MEBIBYTE, POLICY, SPIKE, START, TARGET, Loop, cache_bytes, workers
 
 IDLE: dict[str, Any] = dict.fromkeys(("request_rate_60", "request_rate_300", "queue_wait", "error_ratio"), Health.IDLE)
 WORK: dict[str, Any] = {"in_flight": 8.0, "in_flight_max": 3.0, "request_rate_60": 16.0, "request_rate_300": 16.0}
@@ -49,7 +49,7 @@ def test_spike_scales_out_despite_a_half_open_breaker() -> None:
 def test_a_pod_that_becomes_ready_again_is_not_a_slow_start() -> None:
     day_old = Pod("a", created_at=START - 86_400, ready_at=START + 2)
     loop = Loop(target=replace(TARGET, pods=(day_old,)))
-    assert loop.tick().state.learned.start_up_seconds < 120
+    assert loop.tick().state.startup.seconds < 120
 
 
 def test_rollout_with_one_queued_run_does_not_inflate_replicas() -> None:
@@ -112,7 +112,7 @@ def test_switching_from_off_to_auto_sets_all_initial_values() -> None:
 def test_paused_scale_out_stops_cache_growth() -> None:
     loop = Loop(replace(POLICY, paused_scale_out=True))
     loop.ticks(30)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     size = cache_bytes(loop.decisions[-1])
     assert cache_bytes(loop.tick(cache_bytes=float(size), cache_eviction_rate=1.0, cache_miss_rate=2.0)) == size
 
@@ -120,7 +120,7 @@ def test_paused_scale_out_stops_cache_growth() -> None:
 def test_cache_does_not_shrink_for_workers_that_a_pause_blocks() -> None:
     loop = Loop()
     loop.ticks(30)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     size = cache_bytes(loop.decisions[-1])
     loop.policy = replace(POLICY, paused_scale_out=True)
     on_line = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
@@ -177,7 +177,7 @@ def test_leak_in_one_pod_does_not_lower_workers() -> None:
     eight = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8))
     loop = Loop(eight, replace(TARGET, replicas=4, ready_replicas=4))
     loop.ticks(40, **WORK)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     size = loop.target.replicas
     leak = {"memory_max_bytes": 900.0 * MEBIBYTE, "memory_mean_bytes": 350.0 * MEBIBYTE}
     decision = loop.ticks(24, **WORK, **leak)
@@ -188,7 +188,7 @@ def test_leak_in_one_pod_does_not_lower_workers() -> None:
 def test_workers_recover_within_five_minutes_of_a_memory_spike() -> None:
     loop = Loop(target=replace(TARGET, replicas=4, ready_replicas=4))
     loop.ticks(20, **WORK)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     heavy = {"memory_max_bytes": 850.0 * MEBIBYTE, "memory_mean_bytes": 350.0 * MEBIBYTE}
     loop.ticks(12, **WORK, **heavy)
     calm = {"memory_max_bytes": 300.0 * MEBIBYTE, "memory_mean_bytes": 260.0 * MEBIBYTE}
@@ -198,7 +198,7 @@ def test_workers_recover_within_five_minutes_of_a_memory_spike() -> None:
 def test_small_burst_does_not_shrink_the_cache() -> None:
     loop = Loop()
     loop.ticks(20)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     size = cache_bytes(loop.decisions[-1])
     kept = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
     # Two runs are queued, so eight or nine workers are enough, and 150 + 10 * 20 + 181 MiB fit into 819.
@@ -254,7 +254,7 @@ def test_recommended_workers_can_exceed_applied_workers() -> None:
         workers=replace(POLICY.workers, mode=Mode.RECOMMEND),
         replicas=replace(POLICY.replicas, mode=Mode.RECOMMEND, manual=2),
     )
-    decision = Loop(advice, state=ControllerState(learned=LEARNED)).ticks(20)
+    decision = Loop(advice, state=ControllerState(footprint=FOOTPRINT)).ticks(20)
     assert (decision.settings.workers, decision.settings.replicas) == (4, 2)
     assert decision.recommended.workers is not None
     assert decision.recommended.workers > 4

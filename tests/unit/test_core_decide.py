@@ -26,13 +26,13 @@ from agentscaler.core.model.policy import (
     WorkerPolicy,
 )
 from agentscaler.core.model.settings import Breaker, Cache, SettingName
-from agentscaler.core.model.state import ControllerState, Learned
+from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.core.sizing.replicas import HOLD_SECONDS
 from tests.worlds import (
     BUSY,
     FLOOD,
-    LEARNED,
+    FOOTPRINT,
     MEBIBYTE,
     POLICY,
     SPIKE,
@@ -67,7 +67,7 @@ class TestStart:
 
 class TestDemand:
     def test_spike_raises_workers_and_replicas_in_one_decision(self) -> None:
-        loop = Loop(state=ControllerState(learned=LEARNED))
+        loop = Loop(state=ControllerState(footprint=FOOTPRINT))
         loop.ticks(20)
         before = loop.target.replicas
         decision = loop.tick(**FLOOD)
@@ -112,13 +112,13 @@ class TestCache:
     def test_a_cache_that_evicts_grows_when_memory_allows(self) -> None:
         loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)))
         loop.ticks(90)
-        loop.state = replace(loop.state, learned=LEARNED)
+        loop.state = replace(loop.state, footprint=FOOTPRINT)
         size = cache_bytes(loop.decisions[-1])
         decision = loop.tick(cache_bytes=float(size), cache_eviction_rate=1.0, cache_miss_rate=2.0, cache_hit_ratio=0.3)
         assert cache_bytes(decision) > size
 
     def test_a_stray_eviction_or_expiry_changes_nothing(self) -> None:
-        loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)), state=ControllerState(learned=LEARNED))
+        loop = Loop(replace(POLICY, workers=WorkerPolicy(min=4, max=4)), state=ControllerState(footprint=FOOTPRINT))
         before = loop.ticks(90).settings.cache
         stray = {"cache_eviction_rate": 0.01, "cache_expired_rate": 0.5, "cache_miss_rate": 2.0, "cache_hit_ratio": 0.3}
         assert loop.ticks(1, **stray).settings.cache == before
@@ -288,19 +288,19 @@ class TestStartingPods:
 
     @pytest.mark.parametrize(("start_up_seconds", "grows"), [(30.0, False), (300.0, True)])
     def test_pods_are_not_overdue_if_startup_is_usually_slow(self, start_up_seconds: float, grows: bool) -> None:
-        loop = Loop(state=ControllerState(learned=Learned(start_up_seconds=start_up_seconds)))
+        loop = Loop(state=ControllerState(startup=Startup(seconds=start_up_seconds)))
         loop.target = replace(TARGET, replicas=3, ready_replicas=2, pods=(Pod("p3", created_at=START - 400),))
         assert (loop.tick(**FLOOD).settings.replicas > 3) is grows
 
     def test_startup_time_is_learned_from_pods(self) -> None:
         loop = Loop()
         loop.target = replace(TARGET, pods=(Pod("a", START, START + 90),))
-        assert loop.tick().state.learned.start_up_seconds == 60
+        assert loop.tick().state.startup.seconds == 60
 
     def test_restarted_container_does_not_change_the_startup_time(self) -> None:
         loop = Loop()
         loop.target = replace(TARGET, pods=(Pod("a", START, START + 300, restarted=True),))
-        assert loop.tick().state.learned.start_up_seconds == 30
+        assert loop.tick().state.startup.seconds == 30
 
 
 def test_docs_list_every_cause_in_order_with_its_reason() -> None:

@@ -10,13 +10,13 @@ import pytest
 from agentscaler.core.model.decision import Decision, Diagnosis
 from agentscaler.core.model.policy import Mode, Policy, ReplicaPolicy, WorkerPolicy
 from agentscaler.core.model.state import ControllerState
-from tests.worlds import BUSY, LEARNED, MEBIBYTE, POLICY, TARGET, Loop, blind, workers
+from tests.worlds import BUSY, FOOTPRINT, MEBIBYTE, POLICY, TARGET, Loop, blind, workers
 
 EIGHT = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8))
 
 
 def feed(loop: Loop, ticks: int, per_run_mebibytes: float, **values: Any) -> Decision:
-    """Run several passes with twenty runs of this size, spread over the ready pods, on top of the base of `LEARNED`."""
+    """Run several passes with twenty runs of this size, spread over the ready pods, above the base of `FOOTPRINT`."""
     for _ in range(ticks):
         runs = 20.0 / loop.target.ready_replicas
         held = (150.0 + per_run_mebibytes * runs) * MEBIBYTE
@@ -38,7 +38,7 @@ def taught(pods: int = 10) -> Loop:
     few = replace(EIGHT, replicas=ReplicaPolicy(min=1, max=pods))
     loop = Loop(few, replace(TARGET, replicas=min(pods, 4), ready_replicas=min(pods, 4)))
     feed(loop, 40, 20.0)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     return loop
 
 
@@ -63,7 +63,7 @@ def test_larger_runs_keep_at_least_half_of_the_workers() -> None:
 def test_grown_runs_reduce_workers_but_take_cache_memory_only_for_the_runs_in_flight(
     runs: float, cache_shrinks: bool
 ) -> None:
-    loop = Loop(EIGHT, replace(TARGET, replicas=1, ready_replicas=1), ControllerState(learned=LEARNED))
+    loop = Loop(EIGHT, replace(TARGET, replicas=1, ready_replicas=1), ControllerState(footprint=FOOTPRINT))
     for per_run_mebibytes in (20, 95, 95):
         held = (150 + per_run_mebibytes * runs) * MEBIBYTE
         loop.tick(in_flight=runs, in_flight_max=runs, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
@@ -205,10 +205,10 @@ def test_grown_runs_lower_workers_and_add_pods() -> None:
 def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None:
     """Fewer runs would not meet the objective, and would need more pods."""
     loop = taught(pods=4)
-    heavy = LEARNED.memory
-    base = 700.0 * MEBIBYTE  # more than in `LEARNED`
+    heavy = FOOTPRINT.moments
+    base = 700.0 * MEBIBYTE  # more than in `FOOTPRINT`
     moved = replace(heavy, y=heavy.y + base * heavy.n, xy=heavy.xy + base * heavy.x)
-    loop.state = replace(loop.state, learned=replace(LEARNED, memory=moved))
+    loop.state = replace(loop.state, footprint=replace(FOOTPRINT, moments=moved))
     held = 950.0 * MEBIBYTE
     decision = loop.ticks(20, in_flight=20.0, in_flight_max=5.0, memory_mean_bytes=held, memory_max_bytes=held)
     assert workers(decision) == 4
@@ -217,18 +217,18 @@ def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None
 
 @pytest.mark.parametrize(("own", "left"), [(32, 12), (10, 10), (2, 2)])
 def test_workers_without_initial_stay_as_far_as_they_fit_the_limit(own: int, left: int) -> None:
-    line_moments = LEARNED.memory
+    line_moments = FOOTPRINT.moments
     more = 620.0 * MEBIBYTE  # with the minimum cache, no run fits; 770 + 12 * 20 of 1024 MiB
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
     policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
-    loop, held = Loop(policy, state=ControllerState(learned=replace(LEARNED, memory=heavy))), 790.0 * MEBIBYTE
+    loop, held = Loop(policy, state=ControllerState(footprint=replace(FOOTPRINT, moments=heavy))), 790.0 * MEBIBYTE
     loop.ticks(20, worker_limit=own, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
     assert {workers(decision) for decision in loop.decisions} == {left}
 
 
 def test_workers_stay_when_the_cache_size_becomes_unknown() -> None:
-    line_moments, more = LEARNED.memory, 620.0 * MEBIBYTE  # two runs would fit without the minimum cache
+    line_moments, more = FOOTPRINT.moments, 620.0 * MEBIBYTE  # two runs would fit without the minimum cache
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
-    loop, held = Loop(EIGHT, state=ControllerState(learned=replace(LEARNED, memory=heavy))), 822.0 * MEBIBYTE
+    loop, held = Loop(EIGHT, state=ControllerState(footprint=replace(FOOTPRINT, moments=heavy))), 822.0 * MEBIBYTE
     assert workers(loop.tick(memory_mean_bytes=held, memory_max_bytes=held)) == 4
     assert workers(loop.tick(blind())) == 4

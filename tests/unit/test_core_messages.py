@@ -14,7 +14,7 @@ from agentscaler.core.model.policy import WorkerPolicy
 from agentscaler.core.model.settings import Breaker, Cache
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.wording import counted, pluralized
-from tests.worlds import FLOOD, LEARNED, MEBIBYTE, POLICY, Loop
+from tests.worlds import FLOOD, FOOTPRINT, MEBIBYTE, POLICY, Loop
 
 NUMBERS = ("runs", "ceiling", "seconds", "grace", "times", "replicas", "low", "high")
 
@@ -89,7 +89,7 @@ def test_settings_omit_values_that_are_not_set() -> None:
 )
 def test_worker_maximum_is_not_presented_as_a_measurement(maximum: int, clause: str) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(min=2, max=maximum, initial=4))
-    loop = Loop(policy, state=ControllerState(learned=LEARNED))
+    loop = Loop(policy, state=ControllerState(footprint=FOOTPRINT))
     loop.ticks(20)
     assert clause in loop.tick(**FLOOD).summary
 

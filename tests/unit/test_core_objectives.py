@@ -9,7 +9,7 @@ import pytest
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Objectives, Policy, QuantileObjective
-from agentscaler.core.model.state import ControllerState, Lateness, Learned
+from agentscaler.core.model.state import ControllerState, Lateness
 from tests.worlds import START, TARGET, observe
 
 PROMISED = Policy(interval_seconds=60, objectives=Objectives(queue_wait=QuantileObjective(0.99, 1.0)))
@@ -17,8 +17,8 @@ HOUR = 3600.0
 
 
 def after_a_minute(before: Lateness, policy: Policy = PROMISED, **values: float | Health) -> Lateness:
-    memory = ControllerState(learned=Learned(lateness=before))
-    return build_context(policy, TARGET, observe(START, **values), memory, START).state.learned.lateness
+    memory = ControllerState(lateness=before)
+    return build_context(policy, TARGET, observe(START, **values), memory, START).state.lateness
 
 
 def late_share(**values: float | Health) -> float:

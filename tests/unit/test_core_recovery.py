@@ -11,12 +11,12 @@ from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.learn import restore
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Behavior, ReplicaPolicy, ScalingRules, WorkerPolicy
-from agentscaler.core.model.state import ControllerState, Learned, Moments
+from agentscaler.core.model.state import ControllerState, Footprint, Moments
 from agentscaler.core.model.target import Pod
 from tests.flow import Flow
 from tests.worlds import (
     BUSY,
-    LEARNED,
+    FOOTPRINT,
     MEBIBYTE,
     NO_HOLD,
     POLICY,
@@ -71,7 +71,7 @@ def test_unknown_cache_size_does_not_count_as_excess_memory() -> None:
         "cache_bytes": 180.0 * MEBIBYTE,
     }
     loop.ticks(20, **held)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     before = loop.tick(**held).settings
     assert loop.tick(**(held | {"cache_bytes": Health.EMPTY})).settings.cache == before.cache
 
@@ -108,7 +108,7 @@ def test_a_cache_at_the_edge_of_memory_is_not_rewritten_for_noise() -> None:
 
     loop = Loop(replace(POLICY, workers=WorkerPolicy(min=2, max=32, initial=16)))
     loop.ticks(20)
-    loop.state = replace(loop.state, learned=LEARNED)
+    loop.state = replace(loop.state, footprint=FOOTPRINT)
     sizes = []
     for _ in range(720):  # an hour
         before = loop.decisions[-1].settings.cache.max_bytes or 0
@@ -136,7 +136,7 @@ def test_a_cache_at_the_edge_of_memory_is_not_rewritten_for_noise() -> None:
 def test_slow_startup_extends_stabilization() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(40, **BUSY)
-    loop.state = replace(loop.state, learned=replace(loop.state.learned, start_up_seconds=300.0))
+    loop.state = replace(loop.state, startup=replace(loop.state.startup, seconds=300.0))
     size, since = loop.target.replicas, loop.now
     while loop.tick().settings.replicas >= size:
         pass
@@ -183,7 +183,7 @@ def test_settings_fit_the_objective_with_a_large_base() -> None:
     )
     loop = Loop(replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8)))
     loop.ticks(20)
-    loop.state = replace(loop.state, learned=Learned(memory=line_moments))
+    loop.state = replace(loop.state, footprint=Footprint(moments=line_moments))
     held: dict[str, Any] = {
         "memory_mean_bytes": base + run,
         "memory_max_bytes": base + run,

@@ -19,7 +19,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.stored import stored_memory
 from tests.worlds import (
     BUSY,
-    LEARNED,
+    FOOTPRINT,
     MEBIBYTE,
     POLICY,
     SPIKE,
@@ -199,7 +199,7 @@ class TestMemory:
     def test_a_burst_gets_only_the_workers_that_memory_allows(self) -> None:
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, min=2, max=2)))
         loop.ticks(20)
-        loop.state = replace(loop.state, learned=LEARNED)
+        loop.state = replace(loop.state, footprint=FOOTPRINT)
         on_line: dict[str, Any] = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
         for _ in range(120):
             decision = loop.tick(**(SPIKE | on_line | {"queue_depth": 200.0}))
@@ -242,7 +242,7 @@ def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
     assert loop.state.settings is not None
     cache = Cache(cache_mebibytes * MEBIBYTE, 600)
     settings = replace(loop.state.settings, workers=workers, cache=cache)
-    loop.state = replace(loop.state, learned=LEARNED, settings=settings, tuned_at=loop.now)
+    loop.state = replace(loop.state, footprint=FOOTPRINT, settings=settings, tuned_at=loop.now)
     return loop
 
 

@@ -23,6 +23,7 @@ from agentscaler.kube.read.live_state import LiveState
 from agentscaler.status.facts import Inputs
 from agentscaler.stored import legacy_keys
 from agentscaler.stored.decision_records import DecisionRecord, Records, from_json, to_json
+from agentscaler.stored.state_layout import to_stored
 from tests.api_corpus import owned
 from tests.leaf_checks import tracked
 from tests.worlds import POLICY, START, TARGET, observe
@@ -155,7 +156,7 @@ def test_record_has_every_key_of_the_first_version() -> None:
 def test_legacy_keys_do_not_shadow_current_fields() -> None:
     reported, own = (
         to_json(record())["decision"]["memory"],
-        TypeAdapter(ControllerState).dump_python(ControllerState(), mode="json"),
+        to_stored(TypeAdapter(ControllerState).dump_python(ControllerState(), mode="json")),
     )
     blank = json.loads(legacy_keys._LEGACY_DEFAULTS)
     assert own.keys() & blank.keys() == {"learned", "capacity"}

@@ -24,7 +24,7 @@ from tests.api_corpus import TARGET
 from tests.leaf_checks import case_of
 from tests.unit.test_frameworks_resolve import resolved
 from tests.unit.test_gate_sidecar import gated, pod
-from tests.worlds import LEARNED, MEBIBYTE, POLICY, Loop, cache_bytes
+from tests.worlds import FOOTPRINT, MEBIBYTE, POLICY, Loop, cache_bytes
 
 CACHING: dict[str, Any] = {"providers": ["openai"], "cache": {}}
 IN_SIDECAR = replace(
@@ -129,11 +129,16 @@ def test_full_cache_grows_one_step_each_time_it_fills() -> None:
 @pytest.mark.parametrize("agent_mebibytes", [300.0, 900.0])
 def test_cache_and_the_agents_memory_do_not_affect_each_other(agent_mebibytes: float) -> None:
     memory = {"memory_max_bytes": agent_mebibytes * MEBIBYTE, "memory_mean_bytes": agent_mebibytes * MEBIBYTE}
-    without = Loop(replace(POLICY, cache=replace(POLICY.cache, mode=Mode.OFF)), state=ControllerState(learned=LEARNED))
-    caching = Loop(IN_SIDECAR, state=ControllerState(learned=LEARNED))
+    without = Loop(
+        replace(POLICY, cache=replace(POLICY.cache, mode=Mode.OFF)), state=ControllerState(footprint=FOOTPRINT)
+    )
+    caching = Loop(IN_SIDECAR, state=ControllerState(footprint=FOOTPRINT))
     expected, decision = (
         without.ticks(60, cache_bytes=0.0, **memory),
         caching.ticks(60, cache_bytes=250.0 * MEBIBYTE, **memory),
     )
-    assert (decision.settings.workers, decision.state.learned) == (expected.settings.workers, expected.state.learned)
+    assert (decision.settings.workers, decision.state.footprint) == (
+        expected.settings.workers,
+        expected.state.footprint,
+    )
     assert cache_bytes(decision) == 400 * MEBIBYTE

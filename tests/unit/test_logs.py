@@ -3,7 +3,6 @@ from __future__ import annotations
 import json
 import logging
 
-from agentscaler.stored.json_text import JsonText
 from agentscaler.telemetry.logs import JsonFormatter, TextFormatter
 
 
@@ -22,14 +21,6 @@ def test_json_has_the_message_and_each_value_by_its_key() -> None:
         "objects": 3,
         "cause": "no",
     }
-
-
-def test_json_text_is_written_unchanged() -> None:
-    decision = JsonText('{"replicas": 3, "why": "it is \\"late\\""}')
-    line = json.loads(JsonFormatter().format(record(objects=3, record=decision)))
-    assert line["record"] == {"replicas": 3, "why": 'it is "late"'}
-    assert line["objects"] == 3
-    assert '{"replicas": 3' in TextFormatter().format(record(record=decision))
 
 
 def test_an_exception_is_in_the_line() -> None:

@@ -43,9 +43,9 @@ def test_learned_values_of_a_running_service_are_migrated() -> None:
     old, now = status["memory"]["core"], stored_memory.stored(status)
     assert now.settings is not None
     assert (now.settings.replicas, now.settings.workers) == (1, 8)
-    assert now.learned.start_up_seconds == old["learned"]["start_up_seconds"]
-    assert asdict(now.learned.memory) == pytest.approx(old["learned"]["memory"])
-    assert now.learned.lateness == Lateness(**old["learned"]["lateness"])
+    assert now.startup.seconds == old["learned"]["start_up_seconds"]
+    assert asdict(now.footprint.moments) == pytest.approx(old["learned"]["memory"])
+    assert now.lateness == Lateness(**old["learned"]["lateness"])
     assert (now.ended.runs, now.cut_tokens) == (old["ended"]["runs"], old["cut_tokens"])
 
 

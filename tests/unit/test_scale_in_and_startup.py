@@ -37,7 +37,7 @@ def after_a_burst(*, failed_probes: bool) -> Service:
 
 def test_failed_readiness_probes_do_not_count_as_startup_time() -> None:
     flapping, steady = after_a_burst(failed_probes=True), after_a_burst(failed_probes=False)
-    assert flapping.state.learned.start_up_seconds == pytest.approx(30)
+    assert flapping.state.startup.seconds == pytest.approx(30)
     assert seconds_until_at_most(flapping, 2) <= seconds_until_at_most(steady, 2) + 60
 
 
@@ -47,7 +47,7 @@ def test_probe_failure_between_two_decisions_does_not_count_as_startup_time() ->
     for ready_at in (START + 30, START + 400):
         loop.now = ready_at
         loop.target = replace(TARGET, ready_replicas=1, pods=(Pod("a", START, ready_at), pending))
-        assert loop.tick().state.learned.start_up_seconds == 30
+        assert loop.tick().state.startup.seconds == 30
 
 
 @pytest.mark.parametrize(
@@ -64,13 +64,13 @@ def test_a_long_wait_counts_as_startup_time_only_if_most_of_the_batch_waited(
         ready = [START + took + number / 1000 if took <= seconds else None for number, took in enumerate(batch)]
         loop.target = replace(TARGET, pods=tuple(Pod(str(number), START, at) for number, at in enumerate(ready)))
         loop.tick()
-    assert loop.state.learned.start_up_seconds == pytest.approx(learned, abs=0.1)
+    assert loop.state.startup.seconds == pytest.approx(learned, abs=0.1)
 
 
 def test_slow_startup_is_learned_over_many_decisions() -> None:
     service = Service(Agent(per_run=30), UP_TO_20, rate=lambda _: 10, pods=1, step=1)
     service.start_up = 100
-    assert 65 <= service.run(240).state.learned.start_up_seconds <= 100
+    assert 65 <= service.run(240).state.startup.seconds <= 100
 
 
 def test_pending_pods_are_removed_regardless_of_the_grace_period() -> None:

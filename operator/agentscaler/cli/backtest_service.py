@@ -88,7 +88,7 @@ def service(cluster: Cluster, namespace: str, name: str) -> Service:
         container=container,
         memory_limit_bytes=limit,
         grace_seconds=grace,
-        start_up_seconds=stored_memory.stored(body.get("status") or {}).learned.start_up_seconds,
+        start_up_seconds=stored_memory.stored(body.get("status") or {}).startup.seconds,
     )
 
 

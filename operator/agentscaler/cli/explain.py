@@ -260,16 +260,16 @@ def _load(e: Explanation) -> list[tuple[str, str]]:
 
 def _learned(state: ControllerState) -> list[tuple[str, str]]:
     """Describe what the operator has measured about the service."""
-    learned = state.learned
-    default = "" if learned.start_up_seen_at else " (assumed; no pod start has been measured yet)"
-    rows = [("Memory per run", _run_memory(learned.run_bytes))]
-    if learned.run_bytes and learned.memory_excess_bytes >= max(learned.run_bytes, _MIN_SPIKE_BYTES):
-        rows.append(("Memory spike", f"up to {_bytes(learned.memory_excess_bytes)} more than expected in one pod"))
+    startup, footprint = state.startup, state.footprint
+    default = "" if startup.seen_at else " (assumed; no pod start has been measured yet)"
+    rows = [("Memory per run", _run_memory(footprint.run_bytes))]
+    if footprint.run_bytes and footprint.excess_bytes >= max(footprint.run_bytes, _MIN_SPIKE_BYTES):
+        rows.append(("Memory spike", f"up to {_bytes(footprint.excess_bytes)} more than expected in one pod"))
     if state.pod_limit.most_workers < PodLimit.most_workers:
         rows.append(("Worker cap", f"{int(state.pod_limit.most_workers)} per pod, because pods were OOMKilled"))
     if state.routing.stranded_share >= SEPARATE_QUEUES:
         rows.append(("Routing", "runs queue at one pod while others have idle workers, so each pod gets more headroom"))
-    return [*capacity_rows(state), *rows, ("Pod startup", f"{learned.start_up_seconds:.0f} s{default}")]
+    return [*capacity_rows(state), *rows, ("Pod startup", f"{startup.seconds:.0f} s{default}")]
 
 
 def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:

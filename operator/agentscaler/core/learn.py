@@ -16,7 +16,7 @@ from agentscaler.core.estimators.load import measure_work
 from agentscaler.core.estimators.objectives import count_ended, count_late
 from agentscaler.core.estimators.provider import watch_provider
 from agentscaler.core.estimators.routing import learn_routing
-from agentscaler.core.estimators.startup import learn_start_up
+from agentscaler.core.estimators.startup import learn_startup
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import RATE_SECONDS, Health, Observation, SignalName
 from agentscaler.core.model.policy import Policy
@@ -93,7 +93,7 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
     state = ctx.state
     in_part = ctx.knowledge is Knowledge.PARTIAL or queue.is_partial(ctx)
     partial = (state.partial_since or ctx.now) if in_part else None
-    passing = partial is not None and ctx.now - partial <= state.learned.start_up_seconds + RATE_SECONDS
+    passing = partial is not None and ctx.now - partial <= state.startup.seconds + RATE_SECONDS
     complete = not in_part and not ctx.is_load_unknown
     known = (state.known_since or ctx.now) if complete or passing else None
     blind = state.blind_observations + 1 if ctx.is_load_unknown and ctx.target.replicas else 0
@@ -102,9 +102,9 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
 
 
 UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
-    ("learned", learn_start_up),
-    ("learned", learn_footprint),
-    ("learned", count_late),
+    ("startup", learn_startup),
+    ("footprint", learn_footprint),
+    ("lateness", count_late),
     ("cohort", gather_cohort),
     ("capacity", learn_capacity),
     ("", _note_knowledge),

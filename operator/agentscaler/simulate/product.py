@@ -24,7 +24,7 @@ from agentscaler.core.model.policy import (
     WorkerPolicy,
 )
 from agentscaler.core.model.settings import Breaker
-from agentscaler.core.model.state import ControllerState, Learned, Sample
+from agentscaler.core.model.state import ControllerState, Sample, Startup
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import MEGABYTE, RESILIENCE4J, Variant, Workers
@@ -124,7 +124,7 @@ class Agentscaler:
         )
         self.state = replace(
             self.state,
-            learned=replace(Learned(), start_up_seen_at=self.epoch),
+            startup=Startup(seen_at=self.epoch),
             needs=(Sample(self.epoch, float(replicas)),),
         )
         self._buckets: tuple[tuple[float, float], ...] = ()

@@ -207,7 +207,7 @@ def _reconciling(inputs: Inputs, outcome: Outcome, stalled: Condition, delivery_
 
 def _overdue_pods(inputs: Inputs) -> str:
     """Describe pods that should have started long ago, even if too few of them to stall scaling; else return ""."""
-    created_before = inputs.now - overdue_after_seconds(inputs.previous_state.learned)
+    created_before = inputs.now - overdue_after_seconds(inputs.previous_state.startup)
     for pod in inputs.live.pods:
         if pod.current and not (pod.ready or pod.was_ready or pod.terminating) and pod.created_at < created_before:
             cause = f" ({pod.stuck.kind})" if pod.stuck else ""

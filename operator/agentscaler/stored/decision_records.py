@@ -19,8 +19,8 @@ from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored import memory_versions
-from agentscaler.stored.json_text import JsonText
 from agentscaler.stored.legacy_keys import with_legacy_keys
+from agentscaler.stored.state_layout import from_stored, to_stored
 
 MAX_PER_OBJECT: Final = 64
 MAX_TOTAL: Final = 10_000
@@ -69,8 +69,15 @@ _ADAPTER: Final = TypeAdapter(DecisionRecord)
 
 def to_json(record: DecisionRecord) -> dict[str, Any]:
     """Return the record as plain JSON. JSON has no infinite numbers, so such bucket bounds become `"Infinity"`."""
-    plain = json.loads(_ADAPTER.dump_json(record))
+    plain = _in_stored_layout(_ADAPTER.dump_json(record))
     return with_legacy_keys(plain, record.policy, record.target, record.observation, record.decision)
+
+
+def _in_stored_layout(dumped: bytes) -> dict[str, Any]:
+    plain: dict[str, Any] = json.loads(dumped)
+    for holder in (plain, plain["decision"]):
+        holder["memory"] = to_stored(holder["memory"])
+    return plain
 
 
 def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
@@ -89,7 +96,7 @@ def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
 def _migrated_memory(holder: Mapping[str, Any], version: object) -> dict[str, Any]:
     """Return the `memory` entry of `holder`, migrated to the current format."""
     memory = holder.get("memory")
-    return {"memory": memory_versions.current(memory, version)} if isinstance(memory, Mapping) else {}
+    return {"memory": from_stored(memory_versions.current(memory, version))} if isinstance(memory, Mapping) else {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +133,7 @@ class Records:
         self._kept[key] = _Stored(record.now, signature, move)
         plain = _ADAPTER.dump_json(record)
         if log.isEnabledFor(logging.INFO):
-            log.info("decision", extra={"record": JsonText(plain.decode())})
+            log.info("decision", extra={"record": _in_stored_layout(plain)})
         ring = self._rings.setdefault(key, deque())
         self._rings.move_to_end(key)
         ring.append(zlib.compress(plain, 1))

@@ -69,7 +69,7 @@ def _forecast(policy: Policy, target: Target, observation: Observation, decision
         "arrival_rate": rate,
         "present_rate": rate,
         "service_seconds": service,
-        "lead_seconds": decision.state.learned.start_up_seconds + policy.interval_seconds,
+        "lead_seconds": decision.state.startup.seconds + policy.interval_seconds,
         "wait_seconds": work.queued * service / max(decision.current.workers or 1, 1) / max(target.replicas, 1),
         "surge": work.surge,
         "certain": work.certain,

@@ -14,6 +14,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from agentscaler.core.model.state import TRANSIENT_FIELDS, ControllerState, with_transient_fields
 from agentscaler.stored import memory_versions
+from agentscaler.stored.state_layout import from_stored, to_stored
 
 MAX_CHANGES: Final = 40
 """The number of replica changes that are stored. Older ones are merged into the oldest stored change."""
@@ -35,8 +36,8 @@ def encode(memory: ControllerState) -> dict[str, Any]:
         amount = kept[0].amount + sum(each.amount for each in folded)
         changes = (replace(kept[0], amount=amount), *kept[1:])
     kept_fields = {field.name for field in fields(ControllerState)} - set(TRANSIENT_FIELDS)
-    plain = _ADAPTER.dump_python(
-        replace(memory, changes=changes), mode="json", include=kept_fields, exclude_defaults=True
+    plain = to_stored(
+        _ADAPTER.dump_python(replace(memory, changes=changes), mode="json", include=kept_fields, exclude_defaults=True)
     )
     if memory.settings is not None and memory.settings.workers:
         # An older operator sizes pods by this value. Without it, it would remove workers before it has added pods.
@@ -63,7 +64,7 @@ def stored_replica_requests(status: Mapping[str, Any]) -> dict[str, Any]:
 
 def decode(plain: Mapping[str, Any]) -> ControllerState:
     """Parse what any version of `encode` wrote. Each unreadable part gets its default."""
-    rest = memory_versions.current(plain, plain.get(_VERSION))
+    rest = from_stored(memory_versions.current(plain, plain.get(_VERSION)))
     while True:
         try:
             memory = _ADAPTER.validate_python(rest)
@@ -79,7 +80,7 @@ def _drop(plain: dict[str, Any], place: tuple[int | str, ...]) -> None:
     part = plain[str(name)]
     if isinstance(part, list) and inner:
         del part[int(inner[0])]
-    elif name in {"learned", "capacity"} and isinstance(part, dict) and inner and inner[0] in part:
+    elif name in {"startup", "footprint", "capacity"} and isinstance(part, dict) and inner and inner[0] in part:
         del part[inner[0]]
     else:
         del plain[str(name)]

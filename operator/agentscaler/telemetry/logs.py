@@ -7,8 +7,6 @@ import logging
 from datetime import UTC, datetime
 from typing import Any
 
-from agentscaler.stored.json_text import JsonText
-
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _MAX_VALUE_LENGTH = 300
 
@@ -23,19 +21,16 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Format a record. Values that JSON cannot represent are written as strings."""
-        extra_fields = extras(record)
-        ready = {key: value.text for key, value in extra_fields.items() if isinstance(value, JsonText)}
         fields = {
             "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
             "level": record.levelname.lower(),
             "logger": record.name,
             "message": record.getMessage(),
-            **{key: value for key, value in extra_fields.items() if key not in ready},
+            **extras(record),
         }
         if record.exc_info:
             fields["exception"] = self.formatException(record.exc_info)
-        line = json.dumps(fields, default=str)
-        return line[:-1] + "".join(f", {json.dumps(key)}: {text}" for key, text in ready.items()) + "}"
+        return json.dumps(fields, default=str)
 
 
 class TextFormatter(logging.Formatter):

@@ -62,7 +62,7 @@ def is_memory_fixed(ctx: DecisionContext) -> bool:
 
 def is_sized_above_objective(ctx: DecisionContext) -> bool:
     """Return whether a full pod exceeds the objective by design. Unlike measured memory, that does not fluctuate."""
-    budget, line = ctx.memory_budget_bytes, fitted_line(ctx.state.learned)
+    budget, line = ctx.memory_budget_bytes, fitted_line(ctx.state.footprint)
     if budget is None or line is None:
         return False
     return min(tolerated_bytes(ctx) or 0.0, line.base + ctx.applied_workers * line.run) > budget
@@ -70,7 +70,7 @@ def is_sized_above_objective(ctx: DecisionContext) -> bool:
 
 def tolerated_bytes(ctx: DecisionContext) -> float | None:
     """Return the memory that workers are sized for: the objective, or more if an idle pod leaves too little of it."""
-    budget, line, limit = ctx.memory_budget_bytes, fitted_line(ctx.state.learned), ctx.target.memory_limit_bytes
+    budget, line, limit = ctx.memory_budget_bytes, fitted_line(ctx.state.footprint), ctx.target.memory_limit_bytes
     if budget is None or line is None or limit is None:
         return budget
     return max(budget, line.base + RUN_SHARE * (limit - line.base))
@@ -79,7 +79,7 @@ def tolerated_bytes(ctx: DecisionContext) -> float | None:
 def _seen_to_fit(ctx: DecisionContext) -> int:
     """Return the recent peak concurrency if fewer runs were seen to free no memory, else 0. It undoes such a cut."""
     worst, busiest = ctx.value(SignalName.MEMORY_MAX_BYTES), ctx.amount(SignalName.IN_FLIGHT_MAX)
-    line, limit, peak = _current_line(ctx), ctx.target.memory_limit_bytes, ctx.state.learned.memory_response.peak_runs
+    line, limit, peak = _current_line(ctx), ctx.target.memory_limit_bytes, ctx.state.footprint.response.peak_runs
     if worst is None or limit is None:
         return 0
     run = unresponsive_run(ctx, line.run if line else worst / max(peak, 1.0))
@@ -126,9 +126,9 @@ def _fit_without_line(ctx: DecisionContext) -> int | None:
         safe = int(min(budget * running / ctx.serving_pods / mean, policy.max)) if mean else 0
         if safe and mean > budget:
             # Runs may use too much memory. Until the line confirms that, keep half of the peak concurrency.
-            return int(min(cap, max(safe, min(ctx.state.learned.memory_response.peak_runs / 2, ctx.applied_workers))))
+            return int(min(cap, max(safe, min(ctx.state.footprint.response.peak_runs / 2, ctx.applied_workers))))
         tight = ctx.current.replicas > max(ctx.policy.replicas.min, 1) or busiest + sqrt(busiest) >= ctx.applied_workers
-        wanted = wanted or (policy.mode is Mode.AUTO and (tight or load_varies(ctx.state.learned.memory)))
+        wanted = wanted or (policy.mode is Mode.AUTO and (tight or load_varies(ctx.state.footprint.moments)))
     # Memory may have pushed workers below `initial`. They return to it only as far as they safely fit.
     initial_workers = min(policy.initial or 0, safe) if safe and ctx.live.workers else policy.initial or 0
     start = max(initial_workers, ctx.applied_workers, safe if wanted else 0)
@@ -137,12 +137,12 @@ def _fit_without_line(ctx: DecisionContext) -> int | None:
 
 def fit_with_outlier(ctx: DecisionContext) -> int | None:
     """Return the most runs that leave memory for one occasional large run, or None while that is unknown."""
-    learned, line, limit = ctx.state.learned, _current_line(ctx), ctx.target.memory_limit_bytes
+    footprint, line, limit = ctx.state.footprint, _current_line(ctx), ctx.target.memory_limit_bytes
     if line is None or limit is None or ctx.memory_budget_bytes is None:
         return None
     free = limit - line.base - _min_cache_bytes(ctx)
-    seen, largest = learned.memory_excess_bytes, TAIL_SHARE * free
-    unseen = largest * (1.0 - learned.memory.n * ctx.policy.interval_seconds / TAIL_WARM_UP_SECONDS)
+    seen, largest = footprint.excess_bytes, TAIL_SHARE * free
+    unseen = largest * (1.0 - footprint.moments.n * ctx.policy.interval_seconds / TAIL_WARM_UP_SECONDS)
     return int(max(free - max(seen, min(TAIL_FACTOR * seen, largest), unseen), 0.0) / line.run)
 
 
@@ -151,7 +151,7 @@ def free_bytes(ctx: DecisionContext, workers: int, *, conservative: bool) -> int
 
     A larger size of runs is counted only for the runs in flight. It may be a single run, and a cache grows back slowly.
     """
-    line, budget = fitted_line(ctx.state.learned), ctx.memory_budget_bytes
+    line, budget = fitted_line(ctx.state.footprint), ctx.memory_budget_bytes
     if line is None or budget is None:
         return None
     grown = line.base + min(ctx.amount(SignalName.IN_FLIGHT_MAX), workers) * grown_run_bytes(ctx)
@@ -161,7 +161,7 @@ def free_bytes(ctx: DecisionContext, workers: int, *, conservative: bool) -> int
 
 def _current_line(ctx: DecisionContext) -> Line | None:
     """Return the memory line, with the current size of a run if runs have grown."""
-    line = fitted_line(ctx.state.learned)
+    line = fitted_line(ctx.state.footprint)
     return line and Line(line.base, max(line.run, grown_run_bytes(ctx)))
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, Learned, MemoryResponse, Moments, Sample
+from agentscaler.core.model.state import LASTING_SECONDS, Footprint, MemoryResponse, Moments, Sample
 from agentscaler.core.model.values import replace
 
 MIN_SAMPLES, MIN_SPREAD_RUNS, MIN_RUN_BYTES = 8.0, 0.4, 1024.0
@@ -46,9 +46,9 @@ def load_varies(moments: Moments) -> bool:
     return moments.n > 0 and (moments.xx - moments.x * moments.x / moments.n) / moments.n >= MIN_SPREAD_RUNS**2
 
 
-def fitted_line(learned: Learned) -> Line | None:
+def fitted_line(footprint: Footprint) -> Line | None:
     """Return the least-squares line, or None without enough data. Under a steady load, only the base is updated."""
-    moments, slope = learned.memory, learned.run_bytes
+    moments, slope = footprint.moments, footprint.run_bytes
     if load_varies(moments):
         slope = max(
             (moments.xy - moments.x * moments.y / moments.n) / (moments.xx - moments.x * moments.x / moments.n),
@@ -64,7 +64,7 @@ def steepest_line(ctx: DecisionContext, line: Line) -> Line:
     A late sample belongs to other runs than those counted, which flattens the line the more the shorter runs are. It
     leaves the spread of memory intact, so the ratio of the two spreads bounds the true slope.
     """
-    moments, slope = ctx.state.learned.memory, ctx.state.learned.run_bytes or line.run
+    moments, slope = ctx.state.footprint.moments, ctx.state.footprint.run_bytes or line.run
     xx = moments.xx - moments.x * moments.x / moments.n
     xy = moments.xy - moments.x * moments.y / moments.n
     yy = moments.yy - moments.y * moments.y / moments.n
@@ -76,16 +76,16 @@ def steepest_line(ctx: DecisionContext, line: Line) -> Line:
     return Line(line.base - more * moments.x / moments.n, line.run + more)
 
 
-def learn_footprint(ctx: DecisionContext) -> Learned:
+def learn_footprint(ctx: DecisionContext) -> Footprint:
     """Update the memory model with the current memory use of the pods."""
     mean, worst = ctx.value(SignalName.MEMORY_MEAN_BYTES), ctx.value(SignalName.MEMORY_MAX_BYTES)
     running, busiest = ctx.value(SignalName.IN_FLIGHT), ctx.value(SignalName.IN_FLIGHT_MAX)
-    learned, pods, cache = ctx.state.learned, ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
+    footprint, pods, cache = ctx.state.footprint, ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
     if mean is None or worst is None or running is None or busiest is None or cache is None or pods < 1:
-        return learned
+        return footprint
     x, y = running / pods, max(mean - cache, 0.0)
-    learned = _rotate_line(learned, x, y)
-    moments, decay = learned.memory, 0.5 ** (ctx.elapsed / LASTING_SECONDS)
+    footprint = _rotate_line(footprint, x, y)
+    moments, decay = footprint.moments, 0.5 ** (ctx.elapsed / LASTING_SECONDS)
     sums = Moments(
         moments.n * decay + 1,
         moments.x * decay + x,
@@ -94,16 +94,16 @@ def learn_footprint(ctx: DecisionContext) -> Learned:
         moments.xy * decay + x * y,
         moments.yy * decay + y * y,
     )
-    line = fitted_line(replace(learned, memory=sums))
+    line = fitted_line(replace(footprint, moments=sums))
     above = worst - cache - line.base - _current_run_bytes(ctx, line) * busiest if line else 0.0
-    tail = max(learned.memory_excess_bytes * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), above)
-    learned = replace(learned, memory=sums, run_bytes=line.run if line else 0.0, memory_excess_bytes=tail)
-    return replace(learned, memory_response=_update_response(ctx, busiest, worst - cache))
+    tail = max(footprint.excess_bytes * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), above)
+    footprint = replace(footprint, moments=sums, run_bytes=line.run if line else 0.0, excess_bytes=tail)
+    return replace(footprint, response=_update_response(ctx, busiest, worst - cache))
 
 
 def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryResponse:
     """Record how memory and concurrency have changed since the previous sample."""
-    old = ctx.state.learned.memory_response
+    old = ctx.state.footprint.response
     at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
     peak = max(old.peak_runs * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), runs)
     then, runs_then, held_then = old.last or (at, runs, held)
@@ -126,22 +126,22 @@ def unresponsive_run(ctx: DecisionContext, expected_bytes: float) -> float | Non
     Changes between scrapes are immune to what misleads the line: a heap or page cache that grows slowly, memory that
     is never returned, and new pods that hold less than old ones.
     """
-    response = ctx.state.learned.memory_response
+    response = ctx.state.footprint.response
     if response.samples < MIN_RESPONSES or response.run_squares < 1.0:
         return None
     seen = sqrt(response.byte_squares / response.run_squares)
     return max(seen, MIN_RUN_BYTES) if seen < UNRESPONSIVE * expected_bytes else None
 
 
-def _rotate_line(learned: Learned, runs: float, held: float) -> Learned:
+def _rotate_line(footprint: Footprint, runs: float, held: float) -> Footprint:
     """Rotate the line about its base toward the current memory use, as if all earlier runs had been resized.
 
     Runs that grow slowly get fewer workers and more pods, so a pod uses as much memory with three runs as it did with
     eight. The samples alone would then suggest that runs use no memory, and that any number of them fits.
     """
-    moments, line = learned.memory, fitted_line(learned)
+    moments, line = footprint.moments, fitted_line(footprint)
     if line is None or runs < 1:
-        return learned
+        return footprint
     times = min(max(held / (line.base + line.run * runs), 1.0 / GROWN_FACTOR), GROWN_FACTOR)
     more = line.run * (times - 1.0) * DRIFT_SAMPLES / (moments.n + DRIFT_SAMPLES)
     sums = Moments(
@@ -152,7 +152,7 @@ def _rotate_line(learned: Learned, runs: float, held: float) -> Learned:
         moments.xy + more * moments.xx,
         moments.yy + more * (2.0 * moments.xy + more * moments.xx),
     )
-    return replace(learned, memory=sums, run_bytes=line.run + more)
+    return replace(footprint, moments=sums, run_bytes=line.run + more)
 
 
 def _cache_bytes(ctx: DecisionContext) -> float | None:
@@ -189,7 +189,7 @@ def watch_growth(ctx: DecisionContext) -> Sample | None:
     above its objective, memory is therefore divided by at least the usual number of runs, and the growth has to be
     confirmed one interval later.
     """
-    line, last = fitted_line(ctx.state.learned), ctx.state.grown
+    line, last = fitted_line(ctx.state.footprint), ctx.state.grown
     if line is None:
         return None
     run = _current_run_bytes(ctx, line)

@@ -38,7 +38,7 @@ def learn_latency_limit(ctx: DecisionContext) -> LatencyLimit | None:
     objective, limit, work = ctx.policy.objectives.latency, ctx.state.latency_limit, ctx.work
     if objective is None or (limit is not None and not limit.concurrency > 0):
         return None
-    latency, pause = ctx.value(SignalName.LATENCY), ctx.policy.window_seconds + ctx.state.learned.start_up_seconds
+    latency, pause = ctx.value(SignalName.LATENCY), ctx.policy.window_seconds + ctx.state.startup.seconds
     if work is None or not work.certain or latency is None or (limit and 0 <= ctx.now - limit.at < pause):
         return limit
     concurrency = _concurrency(ctx)

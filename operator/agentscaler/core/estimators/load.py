@@ -41,7 +41,7 @@ def measure_work(ctx: DecisionContext) -> tuple[Work, ...]:
     lasting, surge = _lasting(recent, load), queued > in_time
     ahead = min(lasting, running)
     if surge:
-        lead = max(ctx.now - at, 0.0) + ctx.state.learned.start_up_seconds
+        lead = max(ctx.now - at, 0.0) + ctx.state.startup.seconds
         waiting = queued + max(_growth(counts, GROWTH_SECONDS), 0.0) * lead
         # Hanging calls take longer than the 10-minute mean shows, so apply Little's law to the last minute.
         run_seconds = max(service, _mean_running(counts, running) / ending) if ending else inf
@@ -73,7 +73,7 @@ def _coming(ctx: DecisionContext, before: Work, load: Sample) -> float:
     # Pods that keep state in memory are never removed, so they are not added on a forecast.
     if ctx.policy.state_in_memory or growth <= (0.0 if before.jumped else JUMP_SIGMAS * noise):
         return 0.0
-    lead = max(ctx.now - load.at, 0.0) + ctx.state.learned.start_up_seconds
+    lead = max(ctx.now - load.at, 0.0) + ctx.state.startup.seconds
     # A jump usually begins between two scrapes, and the runs that arrive before new pods do leave a backlog.
     added = JUMP_MARGIN * growth / seconds
     return min((ending + added) * run_seconds, load.value + added * lead, SURGE_GROWTH * load.value)

@@ -10,8 +10,7 @@ from math import exp
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, Ended, Lateness, Learned
-from agentscaler.core.model.values import replace
+from agentscaler.core.model.state import LASTING_SECONDS, Ended, Lateness
 
 LATENESS_SECONDS = 24 * 3600.0
 """Half-life of the count of late runs, so that the bursts of a day are still remembered after the night."""
@@ -25,7 +24,7 @@ which makes a smooth load cheaper."""
 
 def caution(ctx: DecisionContext) -> float:
     """Return the ratio of late runs to the aim. It is 1 at first, and without a queue-wait objective or metric."""
-    wait, lateness = ctx.policy.objectives.queue_wait, ctx.state.learned.lateness
+    wait, lateness = ctx.policy.objectives.queue_wait, ctx.state.lateness
     if wait is None or not lateness.seconds:
         return 1.0
     aim, prior = AIM * (1.0 - wait.quantile), PRIOR_SECONDS * lateness.runs / lateness.seconds
@@ -33,29 +32,28 @@ def caution(ctx: DecisionContext) -> float:
     return max(1.0 / CAUTION, (lateness.late + aim * prior) / aimed_at) if aimed_at > 0 else 1.0
 
 
-def count_late(ctx: DecisionContext) -> Learned:
+def count_late(ctx: DecisionContext) -> Lateness:
     """Count the runs that started since the last decision, except in a provider outage, when headroom does not help.
 
     If no histogram bucket ends at the objective, the share of late runs is estimated from the quantile. It is zero
     below the objective, and follows a power-law tail above it. That underestimates it if a backlog made many runs late.
     """
-    learned, objective, share = ctx.state.learned, ctx.policy.objectives.queue_wait, ctx.value(SignalName.LATE_RATIO)
+    old, objective, share = ctx.state.lateness, ctx.policy.objectives.queue_wait, ctx.value(SignalName.LATE_RATIO)
     rate, wait = ctx.value(SignalName.REQUEST_RATE_60), ctx.value(SignalName.QUEUE_WAIT)
     if objective is None or rate is None or wait is None or ctx.state.replicas_before_outage:
-        return learned
+        return old
     if share is None:
         ratio = wait / objective.target_seconds
         share = min((1.0 - objective.quantile) * ratio * ratio, 0.5) if ratio > 1.0 else 0.0
-    old, fade, runs = learned.lateness, 0.5 ** (ctx.elapsed / LATENESS_SECONDS), rate * ctx.elapsed
+    fade, runs = 0.5 ** (ctx.elapsed / LATENESS_SECONDS), rate * ctx.elapsed
     missed = share > 1.0 - objective.quantile
-    lateness = Lateness(
+    return Lateness(
         old.runs * fade + runs,
         old.late * fade + share * runs,
         old.seconds * fade + ctx.elapsed,
         old.episodes * fade + (missed and not 0 <= ctx.now - old.late_at < ctx.policy.window_seconds),
         ctx.now if missed else old.late_at,
     )
-    return replace(learned, lateness=lateness)
 
 
 def budget_burns(ctx: DecisionContext) -> bool:

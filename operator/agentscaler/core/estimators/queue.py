@@ -34,7 +34,7 @@ def is_only_source(policy: Policy, target: Target, observation: Observation, sta
 
 def is_waking(replicas: int, state: ControllerState, now: float) -> bool:
     """Return whether the service had no pods so recently that its first ones need not be ready and scraped yet."""
-    since = now - overdue_after_seconds(state.learned)
+    since = now - overdue_after_seconds(state.startup)
     recent = [change.amount for change in reversed(state.changes) if change.at > since]
     return replicas > 0 and replicas in accumulate(recent)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.state import RECENT_SECONDS, Learned
+from agentscaler.core.model.state import RECENT_SECONDS, Startup
 from agentscaler.core.model.target import Pod
 from agentscaler.core.model.values import replace
 
@@ -16,16 +16,16 @@ def starting_pods(ctx: DecisionContext) -> list[Pod]:
     return [pod for pod in ctx.target.pods if pod.ready_at is None and not pod.was_ready]
 
 
-def learn_start_up(ctx: DecisionContext) -> Learned:
+def learn_startup(ctx: DecisionContext) -> Startup:
     """Update the startup time, erring high: it moves halfway toward a slower start and a fifth toward a faster one."""
-    estimate, seen = ctx.state.learned.start_up_seconds, ctx.state.learned.start_up_seen_at
+    estimate, seen = ctx.state.startup.seconds, ctx.state.startup.seen_at
     for ready_at, created_at in _first_ready_times(ctx):
         took = max(1.0, ready_at - created_at)
         incident = took > RECENT_SECONDS or _is_straggler(ctx, created_at, took)
         if ready_at > seen and not incident:
             estimate += (took - estimate) * (0.5 if took > estimate else 0.2)
         seen = max(seen, ready_at)
-    return replace(ctx.state.learned, start_up_seconds=estimate, start_up_seen_at=seen)
+    return Startup(estimate, seen)
 
 
 def _is_straggler(ctx: DecisionContext, created_at: float, took: float) -> bool:
@@ -33,7 +33,7 @@ def _is_straggler(ctx: DecisionContext, created_at: float, took: float) -> bool:
 
     Such a pod waited for something else, usually for room on a node. If most pods wait, that is the startup time.
     """
-    allowed = overdue_after_seconds(ctx.state.learned)
+    allowed = overdue_after_seconds(ctx.state.startup)
     batch = [pod for pod in ctx.target.pods if pod.created_at >= created_at - ctx.policy.interval_seconds]
     in_time = sum(pod.ready_at is not None and pod.ready_at - pod.created_at <= allowed for pod in batch)
     return took > allowed and 2 * in_time >= len(batch)
@@ -52,9 +52,9 @@ def _first_ready_times(ctx: DecisionContext) -> list[tuple[float, float]]:
     )
 
 
-def overdue_after_seconds(learned: Learned) -> float:
+def overdue_after_seconds(startup: Startup) -> float:
     """Return the age at which a pod that has never been ready is overdue."""
-    return max(MIN_OVERDUE_SECONDS, OVERDUE_START_UPS * learned.start_up_seconds)
+    return max(MIN_OVERDUE_SECONDS, OVERDUE_START_UPS * startup.seconds)
 
 
 def late_pod(ctx: DecisionContext) -> Pod | None:
@@ -65,7 +65,7 @@ def late_pod(ctx: DecisionContext) -> Pod | None:
     """
     if ctx.target.ready_replicas >= ctx.target.replicas:
         return None
-    pods, starting, max_age = ctx.target.pods, starting_pods(ctx), overdue_after_seconds(ctx.state.learned)
+    pods, starting, max_age = ctx.target.pods, starting_pods(ctx), overdue_after_seconds(ctx.state.startup)
     overdue = [pod for pod in starting if ctx.now - pod.created_at > max_age]
     if unschedulable := [pod for pod in overdue if pod.problem.startswith("Unschedulable")]:
         return unschedulable[0]

@@ -105,21 +105,26 @@ class MemoryResponse:
 
 
 @dataclass(frozen=True)
-class Learned:
-    """Long-term properties of the service."""
+class Startup:
+    """How long pods take to start."""
 
-    start_up_seconds: float = 30.0
+    seconds: float = 30.0
     """Time from a pod's creation until it is ready. The estimate moves slowly and errs high."""
-    start_up_seen_at: float = 0.0
+    seen_at: float = 0.0
     """Ready time of the newest pod that has been counted."""
-    lateness: Lateness = Lateness()
-    memory: Moments = Moments()
+
+
+@dataclass(frozen=True)
+class Footprint:
+    """The memory that a pod uses."""
+
+    moments: Moments = Moments()
     """x: runs in flight per pod, y: bytes per pod without its cache."""
     run_bytes: float = 0.0
     """The last estimate of the memory per run, used while the load is too steady to measure it; 0 if unknown."""
-    memory_excess_bytes: float = 0.0
+    excess_bytes: float = 0.0
     """The tail: a slowly decaying maximum of how far the largest pod was above the memory line."""
-    memory_response: MemoryResponse = MemoryResponse()
+    response: MemoryResponse = MemoryResponse()
 
 
 @dataclass(frozen=True)
@@ -226,7 +231,9 @@ class ControllerState:
     tuned_at: float = 0.0
     """When workers were last added or the cache was changed. The pods take a while to show the effect."""
     changes: tuple[Change, ...] = ()
-    learned: Learned = Learned()
+    startup: Startup = Startup()
+    footprint: Footprint = Footprint()
+    lateness: Lateness = Lateness()
     pod_limit: PodLimit = PodLimit()
     capacity: Capacity = Capacity()
     latency_limit: LatencyLimit | None = None

@@ -220,7 +220,7 @@ def _headroom_factor(ctx: DecisionContext) -> float:
 def _turnover(ctx: DecisionContext) -> float:
     """Return the share of runs that end before a new pod is ready. The number of long runs changes slowly."""
     service = ctx.value(SignalName.SERVICE_TIME)
-    lead = ctx.state.learned.start_up_seconds + ctx.policy.interval_seconds
+    lead = ctx.state.startup.seconds + ctx.policy.interval_seconds
     return 1.0 - exp(-lead / service) if service else 1.0
 
 
@@ -288,8 +288,8 @@ def _windows(ctx: DecisionContext) -> tuple[float, float]:
         unseen = min(longest + RATE_SECONDS, 2.0 * RECENT_SECONDS)
     if behavior is None:
         # One burst with late runs does not show that bursts return.
-        hold = min(HOLD_SECONDS * min(caution(ctx), max(ctx.state.learned.lateness.episodes, 1.0)), RECENT_SECONDS)
-        return max(hold, HOLD_START_UPS * ctx.state.learned.start_up_seconds, unseen), 0.0
+        hold = min(HOLD_SECONDS * min(caution(ctx), max(ctx.state.lateness.episodes, 1.0)), RECENT_SECONDS)
+        return max(hold, HOLD_START_UPS * ctx.state.startup.seconds, unseen), 0.0
     return max(behavior.scale_down.stabilization_window_seconds, unseen), behavior.scale_up.stabilization_window_seconds
 
 
