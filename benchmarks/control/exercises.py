@@ -96,11 +96,12 @@ SUDDEN_GROWTH = Exercise(
     Profile(steady(6)),
     replace(_LARGE_RUNS, growth=Growth(2, 1800, 1920)),
 )
-FULL_PODS_GROWTH = Exercise(
-    "full-pods-growth",
-    "runs of 20 s and 210 MB double in size within 5 minutes, 4 runs/s, shared queue",
-    Profile(steady(4), 20),
-    replace(FREE, growth=Growth(2, 2100, 2400)),
+CAPPED_GROWTH = Exercise(
+    "capped-growth",
+    "runs of 40 MB double in size within 10 minutes, 6 runs/s, at most 3 replicas",
+    Profile(steady(6)),
+    replace(_LARGE_RUNS, growth=Growth(2, 1800, 2400)),
+    (("replicas_max", 3),),
 )
 SLOW_GROWTH = Exercise(
     "slow-growth",

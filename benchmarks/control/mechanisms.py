@@ -39,7 +39,11 @@ its interval and the margin in the column's heading. Changes are those of replic
 
 A verdict holds only for the listed loads. The intervals are not corrected for the number of comparisons. The simulator
 has no missing metrics, rollouts, queue workers, sessions or cache TTLs. Tests cover the mechanisms for those; see
-[how scaling works](../docs/concepts/scaling.md)."""
+[how scaling works](../docs/concepts/scaling.md).
+
+No column measures how close a pod comes to its memory limit, which is what two mechanisms are for. Without "allowing
+for late memory samples", `test_core_fixed_memory.py` reaches 40 workers in a pod that is OOMKilled at 41. Without
+"detecting that runs have grown", `test_core_growth.py` keeps workers that need more than twice the memory objective."""
 
 
 @dataclass(frozen=True, slots=True)
