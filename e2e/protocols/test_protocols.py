@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import requests
 
-from agentscaler.gate.work import QUIET_SECONDS, UNSEEN_SECONDS
+from agentscaler.gate.work.tracker import QUIET_SECONDS, UNSEEN_SECONDS
 from e2e.protocols.stacks import HERE, python_command
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 

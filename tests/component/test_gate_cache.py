@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 from aiohttp import ClientError, ClientResponse, ClientSession, TCPConnector, web
 
-from agentscaler.gate.cache.response_cache import IN_TRANSIT_BYTES, RESULT_HEADER
-from agentscaler.gate.cache.shared import MAX_RESPONSE_BYTES
-from agentscaler.gate.cache.size import reserved_bytes
+from agentscaler.gate.cache_size import reserved_bytes
+from agentscaler.gate.egress.cache.response_cache import IN_TRANSIT_BYTES, RESULT_HEADER
+from agentscaler.gate.egress.cache.shared import MAX_RESPONSE_BYTES
 from e2e.agents import chat
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, wait_until
 from tests.component.agent_stage import until as until_true

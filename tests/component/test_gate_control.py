@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import ClientSession
 
-from agentscaler.gate.socket_activity import IDLE_SECONDS
+from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.component import test_gate
 from tests.component.test_gate import Gate, Server, metric, metrics

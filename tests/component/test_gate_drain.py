@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientError, ClientSession, WSCloseCode, web
 
-from agentscaler.gate.work import QUIET_SECONDS
+from agentscaler.gate.work.tracker import QUIET_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import Gate, Server, gate, http_client, metric, metrics, until  # noqa: F401 - fixtures

@@ -18,7 +18,7 @@ import pytest
 from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, WSMsgType, web
 from yarl import URL
 
-from agentscaler.gate.egress import parse_providers
+from agentscaler.gate.egress.proxy import parse_providers
 from harness.environments import ensure
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.component.agent_stage import until as until_true

@@ -12,8 +12,8 @@ import pytest
 from aiohttp import web
 from yarl import URL
 
-from agentscaler.gate.body import ALL_BODIES_BYTES
-from agentscaler.gate.upstream import forward_proxy
+from agentscaler.gate.egress.body import ALL_BODIES_BYTES
+from agentscaler.gate.egress.upstream import forward_proxy
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import metric
 from tests.component.test_gate_egress import status, until_metrics

@@ -15,8 +15,8 @@ from aiohttp import ClientSession, web
 from yarl import URL
 
 from agentscaler.gate import serve
-from agentscaler.gate.address import Address
 from agentscaler.gate.listener_limits import INBOUND
+from agentscaler.gate.transport.address import Address
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import Gate, Server, gate, http_client, metric, metrics, raw, server, until  # noqa: F401

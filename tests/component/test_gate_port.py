@@ -10,10 +10,10 @@ import pytest
 from aiohttp import ClientConnectorError, ClientSession, web
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.address import Address
-from agentscaler.gate.budget import Budget, Violations
-from agentscaler.gate.connection import Limits
-from agentscaler.gate.port import Port
+from agentscaler.gate.transport.address import Address
+from agentscaler.gate.transport.budget import Budget, Violations
+from agentscaler.gate.transport.connection import Limits
+from agentscaler.gate.transport.port import Port
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 
 

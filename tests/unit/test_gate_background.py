@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
-from agentscaler.gate.background import PEAK_SECONDS
+from agentscaler.gate.work.background import PEAK_SECONDS
 from tests.unit.test_gate_work import Pod
 
 

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from multidict import CIMultiDict
 
-from agentscaler.gate.body import BufferPool
-from agentscaler.gate.cache import shared
-from agentscaler.gate.cache.completeness import is_complete
-from agentscaler.gate.cache.json_members import members
-from agentscaler.gate.cache.request import Directives, Scope, cache_key, is_cacheable
+from agentscaler.gate.egress.body import BufferPool
+from agentscaler.gate.egress.cache import shared
+from agentscaler.gate.egress.cache.completeness import is_complete
+from agentscaler.gate.egress.cache.json_members import members
+from agentscaler.gate.egress.cache.request import Directives, Scope, cache_key, is_cacheable
 from agentscaler_runtime.target import Operation
 
 COLD = {"temperature": 0}

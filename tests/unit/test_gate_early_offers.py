@@ -11,7 +11,6 @@ from typing import cast
 import pytest
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.address import Address
 from agentscaler.gate.peers.early_offers import DECLINED_SECONDS, EarlyOffers
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.members import Members, Peer
@@ -19,6 +18,7 @@ from agentscaler.gate.peers.metrics import PeerMetrics
 from agentscaler.gate.peers.offers import MAX_PAUSE_SECONDS, PEERS_PER_ROUND, Offers
 from agentscaler.gate.peers.protocol import Call, Reply
 from agentscaler.gate.peers.tasks import Tasks
+from agentscaler.gate.transport.address import Address
 from agentscaler_runtime import Runtime, Settings, WorkerSettings
 from agentscaler_runtime.limiter import Admission, HandedOverError
 from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, Clock, settle, until

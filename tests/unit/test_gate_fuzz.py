@@ -11,15 +11,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate import jobs
-from agentscaler.gate.address import Address
-from agentscaler.gate.events import Event, Events
-from agentscaler.gate.frames import Frames
-from agentscaler.gate.progress import Progress
-from agentscaler.gate.provider_error import ResponseStart
-from agentscaler.gate.sse_sessions import SseSession, response_in
-from agentscaler.gate.token_usage import TokenUsage
-from agentscaler.gate.work import Work
+from agentscaler.gate.egress.provider_error import ResponseStart
+from agentscaler.gate.egress.token_usage import TokenUsage
+from agentscaler.gate.inbound.progress import Progress
+from agentscaler.gate.protocols import jobs
+from agentscaler.gate.protocols.events import Event, Events
+from agentscaler.gate.protocols.frames import Frames
+from agentscaler.gate.protocols.sse_sessions import SseSession, response_in
+from agentscaler.gate.transport.address import Address
+from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import json_rpc
 from agentscaler_runtime.target import Target
 

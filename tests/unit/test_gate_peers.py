@@ -13,7 +13,6 @@ import pytest
 from multidict import CIMultiDict
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.address import Address
 from agentscaler.gate.peers import discovery, sessions
 from agentscaler.gate.peers.discovery import Discovery
 from agentscaler.gate.peers.drain import Obligations
@@ -27,7 +26,8 @@ from agentscaler.gate.peers.readiness import FAILURE_SECONDS, Readiness, is_prob
 from agentscaler.gate.peers.reservations import Reservations
 from agentscaler.gate.peers.sessions import MCP_HEADER, Session, Sessions
 from agentscaler.gate.peers.tasks import Tasks
-from agentscaler.gate.work import QUIET_SECONDS
+from agentscaler.gate.transport.address import Address
+from agentscaler.gate.work.tracker import QUIET_SECONDS
 from agentscaler_runtime import Metrics, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.limiter import Admission, WorkerLimiter
 from clients.python.tests.support import Clock, settle, until

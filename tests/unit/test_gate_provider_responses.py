@@ -2,8 +2,8 @@
 
 import pytest
 
-from agentscaler.gate.provider_error import ResponseStart
-from agentscaler.gate.token_usage import TokenLedger, TokenUsage
+from agentscaler.gate.egress.provider_error import ResponseStart
+from agentscaler.gate.egress.token_usage import TokenLedger, TokenUsage
 
 
 @pytest.mark.parametrize("chunk_bytes", [1, 1000])

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from agentscaler.gate.frames import Frames
-from agentscaler.gate.socket_activity import IDLE_SECONDS, REPLY_SECONDS, SocketActivity
+from agentscaler.gate.protocols.frames import Frames
+from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS, REPLY_SECONDS, SocketActivity
 
 TEXT, PING = 0x81, 0x89
 

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.events import Event, Events
-from agentscaler.gate.polling import MAX_SESSIONS
-from agentscaler.gate.progress import Progress
-from agentscaler.gate.socket_activity import SocketActivity
-from agentscaler.gate.sse_sessions import SseSession
-from agentscaler.gate.work import QUIET_SECONDS, UNSEEN_SECONDS, Work
+from agentscaler.gate.inbound.progress import Progress
+from agentscaler.gate.protocols.events import Event, Events
+from agentscaler.gate.protocols.polling import MAX_SESSIONS
+from agentscaler.gate.protocols.socket_activity import SocketActivity
+from agentscaler.gate.protocols.sse_sessions import SseSession
+from agentscaler.gate.work.tracker import QUIET_SECONDS, UNSEEN_SECONDS, Work
 from agentscaler_runtime.json_rpc import Message
 
 SSE = "text/event-stream; charset=utf-8"

@@ -11,9 +11,9 @@ from typing import Final
 
 from aiohttp import web
 
-from agentscaler.gate.agent import Agent
-from agentscaler.gate.port import Port
-from agentscaler.gate.work import Work
+from agentscaler.gate.transport.agent import Agent
+from agentscaler.gate.transport.port import Port
+from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import CONTENT_TYPE, Runtime
 
 _DRAIN_BEGINS_WITHIN_SECONDS: Final = 15.0

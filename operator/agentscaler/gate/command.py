@@ -17,8 +17,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from agentscaler.gate.address import Address
 from agentscaler.gate.drain import begin
+from agentscaler.gate.transport.address import Address
 
 if TYPE_CHECKING:
     from agentscaler.gate.serve import Options
@@ -237,8 +237,8 @@ def _read(words: Sequence[str]) -> Namespace:
 
 
 def _with_egress(options: Options, address: str | None, provider: list[str] | None) -> Options:
-    from agentscaler.gate.egress import PROVIDERS, parse_providers  # noqa: PLC0415 (see the module)
-    from agentscaler.gate.upstream import forward_proxy  # noqa: PLC0415
+    from agentscaler.gate.egress.proxy import PROVIDERS, parse_providers  # noqa: PLC0415 (see the module)
+    from agentscaler.gate.egress.upstream import forward_proxy  # noqa: PLC0415
 
     if address is None:
         _fail("--provider requires the egress proxy. Enable it, for example with --egress-listen=127.0.0.1:15081.")
@@ -256,7 +256,7 @@ def _with_egress(options: Options, address: str | None, provider: list[str] | No
 
 
 def _with_cache(options: Options, parsed: Namespace) -> Options:
-    from agentscaler.gate.cache.request import Scope  # noqa: PLC0415 (see the module)
+    from agentscaler.gate.egress.cache.request import Scope  # noqa: PLC0415 (see the module)
 
     if options.egress_listen is None:
         _fail("--cache requires the egress proxy. Enable it, for example with --egress-listen=127.0.0.1:15081.")

@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 import logging
 import resource
-from asyncio import selector_events, sslproto
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.budget import MIB, Budget, Violations
-from agentscaler.gate.cache import size as cache_size
-from agentscaler.gate.connection import Limits
-from agentscaler.gate.http import PIECE_BYTES
+from agentscaler.gate import cache_size
+from agentscaler.gate.transport.budget import MIB, Budget, Violations
+from agentscaler.gate.transport.connection import Limits
+from agentscaler.gate.transport.http import PIECE_BYTES
+from agentscaler.gate.transport.sockets import limit_reads, limit_tls_reads
 from agentscaler_runtime.cache import Cache
 from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
 
@@ -92,7 +92,7 @@ async def enforced_budgets(
     admin = Budget(_ADMIN_BYTES, violations)
     proxies.export(registry)
     _raise_open_file_limit()
-    sslproto.SSLProtocol.max_size = PIECE_BYTES  # otherwise 256 KiB for each connection
+    limit_tls_reads(PIECE_BYTES)
     loop = asyncio.get_running_loop()
 
     timer: asyncio.Handle
@@ -101,7 +101,7 @@ async def enforced_budgets(
         nonlocal timer
         timer = loop.call_later(_CHECK_SECONDS, check)
         read_bytes = min(max(_ALL_READS_BYTES // (proxies.connections + 1), _MIN_READ_BYTES), PIECE_BYTES)
-        selector_events._SelectorTransport.max_size = read_bytes  # type: ignore[attr-defined]  # noqa: SLF001 (no public option)
+        limit_reads(read_bytes)
         proxies.capacity_bytes = capacity_bytes()  # the operator resizes the cache
         proxies.check()
         admin.check()

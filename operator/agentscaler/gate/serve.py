@@ -12,25 +12,24 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from aiohttp import http_writer
 from yarl import URL
 
-from agentscaler.gate import bypass
-from agentscaler.gate.address import Address
 from agentscaler.gate.admin import Admin, Inbound
-from agentscaler.gate.agent import Agent
-from agentscaler.gate.budget import Budget
-from agentscaler.gate.http import head
-from agentscaler.gate.inbound import InboundProxy
+from agentscaler.gate.inbound import bypass
+from agentscaler.gate.inbound.proxy import InboundProxy
 from agentscaler.gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_budgets
 from agentscaler.gate.peers.drain import SESSION_DRAIN_SECONDS
 from agentscaler.gate.peers.sessions import IDLE_SECONDS, Sessions
-from agentscaler.gate.port import Port
-from agentscaler.gate.work import Work
+from agentscaler.gate.transport.address import Address
+from agentscaler.gate.transport.agent import Agent
+from agentscaler.gate.transport.budget import Budget
+from agentscaler.gate.transport.http import keep_header_bytes
+from agentscaler.gate.transport.port import Port
+from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
 
 if TYPE_CHECKING:
-    from agentscaler.gate.cache.request import Scope
+    from agentscaler.gate.egress.cache.request import Scope
     from agentscaler.gate.peers.group import Group
 
 log = logging.getLogger(__name__)
@@ -74,7 +73,7 @@ async def serve(options: Options) -> None:
         OSError: A port is in use.
     """
     logging.getLogger("aiohttp.server").addFilter(_quotes_nothing)
-    http_writer._serialize_headers = head  # noqa: SLF001 (aiohttp's own leaves out bytes that are no UTF-8)
+    keep_header_bytes()
     agent = None if options.listen is None else Agent(options.agent)
     runtime = Runtime(
         settings_directory=options.settings_dir,
@@ -144,7 +143,7 @@ class _Gate:
         return Inbound(agent, listener, lambda: group is None or group.discovery.introduced), group
 
     async def start_egress(self, address: Address) -> None:
-        from agentscaler.gate.egress import PROVIDERS, EgressProxy  # noqa: PLC0415 (see the class)
+        from agentscaler.gate.egress.proxy import PROVIDERS, EgressProxy  # noqa: PLC0415 (see the class)
 
         providers = self.options.providers or PROVIDERS
         egress = await self.stack.enter_async_context(EgressProxy(self.runtime, providers, self.options.cache))

@@ -16,11 +16,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from agentscaler.gate.address import Address
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.protocol import Call
 from agentscaler.gate.peers.tasks import Tasks
+from agentscaler.gate.transport.address import Address
 
 RESOLVE_SECONDS: Final = 2.0
 _HEALTH_CHECK_SECONDS: Final = 1.0

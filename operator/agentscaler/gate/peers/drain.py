@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from agentscaler.gate.peers.sessions import Sessions
-from agentscaler.gate.work import QUIET_SECONDS
+from agentscaler.gate.work.tracker import QUIET_SECONDS
 
 SESSION_DRAIN_SECONDS: Final = 20.0
 """Leaves time for the last runs and the agent's own shutdown within the default grace period of 30 s."""

@@ -7,8 +7,6 @@ import secrets
 from collections.abc import Sequence
 from typing import Final, Self
 
-from agentscaler.gate.address import Address
-from agentscaler.gate.agent import Agent
 from agentscaler.gate.peers.discovery import Discovery
 from agentscaler.gate.peers.drain import Obligations
 from agentscaler.gate.peers.early_offers import EarlyOffers
@@ -23,6 +21,8 @@ from agentscaler.gate.peers.readiness import Readiness
 from agentscaler.gate.peers.reservations import Reservations
 from agentscaler.gate.peers.sessions import Session, Sessions
 from agentscaler.gate.peers.tasks import Tasks
+from agentscaler.gate.transport.address import Address
+from agentscaler.gate.transport.agent import Agent
 from agentscaler_runtime import Runtime
 from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.limiter import Admission

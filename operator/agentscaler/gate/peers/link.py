@@ -21,12 +21,12 @@ from aiohttp import (
     web,
 )
 
-from agentscaler.gate.agent import KEPT_SECONDS, pass_interim_responses, upstream_headers, upstream_url
-from agentscaler.gate.http import session
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.members import Failure, Members, Peer, State
 from agentscaler.gate.peers.protocol import Call, Forwarded, Reply
-from agentscaler.gate.request_body import RequestBody
+from agentscaler.gate.transport.agent import KEPT_SECONDS, pass_interim_responses, upstream_headers, upstream_url
+from agentscaler.gate.transport.http import session
+from agentscaler.gate.transport.request_body import RequestBody
 
 CALL_SECONDS: Final = 2.0
 """Timeout of a call, and of opening a connection."""

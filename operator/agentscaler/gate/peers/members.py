@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Final
 
-from agentscaler.gate.address import Address
 from agentscaler.gate.peers.protocol import Reply
+from agentscaler.gate.transport.address import Address
 
 UNLISTED_SECONDS: Final = 60.0
 """How long a healthy peer is kept after DNS last returned it. DNS servers cache different answers for up to 30 s."""

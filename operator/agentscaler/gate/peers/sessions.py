@@ -20,7 +20,7 @@ from urllib.parse import quote, unquote
 import prometheus_client
 
 from agentscaler.gate.peers.protocol import digest
-from agentscaler.gate.sse_sessions import SseSession, session_key
+from agentscaler.gate.protocols.sse_sessions import SseSession, session_key
 
 MCP_HEADER: Final = "mcp-session-id"
 IDLE_SECONDS: Final = 600.0

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from agentscaler.api.gate import Gate
 from agentscaler.api.quantity import format_size
-from agentscaler.gate.cache.size import MIN_LIMIT_BYTES
+from agentscaler.gate.cache_size import MIN_LIMIT_BYTES
 from agentscaler.kube.manifests.gate_egress import EGRESS_PORT, Egress, EgressError, route_through_gate
 from agentscaler.kube.manifests.gate_resources import default_resources
 from agentscaler.kube.manifests.sleep_hook import sleep_seconds

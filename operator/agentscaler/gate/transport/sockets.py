@@ -8,6 +8,7 @@ import select
 import socket
 import sys
 import termios
+from asyncio import selector_events, sslproto
 from asyncio.trsock import TransportSocket
 from contextlib import suppress
 from typing import Final
@@ -74,3 +75,13 @@ def peer_closed(transport: asyncio.BaseTransport) -> bool:
     poll = select.poll()
     poll.register(transport.get_extra_info("socket").fileno(), getattr(select, "POLLRDHUP", select.POLLHUP))
     return bool(poll.poll(0))
+
+
+def limit_reads(max_bytes: int) -> None:
+    """Limit the size of one read from any socket of this process."""
+    selector_events._SelectorTransport.max_size = max_bytes  # type: ignore[attr-defined]  # noqa: SLF001 (no public option)
+
+
+def limit_tls_reads(max_bytes: int) -> None:
+    """Limit the read buffer of each TLS connection, which would otherwise be 256 KiB."""
+    sslproto.SSLProtocol.max_size = max_bytes

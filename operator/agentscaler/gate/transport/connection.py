@@ -19,9 +19,9 @@ from aiohttp.http import RawRequestMessage
 from aiohttp.http_exceptions import LineTooLong
 from aiohttp.streams import EMPTY_PAYLOAD
 
-from agentscaler.gate.budget import ADMISSION_SHARE, Budget, Limit
-from agentscaler.gate.http import BUFFER_BYTES, LONGEST_HEADER, MOST_HEADERS, error_body, head, refusal
-from agentscaler.gate.sockets import fix_receive_buffer, unread_bytes
+from agentscaler.gate.transport.budget import ADMISSION_SHARE, Budget, Limit
+from agentscaler.gate.transport.http import BUFFER_BYTES, LONGEST_HEADER, MOST_HEADERS, error_body, head, refusal
+from agentscaler.gate.transport.sockets import fix_receive_buffer, unread_bytes
 
 KEEPALIVE_SECONDS: Final = 620.0
 """Longer than the idle timeout of load balancers (ten minutes at most), so that the gate never closes a connection just

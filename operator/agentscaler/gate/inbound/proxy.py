@@ -12,8 +12,7 @@ from typing import Final, cast
 
 from aiohttp import ClientError, ClientResponse, web
 
-from agentscaler.gate.agent import Agent, AgentAwayError
-from agentscaler.gate.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.inbound.progress import Progress
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.group import Group
 from agentscaler.gate.peers.link import NotSentError, RefusedError
@@ -23,12 +22,13 @@ from agentscaler.gate.peers.offers import Grant
 from agentscaler.gate.peers.protocol import Forwarded
 from agentscaler.gate.peers.readiness import is_probe
 from agentscaler.gate.peers.sessions import Session, Sessions
-from agentscaler.gate.progress import Progress
-from agentscaler.gate.queued import watched_in_queue
-from agentscaler.gate.request_body import RequestBody
-from agentscaler.gate.socket_activity import SocketActivity
-from agentscaler.gate.tunnel import tunnel
-from agentscaler.gate.work import Work
+from agentscaler.gate.protocols.socket_activity import SocketActivity
+from agentscaler.gate.transport.agent import Agent, AgentAwayError
+from agentscaler.gate.transport.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.transport.queued import watched_in_queue
+from agentscaler.gate.transport.request_body import RequestBody
+from agentscaler.gate.transport.tunnel import tunnel
+from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import RejectedError, RejectReason, Run, Runs, Runtime, json_rpc
 from agentscaler_runtime.limiter import ORDINARY, Admission, HandedOverError
 

@@ -8,7 +8,7 @@ from typing import Final
 from multidict import CIMultiDict
 from yarl import URL
 
-from agentscaler.gate.upstream import Upstream
+from agentscaler.gate.egress.upstream import Upstream
 
 _UPLOAD_HEADER: Final = "X-Goog-Upload-URL"
 _MAX_UPLOADS: Final = 1_024

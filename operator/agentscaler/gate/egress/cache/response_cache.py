@@ -14,12 +14,12 @@ from typing import Final
 from aiohttp import web
 from prometheus_client import Counter
 
-from agentscaler.gate.body import Body, BufferPool
-from agentscaler.gate.cache.completeness import is_complete
-from agentscaler.gate.cache.request import Directives, Scope, is_cacheable
-from agentscaler.gate.cache.shared import SharedResponse
-from agentscaler.gate.http import PIECE_BYTES, ProxiedResponse, Written, reason, refusal
-from agentscaler.gate.recipient import Client, Recipient
+from agentscaler.gate.egress.body import Body, BufferPool
+from agentscaler.gate.egress.cache.completeness import is_complete
+from agentscaler.gate.egress.cache.request import Directives, Scope, is_cacheable
+from agentscaler.gate.egress.cache.shared import SharedResponse
+from agentscaler.gate.egress.recipient import Client, Recipient
+from agentscaler.gate.transport.http import PIECE_BYTES, ProxiedResponse, Written, reason, refusal
 from agentscaler_runtime import Runtime
 from agentscaler_runtime.target import Operation
 

@@ -19,7 +19,7 @@ from typing import Final
 from prometheus_client import CollectorRegistry, Gauge
 from yarl import URL
 
-from agentscaler.gate.socket_diag import State, TcpSocket, tcp_sockets
+from agentscaler.gate.transport.socket_diag import State, TcpSocket, tcp_sockets
 
 TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LOOKS_APART_SECONDS: Final = 1.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from agentscaler.gate.frames import Frames
+from agentscaler.gate.protocols.frames import Frames
 from agentscaler_runtime.socket_activity import IDLE_SECONDS, REPLY_SECONDS, MessageActivity
 
 __all__ = ["IDLE_SECONDS", "REPLY_SECONDS", "SocketActivity"]

@@ -10,9 +10,9 @@ from typing import Final
 
 from aiohttp import ClientResponse, web
 
-from agentscaler.gate.body import BufferPool
-from agentscaler.gate.http import PIECE_BYTES, ProxiedResponse, delimiting_close
-from agentscaler.gate.token_usage import TokenUsage
+from agentscaler.gate.egress.body import BufferPool
+from agentscaler.gate.egress.token_usage import TokenUsage
+from agentscaler.gate.transport.http import PIECE_BYTES, ProxiedResponse, delimiting_close
 
 MAX_RESPONSE_BYTES: Final = 4 * 2**20
 """Maximum size of a response that is kept for later readers and for the cache."""

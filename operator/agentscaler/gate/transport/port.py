@@ -9,11 +9,11 @@ from typing import Final, Self, cast
 
 from aiohttp import web
 
-from agentscaler.gate.address import Address
-from agentscaler.gate.budget import Budget
-from agentscaler.gate.connection import Connection, Limits
-from agentscaler.gate.cors import Cors
-from agentscaler.gate.sockets import configure
+from agentscaler.gate.transport.address import Address
+from agentscaler.gate.transport.budget import Budget
+from agentscaler.gate.transport.connection import Connection, Limits
+from agentscaler.gate.transport.cors import Cors
+from agentscaler.gate.transport.sockets import configure
 
 _REQUEST_FOLLOWS_SECONDS: Final = 1.0
 """Time that a client that has just connected gets to send its request."""

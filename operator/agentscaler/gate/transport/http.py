@@ -20,12 +20,14 @@ from aiohttp import (
     DummyCookieJar,
     HttpVersion11,
     TCPConnector,
+    http_writer,
     web,
 )
+from aiohttp.abc import AbstractStreamWriter
 from multidict import CIMultiDict
 
-from agentscaler.gate.sockets import configure
-from agentscaler.gate.upstream_protocol import UpstreamProtocol, UpstreamResponse
+from agentscaler.gate.transport.sockets import configure
+from agentscaler.gate.transport.upstream_protocol import UpstreamProtocol, UpstreamResponse
 
 LONGEST_HEADER: Final = 65_536
 """Maximum header size in bytes. It is generous, so that the gate rejects no request that the agent would accept."""
@@ -90,6 +92,11 @@ def head(status_line: str, headers: Mapping[str, str]) -> bytes:
     return "\r\n".join([status_line, *map(": ".join, headers.items()), "\r\n"]).encode("utf-8", "surrogateescape")
 
 
+def keep_header_bytes() -> None:
+    """Make aiohttp serialize all headers of this process with `head`. It would drop bytes that are not UTF-8."""
+    http_writer._serialize_headers = head  # noqa: SLF001 (there is no public hook)
+
+
 def reason(error: Exception) -> str:
     """Describe an error for the log. Most aiohttp messages are omitted, because they can quote API keys."""
     return str(error) if isinstance(error, ClientConnectorError) else type(error).__name__
@@ -149,12 +156,16 @@ class ProxiedResponse(web.StreamResponse):
         """Send the headers together with the first piece of the body. Call this only if that piece has arrived."""
         self._send_headers_immediately = False
 
+    async def prepare(self, request: web.BaseRequest) -> AbstractStreamWriter | None:
+        """Send the status and headers, unless that has happened."""
+        if not self.prepared:
+            if request.version < HttpVersion11 and self.content_length is None:
+                self.force_close()  # an HTTP/1.0 client has no other way to detect the end of the body
+            if self.status >= 400 and not request.content.is_eof():
+                self.force_close()  # tells the client to stop sending a body that was rejected
+        return await super().prepare(request)
+
     async def _prepare_headers(self) -> None:
-        assert self._req is not None
-        if self._req.version < HttpVersion11 and self.content_length is None:
-            self.force_close()  # an HTTP/1.0 client has no other way to detect the end of the body
-        if self.status >= 400 and not self._req.content.is_eof():
-            self.force_close()  # tells the client to stop sending a body that was rejected
         # aiohttp adds default headers to every response. A proxied response needs only the framing headers.
         added = [name for name in ("Server", "Date", "Content-Type") if name not in self.headers]
         await super()._prepare_headers()

@@ -14,7 +14,7 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection
 from aiohttp.http import RawResponseMessage
 
-from agentscaler.gate.sockets import cap_receive_buffer
+from agentscaler.gate.transport.sockets import cap_receive_buffer
 
 _SALVAGED_BYTES: Final = 65_536
 

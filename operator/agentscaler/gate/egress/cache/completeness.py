@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from agentscaler.gate.cache.json_members import members
-from agentscaler.gate.provider_error import EVENT_END, status_of_event
+from agentscaler.gate.egress.cache.json_members import members
+from agentscaler.gate.egress.provider_error import EVENT_END, status_of_event
 
 # If generated text mentions these fields, its quotes are escaped, so it does not match.
 _LAST_EVENT: Final = re.compile(

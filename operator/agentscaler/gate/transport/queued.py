@@ -18,7 +18,7 @@ from typing import Any, Final, cast
 
 from aiohttp import web
 
-from agentscaler.gate.sockets import peer_closed, unread_bytes
+from agentscaler.gate.transport.sockets import peer_closed, unread_bytes
 
 _CHECK_SECONDS: Final = 0.25
 _FIRST_PROBE_SECONDS: Final = 1.0

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Self
 
-from agentscaler.gate.cache.json_members import members
+from agentscaler.gate.egress.cache.json_members import members
 from agentscaler_runtime.target import Operation
 
 _HASH_KEY: Final = os.urandom(32)

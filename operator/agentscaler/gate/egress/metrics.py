@@ -10,7 +10,7 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
-from agentscaler.gate.token_usage import TokenLedger, TokenUsage
+from agentscaler.gate.egress.token_usage import TokenLedger, TokenUsage
 from agentscaler_runtime import Provider
 
 OUTCOMES: Final = ("success", "429", "5xx", "timeout")

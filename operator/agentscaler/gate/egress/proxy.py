@@ -10,16 +10,16 @@ from typing import Final, Self
 from aiohttp import web
 from yarl import URL
 
-from agentscaler.gate.body import ALL_BODIES_BYTES, Body, BufferPool
-from agentscaler.gate.cache.request import Scope, cache_key
-from agentscaler.gate.cache.response_cache import ResponseCache
-from agentscaler.gate.call_timeout import CallTimeout
-from agentscaler.gate.egress_metrics import EgressMetrics
-from agentscaler.gate.follow_up import FollowUps
-from agentscaler.gate.http import refusal, session
-from agentscaler.gate.provider_call import Destination, ProviderCall
-from agentscaler.gate.recipient import Client, Recipient
-from agentscaler.gate.upstream import Upstream, forward_proxy, trusted_certificates
+from agentscaler.gate.egress.body import ALL_BODIES_BYTES, Body, BufferPool
+from agentscaler.gate.egress.cache.request import Scope, cache_key
+from agentscaler.gate.egress.cache.response_cache import ResponseCache
+from agentscaler.gate.egress.call_timeout import CallTimeout
+from agentscaler.gate.egress.follow_up import FollowUps
+from agentscaler.gate.egress.metrics import EgressMetrics
+from agentscaler.gate.egress.provider_call import Destination, ProviderCall
+from agentscaler.gate.egress.recipient import Client, Recipient
+from agentscaler.gate.egress.upstream import Upstream, forward_proxy, trusted_certificates
+from agentscaler.gate.transport.http import refusal, session
 from agentscaler_runtime import Provider, Runtime
 from agentscaler_runtime.target import Target
 

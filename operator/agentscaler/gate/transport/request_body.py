@@ -11,7 +11,7 @@ from typing import Final
 from aiohttp import BytesPayload, web
 from aiohttp.abc import AbstractStreamWriter
 
-from agentscaler.gate.http import ask_for_body
+from agentscaler.gate.transport.http import ask_for_body
 from agentscaler_runtime import json_rpc
 
 _PREFIX_SECONDS: Final = 5.0

@@ -7,11 +7,11 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from agentscaler.gate import jobs
-from agentscaler.gate.events import Event, Events, is_heartbeat
-from agentscaler.gate.socket_activity import SocketActivity
-from agentscaler.gate.sse_sessions import SseSession, response_in, session_key
-from agentscaler.gate.work import QUIET_SECONDS, Work, busy_until
+from agentscaler.gate.protocols import jobs
+from agentscaler.gate.protocols.events import Event, Events, is_heartbeat
+from agentscaler.gate.protocols.socket_activity import SocketActivity
+from agentscaler.gate.protocols.sse_sessions import SseSession, response_in, session_key
+from agentscaler.gate.work.tracker import QUIET_SECONDS, Work, busy_until
 from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 

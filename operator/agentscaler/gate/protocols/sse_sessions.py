@@ -8,7 +8,7 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
-from agentscaler.gate.events import Event
+from agentscaler.gate.protocols.events import Event
 from agentscaler_runtime.json_rpc import Message, read_messages
 
 _MAX_CALLS: Final = 1_000

@@ -8,8 +8,9 @@ from typing import Any
 
 from aiohttp import ClientResponse, StreamReader, web
 from aiohttp.base_protocol import BaseProtocol
+from aiohttp.http import StreamWriter
 
-from agentscaler.gate.http import BUFFER_BYTES, head
+from agentscaler.gate.transport.http import BUFFER_BYTES, head
 
 
 class _Bytes:
@@ -69,8 +70,9 @@ async def tunnel(
 
 
 async def _pump(stream: StreamReader, to: Any, observe: Callable[[bytes], None]) -> None:
+    writer = StreamWriter(to, asyncio.get_running_loop())
     while (data := await stream.readany()) and to.transport is not None:
         to.transport.write(data)
         observe(data)
         del data  # otherwise every open connection holds its last message while it waits
-        await to._drain_helper()  # noqa: SLF001 (aiohttp's own writers wait by it)
+        await writer.drain()

@@ -12,8 +12,8 @@ from typing import Final, Protocol
 from aiohttp import web
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
-from agentscaler.gate.background import BackgroundRuns
-from agentscaler.gate.polling import PollingSessions
+from agentscaler.gate.protocols.polling import PollingSessions
+from agentscaler.gate.work.background import BackgroundRuns
 from agentscaler_runtime.socket_activity import MessageActivity
 
 UNSEEN_SECONDS: Final = 60.0

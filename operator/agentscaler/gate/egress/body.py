@@ -7,7 +7,7 @@ from typing import Final, Self
 
 from aiohttp import web
 
-from agentscaler.gate.http import PIECE_BYTES, body_of
+from agentscaler.gate.transport.http import PIECE_BYTES, body_of
 
 MAX_BODY_BYTES: Final = 8 * 2**20
 """Maximum buffered size of one body."""

@@ -21,16 +21,16 @@ from aiohttp import (
 )
 from yarl import URL
 
-from agentscaler.gate.body import Body
-from agentscaler.gate.call_timeout import MAX_HOLD_HEADER, CallTimeout
-from agentscaler.gate.egress_metrics import EgressMetrics
-from agentscaler.gate.follow_up import FollowUps
-from agentscaler.gate.http import ProxiedResponse, Written, end_to_end, reason, refusal
-from agentscaler.gate.provider_error import ResponseStart
-from agentscaler.gate.recipient import Recipient
-from agentscaler.gate.token_usage import TokenUsage
-from agentscaler.gate.tunnel import tunnel
-from agentscaler.gate.upstream import Upstream
+from agentscaler.gate.egress.body import Body
+from agentscaler.gate.egress.call_timeout import MAX_HOLD_HEADER, CallTimeout
+from agentscaler.gate.egress.follow_up import FollowUps
+from agentscaler.gate.egress.metrics import EgressMetrics
+from agentscaler.gate.egress.provider_error import ResponseStart
+from agentscaler.gate.egress.recipient import Recipient
+from agentscaler.gate.egress.token_usage import TokenUsage
+from agentscaler.gate.egress.upstream import Upstream
+from agentscaler.gate.transport.http import ProxiedResponse, Written, end_to_end, reason, refusal
+from agentscaler.gate.transport.tunnel import tunnel
 from agentscaler_runtime import Call, CircuitOpenError, Provider
 from agentscaler_runtime.routes import CallHistory
 from agentscaler_runtime.target import Operation, Target

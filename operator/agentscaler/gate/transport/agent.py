@@ -15,9 +15,9 @@ from aiohttp.http import RawResponseMessage
 from multidict import CIMultiDict
 from yarl import URL
 
-from agentscaler.gate.http import end_to_end, head, reason, session
-from agentscaler.gate.request_body import RequestBody
-from agentscaler.gate.upstream_protocol import on_interim
+from agentscaler.gate.transport.http import end_to_end, head, reason, session
+from agentscaler.gate.transport.request_body import RequestBody
+from agentscaler.gate.transport.upstream_protocol import on_interim
 
 KEPT_SECONDS: Final = 1.0
 """Maximum idle time of a reused connection. Servers close idle connections after 2 s (gunicorn) or 5 s (uvicorn, Node),

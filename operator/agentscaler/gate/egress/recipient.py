@@ -7,7 +7,7 @@ from typing import Protocol
 
 from aiohttp import ClientResponse, web
 
-from agentscaler.gate.http import ProxiedResponse, pass_on
+from agentscaler.gate.transport.http import ProxiedResponse, pass_on
 
 
 class Recipient(Protocol):

@@ -1,0 +1,1 @@
+"""The path from a client to the agent."""
