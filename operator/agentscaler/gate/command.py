@@ -163,7 +163,7 @@ def build_parser() -> ArgumentParser:
         "--cache-calls",
         "CALLS",
         "The calls that --cache applies to: 'deterministic' for embeddings and for generation with temperature 0 and "
-        "no tools, or 'all' for embeddings and all generation. Default: deterministic.",
+        "no tools, or 'all' for generation at any temperature and with function tools too. Default: deterministic.",
         choices=("deterministic", "all"),
     )
     option(

@@ -146,7 +146,9 @@ class _Gate:
         from agentscaler.gate.egress.proxy import PROVIDERS, EgressProxy  # noqa: PLC0415 (see the class)
 
         providers = self.options.providers or PROVIDERS
-        egress = await self.stack.enter_async_context(EgressProxy(self.runtime, providers, self.options.cache))
+        egress = await self.stack.enter_async_context(
+            EgressProxy(self.runtime, self.work, providers, self.options.cache)
+        )
         self.budget.include(lambda: egress.buffered_bytes)
         self.work.background.export(self.runtime.metrics.registry)
         await self.stack.enter_async_context(

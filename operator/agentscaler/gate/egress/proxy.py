@@ -12,7 +12,7 @@ from yarl import URL
 
 from agentscaler.gate.egress.body import ALL_BODIES_BYTES, Body, BufferPool
 from agentscaler.gate.egress.cache.request import Scope, cache_key
-from agentscaler.gate.egress.cache.response_cache import ResponseCache
+from agentscaler.gate.egress.cache.response_cache import CachedCall, ResponseCache
 from agentscaler.gate.egress.call_timeout import CallTimeout
 from agentscaler.gate.egress.follow_up import FollowUps
 from agentscaler.gate.egress.metrics import EgressMetrics
@@ -20,6 +20,7 @@ from agentscaler.gate.egress.provider_call import Destination, ProviderCall
 from agentscaler.gate.egress.recipient import Client, Recipient
 from agentscaler.gate.egress.upstream import Upstream, forward_proxy, trusted_certificates
 from agentscaler.gate.transport.http import refusal, session
+from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import Provider, Runtime
 from agentscaler_runtime.target import Target
 
@@ -68,11 +69,12 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
 class EgressProxy:
     """Handles the agent's provider calls. Use it as an async context manager."""
 
-    def __init__(self, runtime: Runtime, providers: Mapping[str, URL], cache: Scope | None = None) -> None:
+    def __init__(self, runtime: Runtime, work: Work, providers: Mapping[str, URL], cache: Scope | None = None) -> None:
         """Set up the routes without connecting.
 
         Args:
             runtime: Holds the providers' circuit breakers and the number of runs in flight.
+            work: Knows which runs a call can belong to.
             providers: URLs by provider name. Each provider is served under `/NAME`.
             cache: The calls whose responses are cached, or None for no cache.
         """
@@ -82,7 +84,7 @@ class EgressProxy:
         self._metrics = EgressMetrics(runtime.metrics.registry, [runtime.provider(name) for name in providers])
         self._pool = BufferPool(ALL_BODIES_BYTES)
         self._follow_ups = FollowUps()
-        self._cache = None if cache is None else ResponseCache(runtime, providers, cache)
+        self._cache = None if cache is None else ResponseCache(runtime, providers, cache, work.only_new_runs_since)
 
     @property
     def buffered_bytes(self) -> int:
@@ -118,10 +120,10 @@ class EgressProxy:
                 call = ProviderCall(request, body, provider, target, timeout=timeout, metrics=self._metrics)
                 return await call.forward(Destination(self._session, upstream, url, self._follow_ups), recipient)
 
-            if self._cache is None or not self._cache.accepts(request, target.operation, body):
+            if self._cache is None or not self._cache.accepts(request, target, body):
                 return await send(Client(request))
             key = cache_key(upstream.name, str(url), request.headers, body.content)
-            return await self._cache.respond(request, upstream.name, key, body, send)
+            return await self._cache.respond(request, CachedCall(upstream.name, target.operation, key, body, send))
 
     def _destination(self, path_and_query: str) -> tuple[Upstream, URL] | None:
         name, _, path = path_and_query.removeprefix("/").partition("/")

@@ -98,7 +98,7 @@ class Progress:
             self._sends_packets = True
             polling.client_sent(HEARTBEAT_BYTES + 1 if body_bytes is None else body_bytes)
         if self._is_run:
-            self._work.background.run_started(self)
+            self._work.run_started(self)
         if self._messages and (session := self._sessions.get(session_key(self._target))) is not None:
             self._posts_to = session
             for each in self._messages:
@@ -173,7 +173,7 @@ class Progress:
 
     def ended(self) -> None:
         """Release what the request holds, however it ended."""
-        self._work.background.run_ended(self)
+        self._work.run_ended(self, failed=self.abandoned or not 0 < self._status < 400)
         if self._posts_to is not None and self._status != 202:
             for each in self._messages:
                 self._posts_to.refused(each)

@@ -63,8 +63,10 @@ class Work:
         self._open: dict[OpenRequest, float] = {}
         self._assumed: dict[Hashable, float] = {}
         self._run_seconds: deque[float] = deque(maxlen=_RECENT_RUNS)
+        self._runs: dict[object, float] = {}
+        """The runs that have reached the agent, with the time. The oldest is first."""
         self._calls = 0
-        self._call_ended_at = self._background_at = -math.inf
+        self._call_ended_at = self._background_at = self._failed_at = -math.inf
         Gauge(
             "agent_background_work",
             "Work outside of runs that a drain would wait for: open responses, background jobs and provider calls.",
@@ -95,6 +97,23 @@ class Work:
         """End all idle streams. Many servers do not exit while a connection is open."""
         for each in list(self._open):
             each.close()
+
+    def run_started(self, run: object) -> None:
+        """Record that a run request has reached the agent."""
+        self._runs[run] = self.clock()
+        self.background.run_started(run)
+
+    def run_ended(self, run: object, *, failed: bool) -> None:
+        """Record the end of a request, which need not have started."""
+        if self._runs.pop(run, None) is not None:
+            self.background.run_ended(run)
+            if failed:
+                self._failed_at = self.clock()
+
+    def only_new_runs_since(self, at: float) -> bool:
+        """Return whether all work of the agent began after a time, and no run has failed since then."""
+        oldest = next(iter(self._runs.values()), -math.inf)
+        return max(self._failed_at, self._background_at + UNSEEN_SECONDS) < at < oldest
 
     def responded_early(self) -> None:
         """Record that a run has responded and its work continues."""

@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container
 from typing import Final
 
 _OPENING: Final = re.compile(rb"\s*\{")
 _TOKEN: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
 _COLON: Final = re.compile(rb"\s*:\s*")
 _MAX_NAME_BYTES: Final = 64
+_MAX_MEMBERS: Final = 256
 
 
-def members(
-    document: bytes | bytearray, names: Container[bytes], start: int = 0
-) -> tuple[dict[bytes, int], int] | None:
-    """Find some members of the object that begins at `start`, ignoring those of nested objects.
+def members(document: bytes | bytearray, start: int = 0) -> tuple[dict[bytes, int], int] | None:
+    """Find the members of the object that begins at `start`, ignoring those of nested objects.
 
     Returns:
         The offset of each member's value and the offset after the object. The result is None if there is no complete
-        object, or if a name has an escape sequence, which could hide one of `names`.
+        object, if it has too many members, or if a name is repeated or has an escape sequence, which could hide it.
     """
     if not _OPENING.match(document, start):
         return None
@@ -32,8 +30,7 @@ def members(
             return found, token.end()
         if depth == 1 and character == ord('"') and (colon := _COLON.match(document, token.end())):
             name = bytes(document[token.start() + 1 : min(token.end() - 1, token.start() + _MAX_NAME_BYTES)])
-            if b"\\" in name:
+            if b"\\" in name or name in found or len(found) >= _MAX_MEMBERS:
                 return None
-            if name in names:
-                found[name] = colon.end()
+            found[name] = colon.end()
     return None

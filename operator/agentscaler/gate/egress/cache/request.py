@@ -1,43 +1,63 @@
-"""Decides from a request whether it may be cached, and under which key."""
+"""Decides from a request whether it may be cached, and under which key.
+
+HTTP allows no reuse for POST, so a call is cached only if all of its members are known to leave no state behind.
+"""
 
 from __future__ import annotations
 
 import hashlib
-import math
+import json
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, Self
+from typing import Final
 
+from agentscaler.gate.egress.cache.directives import PER_REQUEST_HEADER
 from agentscaler.gate.egress.cache.json_members import members
-from agentscaler_runtime.target import Operation
+from agentscaler.gate.egress.cache.skipped import Skipped
+from agentscaler_runtime.target import Operation, Target
 
 _HASH_KEY: Final = os.urandom(32)
-_PER_REQUEST_HEADER: Final = re.compile(
-    r"host|connection|keep-alive|content-length|transfer-encoding|expect|accept-encoding|cache-control|pragma|date"
-    r"|user-agent|x-stainless-.*|x-goog-api-client|x-server-timeout|idempotency-key|(x-(ms-)?(client-)?)?request-id"
-    r"|x-correlation-id|traceparent|tracestate|baggage|b3|x-b3-.*|x-datadog-.*|sentry-trace|langsmith-trace"
-    r"|x-amzn-trace-id|x-cloud-trace-context|uber-trace-id",
-    re.IGNORECASE,
-)
-"""Headers that cannot change a response. All others are in the key, because any of them may hold a credential."""
 
-_STATE: Final = frozenset({b"background", b"conversation", b"container"})
-"""With these members, a call changes state at the provider, so it must always be sent."""
-_TOOLS: Final = frozenset(
-    {b"tools", b"functions", b"mcp_servers", b"data_sources", b"plugins", b"cachedContent", b"cached_content"}
+_OF_ANY_CALL: Final = b"model user safety_identifier metadata labels service_tier provider options keep_alive"
+_OF_EMBEDDINGS: Final = (
+    b"input inputs prompt texts content requests encoding_format dimensions input_type embedding_types truncate "
+    b"truncation output_dimension output_dtype task taskType task_type title outputDimensionality output_dimensionality"
 )
-"""Members that offer tools. Google's cached content can contain them."""
-_TOOLS_IF_OBJECT: Final = frozenset({b"web_search_options", b"search_parameters", b"prompt"})
-"""An empty object turns on web search. A prompt object refers to a stored template, which can contain tools."""
-_SAMPLING: Final = frozenset({b"generationConfig", b"generation_config", b"options"})
+_OF_GENERATION: Final = (
+    # The prompt
+    b"messages input prompt contents system instructions systemInstruction system_instruction suffix message "
+    b"chat_history preamble documents images template raw chat_template_kwargs truncation "
+    # Sampling
+    b"temperature top_p top_k min_p p k n best_of seed random_seed frequency_penalty presence_penalty "
+    b"repetition_penalty logit_bias generationConfig generation_config safetySettings safety_settings "
+    b"reasoning reasoning_effort thinking think verbosity prediction "
+    # The form of the answer
+    b"max_tokens max_completion_tokens max_output_tokens stop stop_sequences response_format text format output_config "
+    b"output_format modalities logprobs top_logprobs echo include stream stream_options usage "
+    # Tools that the agent runs
+    b"tools functions tool_choice function_call parallel_tool_calls toolConfig tool_config "
+    # The provider's prompt cache and API version
+    b"prompt_cache_key prompt_cache_retention cache_control anthropic_version anthropic_beta"
+)
+_ALLOWED: Final = {
+    Operation.EMBEDDING: frozenset(_OF_ANY_CALL.split() + _OF_EMBEDDINGS.split()),
+    Operation.GENERATION: frozenset(_OF_ANY_CALL.split() + _OF_GENERATION.split()),
+}
+"""The members of OpenAI's, Anthropic's, Google's, Cohere's and Ollama's APIs that are known to be safe."""
+_SAMPLING: Final = (b"generationConfig", b"generation_config", b"options")
 """The objects in which Google's and Ollama's APIs expect the temperature."""
 _TEMPERATURE: Final = b"temperature"
-_NAMES: Final = _STATE | _TOOLS | _TOOLS_IF_OBJECT | _SAMPLING | {_TEMPERATURE}
 _ZERO: Final = re.compile(rb"-?0(\.0+)?([eE][+-]?[0-9]+)?\s*[,}]")
-_UNSET: Final = re.compile(rb"null|false|\[\s*\]")
+_UNSET: Final = re.compile(rb"null|\[\s*\]")
+# Quotes inside JSON strings are escaped, so a prompt that mentions a URL or one of these names does not match.
+_REFERENCE: Final = re.compile(
+    rb'"(?:(?:\w{0,32}(?:url|uri|Url|Uri)|image)"\s*:\s*"(?!data:)|file_id"\s*:|item_reference")|"id"\s*:\s*"pmpt_'
+)
+"""Content that the provider fetches, which can change while the request stays the same."""
+_SEARCH_MODEL: Final = re.compile(r":online|sonar|search|compound", re.IGNORECASE)
+_MAX_TOOLS_BYTES: Final = 2**20
 
 
 class Scope(StrEnum):
@@ -46,57 +66,58 @@ class Scope(StrEnum):
     DETERMINISTIC = "deterministic"
     """Embeddings, and generation with temperature 0 and no tools."""
     ALL = "all"
-    """Embeddings and all generation."""
+    """Embeddings, and generation at any temperature and with tools that the agent runs."""
 
 
-@dataclass(frozen=True, slots=True)
-class Directives:
-    """The caching instructions in a message's headers (RFC 9111, section 5.2).
-
-    Attributes:
-        no_store: The response must not be stored.
-        max_age_seconds: The client accepts only a younger stored response. It is 0 for `no-cache`.
-    """
-
-    no_store: bool
-    max_age_seconds: float
-
-    @classmethod
-    def of(cls, headers: Mapping[str, str]) -> Self:
-        """Parse all `Cache-Control` and `Pragma` headers."""
-        text = ",".join(value.lower() for name, value in headers.items() if name.lower() in ("cache-control", "pragma"))
-        specified = dict(each.strip().partition("=")[::2] for each in text.split(","))
-        max_age = "0" if "no-cache" in specified else specified.get("max-age")
-        if max_age is None:
-            return cls("no-store" in specified, math.inf)
-        digits = re.fullmatch(r'"?([0-9]+)"?', max_age)
-        return cls("no-store" in specified, float(digits[1]) if digits else 0.0)
+def objection(target: Target, path: str, body: bytes | bytearray, scope: Scope) -> Skipped | None:
+    """Return why a call must not be answered with the response to an identical call, or None if it may be."""
+    if target.operation not in _ALLOWED:
+        return Skipped.OPERATION
+    if (document := members(body)) is None:
+        return Skipped.MEMBER
+    given = {name: at for name, at in document[0].items() if not _UNSET.match(body, at)}
+    off = {name for name in (b"store", b"background") if name in given and body.startswith(b"false", given[name])}
+    if b"store" not in off and (b"store" in given or path.rstrip("/").endswith("/responses")):  # stored by default
+        return Skipped.STATE
+    if not given.keys() - off <= _ALLOWED[target.operation]:
+        return Skipped.MEMBER
+    if _REFERENCE.search(body):
+        return Skipped.EXTERNAL
+    return None if target.operation is Operation.EMBEDDING else _of_generation(target.model, body, given, scope)
 
 
-def is_cacheable(operation: Operation, body: bytes | bytearray, scope: Scope) -> bool:
-    """Return whether a call may be answered with the response to an identical call."""
-    if operation is not Operation.GENERATION:
-        return operation is Operation.EMBEDDING
-    document = members(body, _NAMES)
-    if document is None:
-        return False
-    specified = {name: at for name, at in document[0].items() if not _UNSET.match(body, at)}
-    if specified.keys() & _STATE:
-        return False
+def _of_generation(model: str, body: bytes | bytearray, given: Mapping[bytes, int], scope: Scope) -> Skipped | None:
+    if _SEARCH_MODEL.search(model) or (b"tools" in given and not _are_functions(body, given[b"tools"])):
+        return Skipped.EXTERNAL
     if scope is Scope.ALL:
-        return True
-    if specified.keys() & _TOOLS or any(
-        body.startswith(b"{", specified[name]) for name in specified.keys() & _TOOLS_IF_OBJECT
-    ):
+        return None
+    nested = [found[0] for name in _SAMPLING if name in given and (found := members(body, given[name]))]
+    temperatures = [each[_TEMPERATURE] for each in (given, *nested) if _TEMPERATURE in each]
+    is_cold = bool(temperatures) and all(_ZERO.match(body, at) for at in temperatures)
+    return None if is_cold and not given.keys() & {b"tools", b"functions"} else Skipped.SAMPLING
+
+
+def _are_functions(body: bytes | bytearray, start: int) -> bool:
+    """Return whether all tools in the list at `start` are run by the agent, and none by the provider."""
+    try:
+        tools, _ = json.JSONDecoder().raw_decode(body[start : start + _MAX_TOOLS_BYTES].decode(errors="replace"))
+    except (ValueError, RecursionError):
         return False
-    nested = [found[0] for name in specified.keys() & _SAMPLING if (found := members(body, _NAMES, specified[name]))]
-    temperatures = [each[_TEMPERATURE] for each in (specified, *nested) if _TEMPERATURE in each]
-    return bool(temperatures) and all(_ZERO.match(body, at) for at in temperatures)
+    return isinstance(tools, list) and all(map(_is_function, tools))
+
+
+def _is_function(tool: object) -> bool:
+    match tool:
+        case {"type": kind}:
+            return kind in ("function", "custom")
+        case {"name": _} | {"functionDeclarations": _} | {"function_declarations": _}:
+            return "name" in tool or len(tool) == 1
+    return False
 
 
 def cache_key(provider: str, url: str, headers: Mapping[str, str], body: bytes | bytearray) -> bytes:
     """Return a keyed hash of a call. Neither the credential nor the prompt can be recovered from it."""
-    relevant = [(name.lower(), value) for name, value in headers.items() if not _PER_REQUEST_HEADER.fullmatch(name)]
+    relevant = [(name.lower(), value) for name, value in headers.items() if not PER_REQUEST_HEADER.fullmatch(name)]
     relevant.sort(key=lambda header: header[0])  # the order of a repeated header's values can matter
     digest = hashlib.blake2b(ascii((provider, url, relevant)).encode() + b"\n", key=_HASH_KEY, digest_size=32)
     digest.update(body)

@@ -5,52 +5,47 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
+from email.utils import formatdate
 from typing import Final
 
 from aiohttp import web
 from prometheus_client import Counter
 
 from agentscaler.gate.egress.body import Body, BufferPool
-from agentscaler.gate.egress.cache.completeness import is_complete
-from agentscaler.gate.egress.cache.request import Directives, Scope, is_cacheable
+from agentscaler.gate.egress.cache.answer import judge_embeddings, judge_generation
+from agentscaler.gate.egress.cache.directives import Directives, Freshness
+from agentscaler.gate.egress.cache.entry import Entry, Headers
+from agentscaler.gate.egress.cache.request import Scope, objection
 from agentscaler.gate.egress.cache.shared import SharedResponse
+from agentscaler.gate.egress.cache.skipped import Skipped
 from agentscaler.gate.egress.recipient import Client, Recipient
 from agentscaler.gate.transport.http import PIECE_BYTES, ProxiedResponse, Written, reason, refusal
 from agentscaler_runtime import Runtime
-from agentscaler_runtime.target import Operation
+from agentscaler_runtime.target import Operation, Target
 
 RESULT_HEADER: Final = "X-Agentscaler-Cache"
 IN_TRANSIT_BYTES: Final = 16 * 2**20
 """Maximum buffered size of all responses that are still arriving."""
-_OF_ONE_CALL: Final = re.compile(r"set-cookie|date|age|.*ratelimit.*|.*retry-after.*", re.IGNORECASE)
+_OF_ONE_CALL: Final = re.compile(r"set-cookie|age|.*ratelimit.*|.*retry-after.*", re.IGNORECASE)
 """Response headers that are not replayed, because they describe the moment of the original call."""
 
-Headers = tuple[tuple[str, str], ...]
 Send = Callable[[Recipient], Awaitable[web.StreamResponse]]
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _Entry:
-    headers: Headers
-    body: tuple[bytes, ...]
-    """In small pieces. With whole bodies of mixed sizes, the heap fragments to almost twice the size of the cache."""
-    tokens: Mapping[str, int]
-    stored_at: float
+class CachedCall:
+    """A call that the cache has accepted. `send` sends it to the provider."""
 
-    @property
-    def size_bytes(self) -> int:
-        headers = (each for header in self.headers for each in (header, *header))
-        return sum(map(sys.getsizeof, (self, self.body, *self.body, self.tokens, self.headers, *headers)))
-
-    async def pieces(self) -> AsyncIterator[bytes]:
-        for piece in self.body:
-            yield piece
+    provider: str
+    operation: Operation
+    key: bytes
+    body: Body
+    send: Send
 
 
 @dataclass(eq=False, slots=True)
@@ -58,15 +53,22 @@ class _Flight:
     """A call in its own task, so that it continues for the other clients if the one that started it disconnects."""
 
     key: bytes
+    operation: Operation
     response: SharedResponse
     task: asyncio.Task[None]
     settled: bool = False
 
 
 class ResponseCache:
-    """The response cache. The runtime's cache holds the entries, and applies the size and TTL of `tuning.json`."""
+    """The response cache. The runtime's cache holds the entries, and applies the size and TTL of `tuning.json`.
 
-    def __init__(self, runtime: Runtime, providers: Iterable[str], scope: Scope) -> None:
+    `only_new_runs_since` returns whether a call must come from a run that began after a time, and is no retry of one.
+    """
+
+    def __init__(
+        self, runtime: Runtime, providers: Iterable[str], scope: Scope, only_new_runs_since: Callable[[float], bool]
+    ) -> None:
+        self._only_new_runs_since = only_new_runs_since
         self._runtime = runtime
         self._scope = scope
         self._pool = BufferPool(IN_TRANSIT_BYTES)
@@ -77,6 +79,14 @@ class ResponseCache:
             ["provider", "direction"],
             registry=runtime.metrics.registry,
         )
+        self._skipped = Counter(
+            "agent_cache_skipped",
+            "Provider calls that the cache passed through or whose response it did not store, by reason.",
+            ["reason"],
+            registry=runtime.metrics.registry,
+        )
+        for each in Skipped:
+            self._skipped.labels(each)
         for name in providers:
             for direction in ("in", "out"):
                 self._saved.labels(name, direction)
@@ -86,58 +96,64 @@ class ResponseCache:
         """The size of the responses that are still arriving or being read."""
         return self._pool.used_bytes
 
-    def accepts(self, request: web.BaseRequest, operation: Operation, body: Body) -> bool:
-        """Return whether a call goes through the cache."""
-        enabled = self._runtime.cache.limit_bytes > 0 and not Directives.of(request.headers).no_store
-        plain = body.whole and "Upgrade" not in request.headers
-        return enabled and plain and is_cacheable(operation, body.content, self._scope)
+    def accepts(self, request: web.BaseRequest, target: Target, body: Body) -> bool:
+        """Return whether a call goes through the cache. If it does not, count the reason."""
+        if self._runtime.cache.limit_bytes <= 0:
+            return False
+        skipped = self._objection(request, target, body)
+        if skipped is not None:
+            self._skipped.labels(skipped).inc()
+        return skipped is None
 
-    async def respond(
-        self, request: web.BaseRequest, provider: str, key: bytes, body: Body, send: Send
-    ) -> web.StreamResponse:
-        """Respond to a call that the cache accepts.
+    def _objection(self, request: web.BaseRequest, target: Target, body: Body) -> Skipped | None:
+        if target.operation is Operation.OTHER or "Upgrade" in request.headers:
+            return Skipped.OPERATION
+        if Directives.of(request.headers).no_store:
+            return Skipped.DIRECTIVE
+        if "Idempotency-Key" in request.headers:  # each key stands for an effect of its own
+            return Skipped.STATE
+        return objection(target, request.path, body.content, self._scope) if body.whole else Skipped.SIZE
 
-        Args:
-            request: The call.
-            provider: Name of its provider.
-            key: Its cache key.
-            body: Its body.
-            send: Sends the call to the provider.
-        """
-        max_age_seconds = Directives.of(request.headers).max_age_seconds
-        entry: _Entry | None = self._runtime.cache.get(key)
-        if entry is not None and (age_seconds := time.monotonic() - entry.stored_at) < max_age_seconds:
-            body.release()
-            self._runtime.metrics.cache_hits.inc()
-            self._count_saved(provider, entry.tokens)
-            response = _hit(entry.headers, age_seconds)
-            response.content_length = sum(map(len, entry.body))
-            return await _stream(request, response, entry.pieces(), lambda: True)
-        flight = self._flights.get(key)
+    async def respond(self, request: web.BaseRequest, call: CachedCall) -> web.StreamResponse:
+        """Respond to a call that the cache accepts."""
+        max_age_seconds, now = Directives.of(request.headers).max_age_seconds, time.monotonic()
+        entry: Entry | None = self._runtime.cache.get(call.key)
+        if entry is not None and now - entry.created_at < min(max_age_seconds, entry.lifetime_seconds):
+            retried, entry.seen_at = entry.may_be_retried(now, self._only_new_runs_since), now
+            if not retried:
+                return await self._replay(request, call, entry)
+            self._skipped.labels(Skipped.RETRY).inc()
+        flight = self._flights.get(call.key)
         if flight is not None and flight.response.joinable and max_age_seconds > 0:
-            shared = await self._follow(request, provider, body, flight)
+            shared = await self._follow(request, call, flight)
             if shared is not None:
                 return shared
         self._runtime.metrics.cache_misses.inc()
-        return await self._lead(request, self._start(key, body, send))
+        return await self._lead(request, self._start(call))
 
-    async def _follow(
-        self, request: web.BaseRequest, provider: str, body: Body, flight: _Flight
-    ) -> web.StreamResponse | None:
+    async def _replay(self, request: web.BaseRequest, call: CachedCall, entry: Entry) -> web.StreamResponse:
+        call.body.release()
+        self._runtime.metrics.cache_hits.inc()
+        self._count_saved(call.provider, entry.tokens)
+        response = _hit(entry.headers, time.monotonic() - entry.created_at)
+        response.content_length = sum(map(len, entry.body))
+        return await _stream(request, response, entry.pieces(), lambda: True)
+
+    async def _follow(self, request: web.BaseRequest, call: CachedCall, flight: _Flight) -> web.StreamResponse | None:
         """Share the response to an identical call. Return None if that failed, so that this call is sent itself."""
         response = flight.response
         try:
             with response.reader() as reader:
                 head = await response.wait_for_head()
-                if head is None or head.status != 200:
+                if head is None or head.status != 200 or not (freshness := Freshness.of(head.headers)).is_fresh:
                     return None
-                body.release()
+                call.body.release()
                 self._runtime.metrics.cache_hits.inc()
                 try:
-                    reply = _hit(_replayed(head), 0.0)
+                    reply = _hit(_replayed(head), freshness.age_seconds)
                     return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
                 finally:
-                    self._count_saved(provider, response.tokens.counted())
+                    self._count_saved(call.provider, response.tokens.counted())
         finally:
             self._left(flight)
 
@@ -154,22 +170,22 @@ class ResponseCache:
         finally:
             self._left(flight)
 
-    def _start(self, key: bytes, body: Body, send: Send) -> _Flight:
+    def _start(self, call: CachedCall) -> _Flight:
         response = SharedResponse(self._pool)
 
-        async def call() -> None:
-            result = await send(response)
+        async def send() -> None:
+            result = await call.send(response)
             if isinstance(result, web.Response):
                 await response.refuse(result)
 
         def done(task: asyncio.Task[None]) -> None:
-            body.release()
+            call.body.release()
             self._settle(flight)
             if not task.cancelled() and isinstance(error := task.exception(), Exception):
                 log.error("A cached call failed unexpectedly: %s", reason(error))
 
-        body.detach()
-        flight = self._flights[key] = _Flight(key, response, asyncio.create_task(call()))
+        call.body.detach()
+        flight = self._flights[call.key] = _Flight(call.key, call.operation, response, asyncio.create_task(send()))
         flight.task.add_done_callback(done)
         return flight
 
@@ -181,32 +197,50 @@ class ResponseCache:
             flight.response.release()
 
     def _settle(self, flight: _Flight) -> None:
-        """Stop accepting readers, and store the response if it is complete."""
+        """Stop accepting readers, and store the response if it is worth replaying."""
         if flight.settled:
             return
         flight.settled, response = True, flight.response
         response.close()
-        if self._flights.get(flight.key) is flight:
-            del self._flights[flight.key]
-        head = response.head
-        if head is None or head.status != 200 or response.broken or not response.whole:
+        if self._flights.get(flight.key) is not flight:  # a later call has replaced it, and has the newer answer
             return
-        # Providers mark every stream `no-cache` for the sake of browsers, so only `no-store` is an objection.
-        if Directives.of(head.headers).no_store:
+        del self._flights[flight.key]
+        if isinstance(entry := _entry_of(response, flight.operation), Skipped):
+            self._skipped.labels(entry).inc()
             return
-        if is_complete(head.headers.get("Content-Type", ""), response.content, ended=response.ended):
-            starts = range(0, len(response.content), PIECE_BYTES)
-            body = tuple(bytes(response.content[start : start + PIECE_BYTES]) for start in starts)
-            entry = _Entry(_replayed(head), body, response.tokens.counted(), time.monotonic())
-            self._runtime.cache.put(flight.key, entry, entry.size_bytes)
+        earlier: Entry | None = self._runtime.cache.get(flight.key)
+        if earlier is not None and earlier.content == entry.content:
+            entry.equal_answers += earlier.equal_answers
+        self._runtime.cache.put(flight.key, entry, entry.size_bytes)
 
     def _count_saved(self, provider: str, tokens: Mapping[str, int]) -> None:
         for direction, number in tokens.items():
             self._saved.labels(provider, direction).inc(number)
 
 
+def _entry_of(response: SharedResponse, operation: Operation) -> Entry | Skipped:
+    head, content = response.head, response.content
+    if head is None or head.status != 200 or response.broken:
+        return Skipped.UNFINISHED
+    if not response.whole:
+        return Skipped.SIZE
+    if not (freshness := Freshness.of(head.headers)).is_fresh:
+        return Skipped.DIRECTIVE
+    verdict = (
+        judge_embeddings(content, ended=response.ended)
+        if operation is Operation.EMBEDDING
+        else judge_generation(head.headers.get("Content-Type", ""), content, ended=response.ended)
+    )
+    if isinstance(verdict, Skipped):
+        return verdict
+    body = tuple(bytes(content[start : start + PIECE_BYTES]) for start in range(0, len(content), PIECE_BYTES))
+    now, tokens = time.monotonic(), response.tokens.counted()
+    return Entry(_replayed(head), body, tokens, now - freshness.age_seconds, freshness.lifetime_seconds, now, verdict)
+
+
 def _replayed(head: web.StreamResponse) -> Headers:
-    return tuple((str(name), value) for name, value in head.headers.items() if not _OF_ONE_CALL.fullmatch(name))
+    kept = tuple((str(name), value) for name, value in head.headers.items() if not _OF_ONE_CALL.fullmatch(name))
+    return kept if "Date" in head.headers else (*kept, ("Date", formatdate(usegmt=True)))
 
 
 def _hit(headers: Headers, age_seconds: float) -> ProxiedResponse:

@@ -1,0 +1,71 @@
+"""A stored response, and when it may be served.
+
+Invariant: a caller that may have seen an answer does not get it again, because it would only ask again if it did not
+like it. The exception is an answer that the provider has repeated so often that asking again is futile.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+RETRY_SECONDS: Final = 15.0
+"""An identical call within this time may be a retry. LangChain's default backoff stays below it for five attempts."""
+SETTLED_ANSWERS: Final = 10
+"""After this many equal answers in a row, a call is popular and not retried. Retry loops end sooner."""
+
+Headers = tuple[tuple[str, str], ...]
+
+
+@dataclass(eq=False, slots=True)
+class Entry:
+    """One response. Times are on the monotonic clock.
+
+    Attributes:
+        headers: The headers that are replayed.
+        body: In small pieces. With whole bodies of mixed sizes, the heap fragments to almost twice the cache's size.
+        tokens: The token counts in the response.
+        created_at: When the provider created the response.
+        lifetime_seconds: The age up to which the provider allows reuse.
+        seen_at: When a caller last got the response or asked for it again.
+        content: A hash of the generated content. Embeddings have none, because no agent asks for a better vector.
+        equal_answers: How many responses in a row had this content.
+    """
+
+    headers: Headers
+    body: tuple[bytes, ...]
+    tokens: Mapping[str, int]
+    created_at: float
+    lifetime_seconds: float
+    seen_at: float
+    content: bytes | None = None
+    equal_answers: int = 1
+
+    @property
+    def size_bytes(self) -> int:
+        """The memory that the entry uses."""
+        headers = (each for header in self.headers for each in (header, *header))
+        parts = (
+            self.body,
+            *self.body,
+            self.tokens,
+            self.headers,
+            *headers,
+            self.content,
+            self.created_at,
+            self.seen_at,
+        )
+        return sum(map(sys.getsizeof, (self, *parts)))
+
+    def may_be_retried(self, now: float, only_new_runs_since: Callable[[float], bool]) -> bool:
+        """Return whether an identical call may come from a caller that has rejected this answer."""
+        if self.content is None or self.equal_answers >= SETTLED_ANSWERS:
+            return False
+        return now - self.seen_at < RETRY_SECONDS and not only_new_runs_since(self.seen_at)
+
+    async def pieces(self) -> AsyncIterator[bytes]:
+        """Yield the body."""
+        for piece in self.body:
+            yield piece

@@ -1,0 +1,30 @@
+"""Why the cache left a call to the provider, or did not store its response."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+
+class Skipped(StrEnum):
+    """The `reason` label of `agent_cache_skipped_total`."""
+
+    OPERATION = "operation"
+    """The call is neither generation nor embedding."""
+    MEMBER = "member"
+    """The request has a member that is not known to be safe, or it is not a JSON object."""
+    STATE = "state"
+    """The provider keeps something about the call."""
+    EXTERNAL = "external"
+    """The answer depends on something outside the request, such as a URL or a search."""
+    SAMPLING = "sampling"
+    """The call has tools, or its temperature is not 0, and only deterministic calls are cached."""
+    DIRECTIVE = "directive"
+    """A header forbids reuse."""
+    SIZE = "size"
+    """The request or the response is too large to buffer."""
+    RETRY = "retry"
+    """The caller may have seen the stored answer already."""
+    UNFINISHED = "unfinished"
+    """The response is not known to be a successful and complete answer."""
+    EMPTY = "empty"
+    """The answer has no content."""
