@@ -31,6 +31,7 @@ class PodServer(Server):
         super().__init__()
         self.name = name
         self.release = asyncio.Event()
+        self.hangs = False
         self.sessions: set[str] = set()
         self._streams: dict[str, asyncio.Queue[bytes]] = {}
         self._numbers = itertools.count()
@@ -69,6 +70,32 @@ class PodServer(Server):
             return web.Response(status=404)
         events.put_nowait(b'data: {"jsonrpc": "2.0", "id": %d, "result": {}}\n\n' % (await request.json())["id"])
         return web.Response(status=202)
+
+    async def stateless(self, request: web.Request) -> web.StreamResponse:
+        """An MCP server without sessions, which keeps its tasks and the keys of its request states in memory."""
+        message = await request.json()
+        params = message["params"]
+        if (handle := params.get("taskId") or params.get("requestState")) is not None:
+            result = {"taskId": handle, "status": "completed"} if handle in self.sessions else None
+        else:
+            self.sessions.add(handle := f"{self.name}-{next(self._numbers)}")
+            result = {params["name"]: handle, "status": "working"}
+        text = json.dumps({"jsonrpc": "2.0", "id": 1, "result": result})
+        if "events" in request.query:
+            return web.Response(text=f"data: {text}\n\n", content_type="text/event-stream")
+        return web.Response(text=text, content_type="application/json")
+
+    async def jobs(self, request: web.Request) -> web.StreamResponse:
+        if request.method != "POST":
+            return web.Response(status=200 if request.query["id"] in self.sessions else 404, text=self.name)
+        self.sessions.add(job := f"{self.name}-{next(self._numbers)}")
+        return web.Response(status=202, headers={"Location": f"/jobs?id={job}"})
+
+    async def flaky(self, _: web.Request) -> web.StreamResponse:
+        """Fail, or hang, in every pod but the first."""
+        if self.name != "a" and self.hangs:
+            await self.release.wait()
+        return web.Response(status=200 if self.name == "a" else 500, text=self.name)
 
     def count(self, path: str) -> int:
         return sum(each.path == path for each in self.seen)

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -12,6 +13,7 @@ from aiohttp import ClientError, web
 
 from agentscaler.gate.command import gate
 from agentscaler.gate.peers import protocol
+from agentscaler.gate.peers.health import MAX_FAILURES
 from agentscaler.gate.peers.protocol import Call
 from tests.component.peers_stage import READY, Stage, eventually, stage  # noqa: F401 - fixture
 
@@ -119,7 +121,7 @@ async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: 
         await a.occupy()
         runs = []
         for name in ("first", "second"):
-            runs.append(a.later(f"/plain?{name}", json={"jsonrpc": "2.0", "id": 1, "method": name}))
+            runs.append(a.later(f"/plain?{name}", json={"jsonrpc": "2.0", "id": 1, "method": name, "params": {}}))
             await a.reaches("agent_queue_depth", len(runs))
         may_accept.set()
         await a.reaches('agent_peer_offers_total{outcome="accepted"}', 1)
@@ -128,7 +130,8 @@ async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: 
     finally:
         await runner.cleanup()
     a.agent.release.set()
-    assert (await asyncio.gather(*runs))[0].text == 'POST {"jsonrpc": "2.0", "id": 1, "method": "first"}'
+    first, _ = await asyncio.gather(*runs)
+    assert first.text == 'POST {"jsonrpc": "2.0", "id": 1, "method": "first", "params": {}}'
     assert [each.query_string for each in a.agent.seen[1:]] == ["first", "second"]
     assert not any(each.body_exists for each in offers)
     assert await a.value("agent_queue_wait_seconds_count") == 3
@@ -256,6 +259,46 @@ async def test_runs_move_away_from_an_agent_that_is_down(stage: Stage) -> None:
     await b.occupy()
     b.later("/who")
     await b.exceeds(DECLINED, 0)
+
+
+async def test_an_idle_peer_whose_agent_has_exited_gets_no_run(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await b.agent.stop()
+    await a.occupy()
+    run = a.later("/who")
+    await a.exceeds('agent_peer_offers_total{outcome="declined"}', 0)
+    a.agent.release.set()
+    assert (await run).text == "a"
+
+
+async def test_a_peer_that_fails_its_runs_is_ejected(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await a.occupy()
+    assert [(await a.request("/flaky")).status for _ in range(MAX_FAILURES)] == [500] * MAX_FAILURES
+    runs = [a.later("/flaky") for _ in range(4)]
+    await a.reaches("agent_queue_depth", len(runs))
+    await asyncio.sleep(0.5)
+    a.agent.release.set()
+    assert {each.text for each in await asyncio.gather(*runs)} == {"a"}
+    assert (await a.value("agent_peer_ejections_total"), b.agent.count("/flaky")) == (1, MAX_FAILURES)
+
+
+async def test_a_peer_whose_run_hangs_gets_no_further_run(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await b.tune(workers={"maxConcurrent": 8})
+    b.agent.hangs = True
+    began = time.monotonic()
+    await a.request("/flaky")
+    usual_seconds = time.monotonic() - began
+    await a.occupy()
+    a.later("/flaky")
+    await eventually(lambda: b.agent.count("/flaky"))
+    await asyncio.sleep(2 + 2 * usual_seconds)
+    run = a.later("/flaky")
+    await a.reaches("agent_queue_depth", 1)
+    await asyncio.sleep(0.5)
+    a.agent.release.set()
+    assert (await run).text == "a"
 
 
 async def test_names_are_resolved_and_a_missing_one_is_reported(stage: Stage) -> None:

@@ -4,8 +4,12 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import signal
 
+import pytest
+
+from agentscaler.gate.peers.members import RESTART_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.component.peers_stage import MCP, READY, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 
@@ -73,7 +77,8 @@ async def test_sessions_that_clients_name_get_one_pod_and_keep_it(stage: Stage) 
     await stage.start(pods[2:], pods, CUSTOM)
     await pods[2].reaches(READY, 2)
     assert await owners(pods) == before
-    pods[0].process.kill()
+    await pods[0].agent.stop()
+    pods[0].signal(signal.SIGTERM)
     await pods[1].reaches(READY, 1)
     await pods[2].reaches(READY, 1)
     for old, new in zip(before, await owners(pods[1:]), strict=True):
@@ -86,7 +91,8 @@ async def test_messages_of_a_legacy_sse_session_reach_its_stream(stage: Stage) -
         target = (await stream.content.readuntil(b"\n\n")).split()[-1].decode()
         assert await a.value("agent_sessions") == 1
         await a.occupy()
-        calls = [each.later(target, json=CALL) for each in (a, b)]
+        long_call = {"method": "tools/call", "params": {"a": "x" * 40_000}, "id": 1, "jsonrpc": "2.0"}
+        calls = [a.later(target, json=CALL), b.later(target, json=long_call)]
         await a.reaches("agent_queue_depth", 2)
         a.agent.release.set()
         for call in calls:
@@ -133,6 +139,8 @@ async def test_a_busy_session_cannot_prolong_a_drain_forever(stage: Stage) -> No
 
     assert (await b.request("/mcp", json=CALL, headers=session)).status == 200
     clients = asyncio.gather(*(call_until_lost() for _ in range(3)))
+    await a.admin_request("/drain", "POST")
+    await a.admin_request("/drained")
     a.signal(signal.SIGTERM)
     await eventually(lambda: not a.process.alive)
     await clients
@@ -140,18 +148,84 @@ async def test_a_busy_session_cannot_prolong_a_drain_forever(stage: Stage) -> No
     assert await b.value("agent_sessions") == 0
 
 
-async def test_a_session_is_not_moved_while_its_pod_is_frozen(stage: Stage) -> None:
-    a, b = await stage.group("ab")
-    session = await initialize(a)
-    assert (await b.request("/mcp", json=CALL, headers=session)).text == "a"
-    a.signal(signal.SIGSTOP)
-    await b.reaches(READY, 0)
-    refused = await b.request("/mcp", json=CALL, headers=session)
-    assert (refused.status, refused.headers["Retry-After"]) == (503, "5")
-    a.signal(signal.SIGCONT)
+@pytest.mark.parametrize("fault", ["stall", "restart"])
+async def test_no_session_moves_while_its_gate_is_away(stage: Stage, fault: str) -> None:
+    a, b, c = await stage.group("abc", CUSTOM)
+    sessions = [await initialize(a), *({"X-Chat": str(chat)} for chat in range(12))]
+    owners = [(await a.request("/who", headers=each)).text for each in sessions]
+    a.signal(signal.SIGSTOP if fault == "stall" else signal.SIGKILL)
     await b.reaches(READY, 1)
-    assert (await b.request("/mcp", json=CALL, headers=session)).text == "a"
-    assert not b.agent.seen
+    runs = [b.later("/who", headers=each) for each in sessions]
+    await asyncio.sleep(1)
+    assert not runs[0].done()
+    if fault == "stall":
+        a.signal(signal.SIGCONT)
+    else:
+        a.process.kill()
+        a.process.start()
+    assert [each.text for each in await asyncio.gather(*runs)] == owners
+    for pod in (a, c):
+        assert [(await pod.request("/who", headers=each)).text for each in sessions] == owners
+
+
+async def test_nothing_waits_for_a_pod_that_has_terminated(stage: Stage) -> None:
+    a, b = await stage.group("ab", CUSTOM)
+    await a.admin_request("/drain", "POST")
+    await a.admin_request("/drained")
+    await b.reaches(READY, 0)
+    async with asyncio.timeout(RESTART_SECONDS / 2):
+        assert (await b.request("/who", headers={"X-Chat": "1"})).text == "b"
+
+
+async def test_a_cancellation_removes_the_queued_call_that_it_names(stage: Stage) -> None:
+    [a] = stage.create("a")
+    await stage.start([a], [])
+    session, other = await initialize(a), await initialize(a)
+    await a.occupy()
+    named = ((session, 1), (session, 2), (other, 1))
+    canceled, *kept = [a.later("/mcp", json=CALL | {"id": number}, headers=each) for each, number in named]
+    await a.reaches("agent_queue_depth", 3)
+    cancellation = {"jsonrpc": "2.0", "method": "notifications/cancelled", "params": {"requestId": 1}}
+    await a.request("/mcp", json=cancellation, headers=session)
+    assert ((await canceled).status, await a.value("agent_queue_depth")) == (202, 2)
+    a.agent.release.set()
+    assert [each.status for each in await asyncio.gather(*kept)] == [200, 200]
+    assert a.agent.count("/mcp") == 2 + 1 + len(kept)
+
+
+@pytest.mark.parametrize("path", ["/stateless", "/stateless?events"])
+async def test_tasks_and_request_states_of_a_stateless_mcp_server_reach_their_pod(stage: Stage, path: str) -> None:
+    a, b = await stage.group("ab")
+
+    async def send(pod, method, **params):
+        response = await pod.request(path, json=CALL | {"method": method, "params": params})
+        return json.loads(response.text.removeprefix("data: "))["result"]
+
+    state = (await send(a, "tools/call", name="requestState"))["requestState"]
+    task = (await send(a, "tools/call", name="taskId"))["taskId"]
+    assert (await a.value("agent_background_work"), await a.value("agent_sessions")) == (1, 0)
+    await a.occupy()
+    for method in ("tasks/update", "tasks/get"):
+        assert [bool(await send(each, method, taskId=task)) for each in (a, b)] == [True, True]
+    assert await a.value("agent_background_work") == 0
+    answers = asyncio.gather(*(send(each, "tools/call", requestState=state) for each in (a, b)))
+    await a.reaches("agent_queue_depth", 2)
+    a.agent.release.set()
+    assert (all(await answers), b.agent.seen) == (True, [])
+
+
+async def test_a_job_behind_a_202_is_polled_in_its_pod(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await a.occupy()
+    location = (await a.request("/jobs")).headers["Location"]
+    assert [(await each.request(location, "GET")).text for each in (a, b)] == ["b", "b"]
+    assert (await a.request("/jobs?id=unknown-1", "GET")).status == 404
+    staying = [a.later("/jobs"), a.later("/who", headers={"Cookie": "route=a"})]
+    await a.reaches("agent_queue_depth", 2)
+    assert (await a.request("/who")).text == "b"
+    a.agent.release.set()
+    job, with_cookie = await asyncio.gather(*staying)
+    assert (job.headers["Location"], with_cookie.text) == ("/jobs?id=a-0", "a")
 
 
 async def test_a_gate_without_peers_counts_sessions(stage: Stage) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -18,7 +17,7 @@ from agentscaler.gate.peers.discovery import Discovery
 from agentscaler.gate.peers.drain import Obligations
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.locator import place
-from agentscaler.gate.peers.members import UNLISTED_SECONDS, Failure, Members, Peer
+from agentscaler.gate.peers.members import RESTART_SECONDS, UNLISTED_SECONDS, Failure, Members, Peer
 from agentscaler.gate.peers.metrics import PeerMetrics
 from agentscaler.gate.peers.offers import PEERS_PER_ROUND, Offers
 from agentscaler.gate.peers.protocol import WAITED, Call, Forwarded, Reply
@@ -29,6 +28,7 @@ from agentscaler.gate.peers.tasks import Tasks
 from agentscaler.gate.transport.address import Address
 from agentscaler.gate.work.tracker import QUIET_SECONDS
 from agentscaler_runtime import Metrics, Runtime, Settings, WorkerSettings
+from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.limiter import Admission, WorkerLimiter
 from clients.python.tests.support import Clock, settle, until
 
@@ -96,24 +96,16 @@ def test_retries_back_off_and_a_hello_brings_them_forward() -> None:
     assert peer.check_at == 0.1
 
 
-def test_a_silent_peer_differs_from_one_that_is_gone() -> None:
-    members = Members("own")
-    peer = ready(members, A)
-    members.record(peer, Failure.SILENT, 10)
-    members.record(peer, Failure.SILENT, 12)
-    assert peer.silent_seconds(13) == 3
-    members.record(peer, Failure.GONE, 14)
-    assert peer.silent_seconds(15) == math.inf
-
-
 def test_a_peer_that_dns_omits_stays_only_while_it_is_the_same_healthy_gate() -> None:
     for result, now in ((Reply(A.host), UNLISTED_SECONDS + 1), (Failure.SILENT, 2), (Reply("another"), 2)):
         members = Members("own")
         peer = ready(members, A)
+        members.replace({A}, 0)
         members.replace({B}, 1)
         assert members.ready() == [peer]
         members.record(peer, result, now)
         members.replace({B}, now)
+        members.replace({B}, now + RESTART_SECONDS * (result is Failure.SILENT))
         assert (members.at(A), members.with_id(A.host), members.with_id("another")) == (None, None, None)
 
 
@@ -243,9 +235,9 @@ def test_rejected_requests_do_not_displace_sessions(monkeypatch: pytest.MonkeyPa
 
 def test_only_json_rpc_can_belong_to_a_legacy_session() -> None:
     table = Sessions(CollectorRegistry())
-    assert table.of_request({}, "/messages?sessionId=1", json_rpc=True) is not None
-    assert table.of_request({}, "/chat?session_id=1", json_rpc=False) is None
-    assert table.of_request({}, "/mcp", json_rpc=True) is None
+    assert table.of_request({}, "/messages?sessionId=1", [Message("ping")]) is not None
+    assert table.of_request({}, "/chat?session_id=1", []) is None
+    assert table.of_request({}, "/mcp", [Message("ping")]) is None
 
 
 def test_new_sessions_spread_evenly_and_lists_that_differ_mostly_agree() -> None:

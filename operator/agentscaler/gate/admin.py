@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -36,6 +36,8 @@ class Inbound:
     listener: Port
     introduced: Callable[[], bool]
     """Returns whether the gate's peers know it, or it has none."""
+    leave: Callable[[], Awaitable[None]] | None
+    """Tells its peers that the agent stops."""
 
 
 class Admin:
@@ -113,6 +115,8 @@ class Admin:
         # Later requests are waited for once the listener is closed, or overlapping polls could keep it open forever.
         await self._wait_for_work(opened_before=self._work.clock())
         while self._inbound and self._inbound.listener.is_open:  # repeat if the drain was canceled in the meantime
+            if self._inbound.leave is not None:
+                await self._inbound.leave()
             await self._inbound.listener.shut()
             await self._wait_for_work()
         self._work.close_idle()

@@ -19,6 +19,7 @@ from agentscaler.gate.inbound import bypass
 from agentscaler.gate.inbound.proxy import InboundProxy
 from agentscaler.gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_budgets
 from agentscaler.gate.peers.drain import SESSION_DRAIN_SECONDS
+from agentscaler.gate.peers.journal import Journal
 from agentscaler.gate.peers.sessions import IDLE_SECONDS, Sessions
 from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import Agent
@@ -127,20 +128,26 @@ class _Gate:
         options, stack, runtime, registry = self.options, self.stack, self.runtime, self.runtime.metrics.registry
         await stack.enter_async_context(agent)
         await stack.enter_async_context(bypass.watched(options.agent, registry))
-        sessions = Sessions(registry, options.session_headers, options.session_idle_seconds)
+        identity = ascii((address, options.agent, options.peers, options.settings_dir))
+        journal = Journal(identity) if options.peers else None
+        sessions = Sessions(registry, options.session_headers, options.session_idle_seconds, journal=journal)
         group = None
-        if options.peers:
+        if journal is not None:
             from agentscaler.gate.peers.group import Group  # noqa: PLC0415 (see the class)
 
             seconds = options.session_drain_seconds
-            group = Group(options.peers, address.port, runtime, agent, sessions, session_drain_seconds=seconds)
+            group = Group(
+                options.peers, address.port, runtime, agent, sessions, work=self.work, session_drain_seconds=seconds
+            )
+            stack.callback(lambda: journal.delete() if group.has_left else None)
             await stack.enter_async_context(group)  # before the listener, so that it outlives the last request
             stack.enter_context(self.work.tracking(group.obligations))
         proxy = InboundProxy(runtime, agent, options.runs, self.work, sessions, group=group)
         listener = await stack.enter_async_context(Port(proxy.handle, address, self.budget, INBOUND))
         if group is not None:
             group.start()
-        return Inbound(agent, listener, lambda: group is None or group.discovery.introduced), group
+        leave = None if group is None else group.leave
+        return Inbound(agent, listener, lambda: group is None or group.discovery.introduced, leave), group
 
     async def start_egress(self, address: Address) -> None:
         from agentscaler.gate.egress.proxy import PROVIDERS, EgressProxy  # noqa: PLC0415 (see the class)

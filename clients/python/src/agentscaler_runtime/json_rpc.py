@@ -20,7 +20,7 @@ _CONTROL: Final = re.compile(
     r"initialize|ping|server/discover|notifications/.+|(tools|prompts|resources|resources/templates)/list"
     r"|resources/(un)?subscribe|subscriptions/listen|logging/setLevel|completion/complete"
     # Tasks of MCP and A2A 0.3. `tasks/send` and `tasks/sendSubscribe` of earlier A2A versions are runs.
-    r"|tasks/(get|list|cancel|result|resubscribe|pushNotificationConfig/.+)|agent/getAuthenticatedExtendedCard"
+    r"|tasks/(get|list|cancel|update|result|resubscribe|pushNotificationConfig/.+)|agent/getAuthenticatedExtendedCard"
     # A2A 1.0
     r"|(Get|Cancel|SubscribeTo)Task|ListTasks|(Create|Get|List|Delete)TaskPushNotificationConfigs?|GetExtendedAgentCard"
 )
@@ -74,8 +74,8 @@ def read_messages(prefix: bytes, *, mcp: bool = False) -> tuple[Message, ...]:
 
     Args:
         prefix: The body or its beginning.
-        mcp: Whether the body is known to be MCP. The TypeScript SDK writes the `jsonrpc` member after a result of any
-            size, so it can be missing from the prefix.
+        mcp: Whether the body is known to be MCP. SDKs write the `jsonrpc` member after parameters or a result of any
+            size, so it can be missing from the prefix. A result alone is then taken for JSON-RPC too.
     """
     if not needs_more(prefix[:256]):
         return ()
@@ -87,7 +87,8 @@ def read_messages(prefix: bytes, *, mcp: bool = False) -> tuple[Message, ...]:
             return ()
     else:
         members, complete = _members(text)
-        batch = [_message({"jsonrpc": "2.0", **members} if mcp and not complete else members)]
+        assumed = not complete and (mcp or members.keys() >= {"method", "params"})
+        batch = [_message({"jsonrpc": "2.0", **members} if assumed else members)]
     return tuple(filter(None, batch)) if all(batch) else ()
 
 

@@ -23,6 +23,8 @@ _JOB_STREAM: Final = re.compile(r"(/queue/data|/gradio_api/call/.+/[^/]+|/thread
 """Streams that Gradio and LangGraph end together with the job."""
 _LANGGRAPH_RESULT: Final = re.compile(r"/threads/[^/]+/runs/([^/]+)/(join|stream)\Z")
 _LANGGRAPH_RUN: Final = re.compile(r"/runs/(stream|wait)\Z")
+_MCP_CANCELS_ON_CLOSE: Final = "2026-07-28"
+"""From this version of MCP on, a client cancels its request by closing the response."""
 _A2A_ROUTE: Final = re.compile(r"(/message:stream|/tasks/[^/]+:subscribe)\Z")
 _A2A_STREAMS: Final = frozenset({"message/stream", "tasks/resubscribe", "SendStreamingMessage", "SubscribeToTask"})
 
@@ -58,6 +60,8 @@ class Progress:
         self._awaits_result = False
         self._events: Events | None = None
         self._json: bytearray | None = None
+        self._jobs: list[jobs.Job] = []
+        self._ends_with_client = False
         self._socket: SocketActivity | None = None
         self._polls: MessageActivity | None = None
         self._polled_bytes = 0
@@ -89,8 +93,9 @@ class Progress:
         """Record the request's JSON-RPC messages, and whether it is a run."""
         self._messages, self._is_run = messages, is_run
 
-    def sending(self, method: str, body_bytes: int | None) -> None:
+    def sending(self, method: str, body_bytes: int | None, mcp_version: str = "") -> None:
         """Record that the request is about to be forwarded. `body_bytes` is None if the size is unknown."""
+        self._ends_with_client = mcp_version >= _MCP_CANCELS_ON_CLOSE
         self._sent_at = self._work.clock()
         if method == "GET":
             self._polls = self._work.polling.of(self._target)
@@ -140,7 +145,7 @@ class Progress:
 
     def completed(self) -> None:
         """Record that the agent has sent the whole response."""
-        found = [] if self._json is None else jobs.jobs_in(bytes(self._json))
+        found = self._jobs if self._json is None else jobs.jobs_in(bytes(self._json))
         self._note_jobs(found)
         if not 200 <= self._status < 300 or self._sent_at is None:
             return
@@ -164,10 +169,11 @@ class Progress:
         """Record that the client disconnected before the response ended."""
         if not self._is_run or self._sent_at is None or self._socket is not None:
             return
-        # A server stops an ordinary stream when it cannot write. MCP, A2A and LangGraph continue by design.
+        # A server stops an ordinary stream when it cannot write. Older MCP, A2A and LangGraph continue by design.
         if not self._status or self._awaits_result or _LANGGRAPH_RUN.search(self._path):
             self.abandoned = True
-            self._work.run_abandoned(self._work.clock() - self._sent_at)
+            if not self._ends_with_client:
+                self._work.run_abandoned(self._work.clock() - self._sent_at)
         else:
             self.completed()  # many clients close a stream at its last event
 
@@ -196,6 +202,8 @@ class Progress:
                 self._work.still_running(job.id)
 
     def _event(self, event: Event) -> None:
+        if self._messages and not self._is_a2a:
+            self._jobs = jobs.jobs_in(event.data) or self._jobs
         if self._session is not None:
             if (response := response_in(event)) is not None:
                 self._session[1].answered(response.id)

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, AsyncExitStack, nullcontext, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from typing import Final, cast
 
 from aiohttp import ClientError, ClientResponse, web
 
+from agentscaler.gate.inbound.cancellations import CanceledInQueueError, Cancellations
+from agentscaler.gate.inbound.exchange import Exchange
 from agentscaler.gate.inbound.progress import Progress
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.group import Group
@@ -21,10 +23,10 @@ from agentscaler.gate.peers.members import Peer
 from agentscaler.gate.peers.offers import Grant
 from agentscaler.gate.peers.protocol import Forwarded
 from agentscaler.gate.peers.readiness import is_probe
-from agentscaler.gate.peers.sessions import Session, Sessions
+from agentscaler.gate.peers.sessions import Kind, Sessions, names_sse_session
 from agentscaler.gate.protocols.socket_activity import SocketActivity
 from agentscaler.gate.transport.agent import Agent, AgentAwayError
-from agentscaler.gate.transport.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal
+from agentscaler.gate.transport.http import Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.transport.queued import watched_in_queue
 from agentscaler.gate.transport.request_body import RequestBody
 from agentscaler.gate.transport.tunnel import tunnel
@@ -34,48 +36,17 @@ from agentscaler_runtime.limiter import ORDINARY, Admission, HandedOverError
 
 WAITED: Final = "X-Queue-Wait-Seconds"
 """Response header with the time that a run waited for a worker."""
-_SERVICE_RESTART: Final = b"\x88\x02\x03\xf4"
-"""A WebSocket close frame with code 1012, which tells the client to reconnect."""
+_IDEMPOTENT: Final = ("GET", "HEAD", "DELETE")
 
 log = logging.getLogger(__name__)
 
 
-@dataclass(slots=True)
-class _Exchange:
-    """One request and its response."""
+class _JobElsewhereError(Exception):
+    """The agent does not know the job that a request names, and the agent of a peer does."""
 
-    request: web.BaseRequest
-    body: RequestBody
-    socket: bool
-    progress: Progress = field(init=False)
-    activity: SocketActivity | None = None
-    response: ProxiedResponse = field(default_factory=ProxiedResponse)
-    is_run: bool = False
-    session: Session | None = None
-    from_peer: Forwarded | None = None
-    to_peer: tuple[Peer, Forwarded] | None = None
-    grant: Grant | None = None
-    """The worker that a peer has reserved for this run."""
-    run: Run | None = None
-    worker: AsyncExitStack = field(default_factory=AsyncExitStack)
-    """Holds the run. Closing it releases the worker."""
-
-    @property
-    def upstream(self) -> str:
-        """The server that the request goes to, for messages."""
-        return "agent" if self.to_peer is None else f"gate at {self.to_peer[0].address}"
-
-    def granted(self, destination: object) -> None:
-        """Record the destination of a handover."""
-        self.grant = cast("Grant", destination)
-
-    def close(self) -> None:
-        """Close the client's connection. Buffered data is still sent."""
-        if (transport := self.request.transport) is None or transport.is_closing():
-            return
-        if self.activity is not None and self.activity.from_agent.between_frames:
-            transport.write(_SERVICE_RESTART)
-        transport.close()
+    def __init__(self, peer: Peer) -> None:
+        super().__init__()
+        self.peer = peer
 
 
 class InboundProxy:
@@ -90,48 +61,73 @@ class InboundProxy:
         self._work = work
         self._sessions = sessions
         self._group = group
+        self._cancellations = Cancellations()
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Forward a request to the agent or to a peer, or reject it."""
         group = self._group
-        if group is not None and (reply := group.endpoint.intercept(request)) is not None:
+        if group is not None and (reply := await group.endpoint.intercept(request)) is not None:
             return self._last(reply)
         # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
-        exchange = _Exchange(request, RequestBody(request), socket)
+        exchange = Exchange(request, RequestBody(request), socket)
         if group is not None and protocol.KEY in request.headers:
             exchange.from_peer = Forwarded.read(request.headers)
         progress = exchange.progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
         with self._work.tracking(progress):
             try:
                 selected = self._runs.include(request.method, request.path, socket=socket)
-                messages = await exchange.body.messages() if selected else ()
+                if selected:
+                    exchange.messages = await exchange.body.messages(mcp=names_sse_session(request.raw_path))
+                messages = exchange.messages
                 # During a rollout, the gate that offered a run can have other rules for what a run is.
                 offered = exchange.from_peer is not None and bool(exchange.from_peer.ticket)
                 is_run = exchange.is_run = offered or (selected and not json_rpc.only_control(messages))
                 progress.classified(messages, is_run=is_run)
-                exchange.session = self._sessions.of_request(request.headers, request.raw_path, json_rpc=bool(messages))
-                if group is not None and (routed := await self._route(exchange, group, messages)) is not None:
+                exchange.session = self._sessions.of_request(request.headers, request.raw_path, messages)
+                if group is not None and (routed := await self._route(exchange, group)) is not None:
                     return routed
                 with self._sessions.serving(exchange.session):
                     if not is_run:
-                        with self._watching_probe(exchange):
-                            return self._last(await self._pass(exchange))
+                        return await self._pass_at_once(exchange)
                     return await (self._run(exchange) if group is None else self._share(exchange, group))
             finally:
                 progress.ended()
 
-    def _watching_probe(self, exchange: _Exchange) -> AbstractContextManager[None]:
+    async def _pass_at_once(self, exchange: Exchange) -> web.StreamResponse:
+        if exchange.session is not None:
+            self._cancellations.apply(exchange.session, exchange.messages)
+        try:
+            with self._watching_probe(exchange):
+                return self._last(await self._pass(exchange))
+        except _JobElsewhereError as found:
+            assert self._group is not None
+            try:
+                return await self._forward(exchange, self._group, found.peer, Forwarded(0.0))
+            except NotSentError:
+                return refusal(503, "The request was not forwarded because its job's pod is not responding.", 5)
+
+    async def _look_for_job(self, exchange: Exchange) -> None:
+        """Raise `_JobElsewhereError` if a request that this pod answered with 404 polls the job of a peer.
+
+        Any URL can name a job, so the peers are asked only now. The request is idempotent, so it can be sent again.
+        """
+        request, group = exchange.request, self._group
+        routed = exchange.session is not None or exchange.from_peer is not None or exchange.to_peer is not None
+        if group is None or routed or exchange.is_run or request.body_exists or request.method not in _IDEMPOTENT:
+            return
+        if (peer := await group.owner_of_job(request.raw_path)) is not None:
+            raise _JobElsewhereError(peer)
+
+    def _watching_probe(self, exchange: Exchange) -> AbstractContextManager[None]:
         request, response = exchange.request, exchange.response
         if self._group is None or not is_probe(request.method, request.headers):
             return nullcontext()
         return self._group.readiness.probe(lambda: response.status if response.prepared else None)
 
-    async def _route(
-        self, exchange: _Exchange, group: Group, messages: tuple[json_rpc.Message, ...]
-    ) -> web.StreamResponse | None:
+    async def _route(self, exchange: Exchange, group: Group) -> web.StreamResponse | None:
         """Forward a request to the pod of its session. Return None if this pod must serve it."""
-        began = time.monotonic()
+        began, messages = time.monotonic(), exchange.messages
         try:
             while exchange.from_peer is None and (peer := await group.destination(exchange.session, messages)):
                 # The peer decides when its WebSocket is a run. Here it is an open connection like any other.
@@ -140,10 +136,12 @@ class InboundProxy:
                     return await self._forward(exchange, group, peer, Forwarded(time.monotonic() - began))
                 exchange.progress.classified(messages, is_run=exchange.is_run)
         except OwnerSilentError:
-            return refusal(503, "The request was not forwarded because its session's pod is not responding.", 5)
+            return refusal(
+                503, "The request was not forwarded because a pod that may own its session is not responding.", 5
+            )
         return None
 
-    async def _share(self, exchange: _Exchange, group: Group) -> web.StreamResponse:
+    async def _share(self, exchange: Exchange, group: Group) -> web.StreamResponse:
         """Execute a run in this pod, or at a peer that reserves a worker when the run arrives or while it waits."""
         if exchange.session is not None and group.obligations.refuses_sessions:
             self._runtime.metrics.rejected.labels(RejectReason.DRAINING.value).inc()
@@ -152,7 +150,8 @@ class InboundProxy:
         if exchange.from_peer is not None:
             admission = group.receive_run(exchange.from_peer)
         else:  # a WebSocket would tie up both gates for its whole life
-            movable = exchange.session is None and not exchange.socket
+            request, free = exchange.request, exchange.session is None and not exchange.socket
+            movable = free and group.affinity.may_move(request.headers, request.raw_path, exchange.messages)
             admission = Admission(movable=movable, on_hand_over=exchange.granted)
         grant = None
         try:
@@ -176,7 +175,7 @@ class InboundProxy:
             if exchange.grant is not None and not exchange.response.prepared:
                 group.offers.release(exchange.grant)
 
-    async def _forward(self, exchange: _Exchange, group: Group, peer: Peer, forwarded: Forwarded) -> web.StreamResponse:
+    async def _forward(self, exchange: Exchange, group: Group, peer: Peer, forwarded: Forwarded) -> web.StreamResponse:
         """Let a peer serve a request. The peer counts the run.
 
         Raises:
@@ -184,6 +183,7 @@ class InboundProxy:
         """
         exchange.to_peer = peer, forwarded
         began, sent = time.monotonic() - forwarded.waited_seconds, True
+        exchange.answered = group.offers.sent(peer) if forwarded.ticket else None
         try:
             with group.obligations.forwarded_run() if exchange.is_run and not exchange.socket else nullcontext():
                 handled = await self._pass(exchange)
@@ -191,6 +191,7 @@ class InboundProxy:
             exchange.to_peer, sent = None, False
             raise
         finally:
+            exchange.report(None)
             if sent and exchange.is_run:
                 group.metrics.runs.labels("sent").inc()
             if sent and exchange.session is not None:
@@ -199,7 +200,7 @@ class InboundProxy:
             self._runtime.metrics.count_run("error", time.monotonic() - began)
         return self._last(handled)
 
-    async def _run(self, exchange: _Exchange, admission: Admission = ORDINARY) -> web.StreamResponse:
+    async def _run(self, exchange: Exchange, admission: Admission = ORDINARY) -> web.StreamResponse:
         response = exchange.response
         try:
             async with exchange.worker:
@@ -217,11 +218,21 @@ class InboundProxy:
                         run.abandon()
                 if handled.status >= 500:
                     run.fail()
+                if self._group is not None:
+                    self._group.ran(handled.status)
                 return self._last(handled)
         except RejectedError as refused:
             return _rejection(refused)
+        except CanceledInQueueError:
+            return web.Response(status=202)  # a canceled MCP request gets no JSON-RPC response
 
-    async def _wait_for_worker(self, exchange: _Exchange, admission: Admission) -> Run:
+    async def _wait_for_worker(self, exchange: Exchange, admission: Admission) -> Run:
+        if exchange.session is None or len(exchange.messages) != 1:
+            return await self._queue(exchange, admission)
+        async with self._cancellations.waiting(exchange.session, exchange.messages[0]):
+            return await self._queue(exchange, admission)
+
+    async def _queue(self, exchange: Exchange, admission: Admission) -> Run:
         if exchange.request.content.is_eof():  # the server is still reading, so it sees a disconnect by itself
             return await exchange.worker.enter_async_context(self._runtime.run(admission))
         async with watched_in_queue(exchange.request):
@@ -239,12 +250,15 @@ class InboundProxy:
             response.force_close()
         return response
 
-    async def _pass(self, exchange: _Exchange) -> web.StreamResponse:
+    async def _pass(self, exchange: Exchange) -> web.StreamResponse:
         request, socket, progress = exchange.request, exchange.socket, exchange.progress
         if exchange.to_peer is None:
-            progress.sending(request.method, request.content_length)
+            progress.sending(request.method, request.content_length, request.headers.get("MCP-Protocol-Version", ""))
         try:
             async with await self._open(exchange) as agent_response:
+                exchange.report(agent_response.status)
+                if agent_response.status == 404:
+                    await self._look_for_job(exchange)
                 self._note_sessions(exchange, agent_response)
                 if socket and agent_response.status == 101:
                     with suppress(asyncio.CancelledError):  # a disconnect is a normal end of a WebSocket
@@ -266,7 +280,7 @@ class InboundProxy:
             server = "agent" if exchange.to_peer is None else "pod that the request was forwarded to"
             return refusal(502, f"The {server} closed the connection without a response.", 1)
 
-    async def _relay(self, exchange: _Exchange, agent_response: ClientResponse) -> web.StreamResponse:
+    async def _relay(self, exchange: Exchange, agent_response: ClientResponse) -> web.StreamResponse:
         request, response, progress = exchange.request, exchange.response, exchange.progress
         if exchange.to_peer is None or not exchange.is_run:  # the work of a forwarded run is the peer's
             progress.responded(agent_response.status, agent_response.headers, local=exchange.to_peer is None)
@@ -278,7 +292,7 @@ class InboundProxy:
         if self._should_rebalance(exchange):
             response.force_close()
         try:
-            await pass_on(request, agent_response, response, progress.read)
+            await pass_on(request, agent_response, response, self._reader(exchange, agent_response))
         except ConnectionError:  # the client disconnected; an agent's disconnect raises ClientError
             progress.client_left()
             return Written(status=response.status)
@@ -295,14 +309,35 @@ class InboundProxy:
         progress.completed()
         return response
 
-    def _open(self, exchange: _Exchange) -> Awaitable[ClientResponse]:
+    def _reader(self, exchange: Exchange, agent_response: ClientResponse) -> Callable[[bytes], None]:
+        """Return the function that examines each chunk of a response before the client gets it."""
+        progress, session = exchange.progress, exchange.session
+        if self._group is None or not exchange.is_run or (session is not None and session.kind != Kind.HANDLE):
+            return progress.read
+        find_handles = self._group.affinity.reader(
+            exchange.request.raw_path,
+            agent_response.status,
+            agent_response.headers,
+            json_rpc=bool(exchange.messages),
+            local=exchange.to_peer is None,
+        )
+        if find_handles is None:
+            return progress.read
+
+        def read(chunk: bytes) -> None:
+            find_handles(chunk)
+            progress.read(chunk)
+
+        return read
+
+    def _open(self, exchange: Exchange) -> Awaitable[ClientResponse]:
         request, body, upgrade = exchange.request, exchange.body, "websocket" if exchange.socket else ""
         if self._group is not None and exchange.to_peer is not None:
             return self._group.link.forward(*exchange.to_peer, request, body, upgrade=upgrade)
         added = () if exchange.from_peer is None else protocol.REQUEST_HEADERS
         return self._agent.send(request, body, upgrade=upgrade, peer_headers=added)
 
-    def _note_sessions(self, exchange: _Exchange, agent_response: ClientResponse) -> None:
+    def _note_sessions(self, exchange: Exchange, agent_response: ClientResponse) -> None:
         if self._group is None or exchange.to_peer is None:
             self._sessions.responded(
                 exchange.session, exchange.request.method, agent_response.status, agent_response.headers
@@ -311,14 +346,14 @@ class InboundProxy:
             for session in self._sessions.named_in(agent_response.headers):
                 self._group.locator.remember(session, exchange.to_peer[0])
 
-    def _should_rebalance(self, exchange: _Exchange) -> bool:
+    def _should_rebalance(self, exchange: Exchange) -> bool:
         """Return whether to close the client's connection, so that its next request can reach a pod without a queue."""
         if exchange.to_peer is not None:
             return bool(exchange.to_peer[1].ticket)
         run = exchange.run
         return run is not None and exchange.from_peer is None and self._runtime.should_close_connection(run)
 
-    async def _tunnel(self, exchange: _Exchange, agent_response: ClientResponse) -> None:
+    async def _tunnel(self, exchange: Exchange, agent_response: ClientResponse) -> None:
         activity = exchange.activity = SocketActivity()
         exchange.progress.upgraded(activity)
         counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange.worker))

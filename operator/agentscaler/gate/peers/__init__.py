@@ -6,5 +6,7 @@ has seen it. A request that belongs to a session goes to the pod that owns the s
 Gates share no state. A gate with a queue asks peers for a worker (`offers`), and a peer that has one reserves it
 (`reservations`). Only then is the run taken out of the queue and sent (`link`). It returns to the queue only if no
 connection could be opened. Each gate records the sessions of its own pod (`sessions`), and asks its peers about the
-others (`locator`). `members` and `discovery` track who the peers are. `group` combines these parts for the proxy.
+others (`locator`). `affinity` adds the state that no session names, and `journal` keeps both across a restart.
+`members` and `discovery` track who the peers are, and `health` whether their runs succeed. `group` combines these parts
+for the proxy.
 """

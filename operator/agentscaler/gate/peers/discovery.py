@@ -1,7 +1,9 @@
 """Resolution of `--peers`, and the hellos that identify the gates at those addresses.
 
-Invariant: only the list and DNS add a peer. A hello from an unknown gate can make this gate look sooner, at a bounded
-rate, but it is never believed.
+Invariant: only the list, DNS and existing peers add a peer. A hello from an unknown gate can make this gate look
+sooner, at a bounded rate, but it is never believed.
+
+A gate takes sessions only after its introduction, in which it meets every gate that may own one.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ import asyncio
 import ipaddress
 import logging
 import math
+import random
 import socket
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -18,14 +21,16 @@ from typing import Final
 
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.members import Members, Peer, State
-from agentscaler.gate.peers.protocol import Call
+from agentscaler.gate.peers.protocol import PEERS, Call
 from agentscaler.gate.peers.tasks import Tasks
 from agentscaler.gate.transport.address import Address
 
 RESOLVE_SECONDS: Final = 2.0
 _HEALTH_CHECK_SECONDS: Final = 1.0
 """One ready peer is checked in this time, so the cost for a gate does not grow with the group."""
-_INTRODUCTION_SECONDS: Final = 5.0
+INTRODUCTION_SECONDS, LITERAL_INTRODUCTION_SECONDS = 40.0, 5.0
+"""The longest introduction, with and without names in the list. DNS servers cache answers for up to 30 s."""
+_POLL_SECONDS: Final = 0.05
 _MAX_HELLOS: Final = 16
 """Hellos in progress. A starting gate in a large group would otherwise be too busy to read the replies in time."""
 _MAX_POD_LOOKUPS: Final = 2
@@ -79,8 +84,6 @@ class Discovery:
         self._wake = asyncio.Event()
         self._checking: set[Peer] = set()
         self._looking_up: set[str] = set()
-        self._resolved = False
-        self._introduced_at = time.monotonic() + _INTRODUCTION_SECONDS
 
     @property
     def failing(self) -> bool:
@@ -89,13 +92,11 @@ class Discovery:
 
     @property
     def introduced(self) -> bool:
-        """Whether the running peers know this gate, or have had enough time. It never becomes false again.
+        """Whether this gate and the running peers know each other, or time is up. It never becomes false again.
 
         A pod that took sessions earlier could not be found by the other gates.
         """
-        if self._resolved and all(each.state is not State.PENDING for each in self._members):
-            self._introduced_at = -math.inf
-        return time.monotonic() >= self._introduced_at
+        return self._members.complete
 
     def start(self) -> None:
         """Start the background work."""
@@ -103,6 +104,7 @@ class Discovery:
             self._members.add(address, time.monotonic())
         self._tasks.start(self._keep_resolving())
         self._tasks.start(self._keep_checking())
+        self._tasks.start(self._introduce())
 
     def wake(self) -> None:
         """Look again at which hellos are due."""
@@ -128,6 +130,42 @@ class Discovery:
         self.wake()
         return known is not None
 
+    async def _introduce(self) -> None:
+        try:
+            async with asyncio.timeout(INTRODUCTION_SECONDS if self._named else LITERAL_INTRODUCTION_SECONDS):
+                while not await self._has_met_all():  # noqa: ASYNC110 (the result depends on other processes)
+                    await asyncio.sleep(_POLL_SECONDS)
+        except TimeoutError:
+            log.warning(
+                "The gate has not met all of its peers in time, and starts without them. Check that --peers resolves "
+                "to every gate of the service, and that the gates can reach each other."
+            )
+        self._members.complete = True
+
+    async def _has_met_all(self) -> bool:
+        if any(each.state is State.PENDING for each in self._members):
+            return False
+        ready = self._members.ready()
+        if not self._named or not ready:
+            return not self._named or self._members.has_own_address
+        # DNS can hide pods that start together from each other. Both ask after their peers have met them, so the
+        # later one learns of the other.
+        reply = await self._link.call(random.choice(ready), Call.LOCATE, PEERS)  # noqa: S311 (it only spreads load)
+        if reply is None:
+            return False
+        named = set()
+        for text in reply.peers:
+            with suppress(ValueError):
+                named.add(Address.parse(text))
+        for address in named:
+            if _ip(address.host) and self._members.at(address) is None:
+                self._members.add(address, time.monotonic())
+        for each in self._members:
+            if not each.id and each.address not in named:  # DNS still lists a pod that has terminated
+                each.doubt_until = -math.inf
+        self.wake()
+        return all(each.state is not State.PENDING for each in self._members)
+
     async def _look_up_pod(self, sender: Address) -> None:
         """Ask DNS whether an address belongs to a headless Service.
 
@@ -148,7 +186,6 @@ class Discovery:
             await asyncio.gather(*map(self._resolve, self._named))
             found = {Address(ip, name.port) for name, ips in self._named.items() for ip in ips}
             self._members.replace(self._literal | found, time.monotonic())
-            self._resolved = True
             self.wake()
             if not self._named:
                 return

@@ -1,27 +1,31 @@
 """The replies of a gate to its peers.
 
 Invariant: a call never reaches the agent, and a request with an unknown key changes nothing. No reply waits for
-anything, so two gates that call each other cannot block.
+another gate, so two gates that call each other cannot block.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+import time
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from aiohttp import web
 
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.discovery import Discovery
-from agentscaler.gate.peers.members import Members
+from agentscaler.gate.peers.members import Members, State
 from agentscaler.gate.peers.protocol import Call, Reply
 from agentscaler.gate.peers.reservations import Reservations
 from agentscaler.gate.peers.sessions import Session, Sessions
 
 
 class Endpoint:
-    """Answers calls and checks keys. `status` returns a reply that describes this gate."""
+    """Answers calls and checks keys.
+
+    `status` returns a reply that describes this gate, and `confirm_agent` makes sure that its agent still listens.
+    """
 
     def __init__(
         self,
@@ -29,15 +33,18 @@ class Endpoint:
         discovery: Discovery,
         reservations: Reservations,
         sessions: Sessions,
+        *,
         status: Callable[[], Reply],
+        confirm_agent: Callable[[], Awaitable[None]],
     ) -> None:
+        self._confirm_agent = confirm_agent
         self._members = members
         self._discovery = discovery
         self._reservations = reservations
         self._sessions = sessions
         self._status = status
 
-    def intercept(self, request: web.BaseRequest) -> web.Response | None:
+    async def intercept(self, request: web.BaseRequest) -> web.Response | None:
         """Return the response to a call or to an unknown key. Return None for a request that the proxy handles."""
         call = protocol.CALLS.get(request.path) if request.method == protocol.METHOD else None
         key = request.headers.get(protocol.KEY)
@@ -45,22 +52,37 @@ class Endpoint:
             return None
         subject, own_id = request.headers.get(protocol.SUBJECT, ""), self._members.own_id
         if call is Call.HELLO:
-            return _response(Reply(own_id, knows_sender=self._discovery.greeted(subject, request.remote or "")))
-        if key is None or self._members.with_id(protocol.digest(key)) is None:
+            known = self._discovery.greeted(subject, request.remote or "")
+            return _response(Reply(own_id, knows_sender=known, leaving=self._status().leaving))
+        if key is None or (sender := self._members.with_id(protocol.digest(key))) is None:
             rejection = _response(Reply(own_id, knows_sender=False))
             rejection.set_status(403)
             rejection.headers[protocol.REFUSED] = own_id
             return rejection
-        return None if call is None else _response(self._reply(call, subject))
+        if call is None:
+            return None
+        if call is Call.RELEASE and subject == protocol.LEAVING:
+            sender.leaving = True
+        elif call is not Call.RELEASE and self._status().free and not self._sessions.owns(Session(subject)):
+            await self._confirm_agent()  # the reply may attract a run
+        return _response(self._reply(call, subject))
 
     def _reply(self, call: Call, subject: str) -> Reply:
         if call is Call.RELEASE:
             self._reservations.release(subject)
         ticket = ""
-        if call is Call.OFFER and self._status().accepting:
+        if call is Call.OFFER and self._status().free:
             ticket = self._reservations.reserve(float(subject) if subject.isdecimal() else math.inf)
-        owns = call is Call.LOCATE and self._sessions.owns(Session(subject))
-        return replace(self._status(), ticket=ticket, owns=owns)
+        if call is not Call.LOCATE:
+            return replace(self._status(), ticket=ticket)
+        if subject == protocol.PEERS:
+            now = time.monotonic()
+            alive = (each for each in self._members if each.state in (State.READY, State.PENDING) or each.in_doubt(now))
+            return replace(self._status(), peers=tuple(str(each.address) for each in alive if not each.leaving))
+        unconfirmed = self._sessions.is_unconfirmed(Session(subject))
+        return replace(
+            self._status(), owns=unconfirmed or self._sessions.owns(Session(subject)), unconfirmed=unconfirmed
+        )
 
 
 def _response(reply: Reply) -> web.Response:

@@ -4,30 +4,37 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final, Self
 
+from agentscaler.gate.peers.affinity import Affinity
 from agentscaler.gate.peers.discovery import Discovery
 from agentscaler.gate.peers.drain import Obligations
 from agentscaler.gate.peers.early_offers import EarlyOffers
 from agentscaler.gate.peers.endpoint import Endpoint
+from agentscaler.gate.peers.health import Health
 from agentscaler.gate.peers.link import Link
-from agentscaler.gate.peers.locator import Locator
+from agentscaler.gate.peers.locator import Locator, OwnerSilentError
 from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.metrics import PeerMetrics
 from agentscaler.gate.peers.offers import Offers
-from agentscaler.gate.peers.protocol import Forwarded, Reply, digest
+from agentscaler.gate.peers.protocol import LEAVING, Call, Forwarded, Reply, digest
 from agentscaler.gate.peers.readiness import Readiness
 from agentscaler.gate.peers.reservations import Reservations
-from agentscaler.gate.peers.sessions import Session, Sessions
+from agentscaler.gate.peers.sessions import Session, Sessions, handle_key
 from agentscaler.gate.peers.tasks import Tasks
+from agentscaler.gate.protocols import handles
 from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import Agent
+from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import Runtime
 from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.limiter import Admission
 
 _POLL_SECONDS: Final = 0.1
+_LEAVE_SECONDS: Final = 0.5
 
 
 class Group:
@@ -39,6 +46,7 @@ class Group:
         runtime: Holds the workers and the queue.
         agent: The agent of this pod.
         sessions: The sessions of this pod.
+        work: The work of this pod's agent.
         session_drain_seconds: How long a drain waits for sessions at most.
     """
 
@@ -50,18 +58,24 @@ class Group:
         agent: Agent,
         sessions: Sessions,
         *,
+        work: Work,
         session_drain_seconds: float,
     ) -> None:
         key = secrets.token_hex(32)
         self._runtime = runtime
         self._agent = agent
+        self._left = False
+        self.affinity = Affinity(sessions)
         self._members = members = Members(digest(key))
         self._tasks = tasks = Tasks()
         self._reservations = Reservations(runtime)
+        self._health = Health()
         self.readiness = Readiness()
         self.link = link = Link(key, members)
         self.discovery = discovery = Discovery(listed, port, members, link, tasks)
-        self.endpoint = Endpoint(members, discovery, self._reservations, sessions, self._status)
+        self.endpoint = Endpoint(
+            members, discovery, self._reservations, sessions, status=self._status, confirm_agent=agent.confirm
+        )
         self.locator = Locator(sessions, members, link, tasks, self._accepting)
         self.obligations = Obligations(sessions, session_drain_seconds, lambda: runtime.draining_since)
         self.metrics = PeerMetrics(runtime.metrics.registry, members, lambda: discovery.failing)
@@ -73,6 +87,7 @@ class Group:
             tasks,
             self.metrics,
             preferred=lambda: runtime.settings.workers.preferred_concurrent,
+            longest_run=work.longest_run_seconds,
         )
         self.early_offers = EarlyOffers(runtime, members, self.offers, tasks)
         link.on_change = self._changed
@@ -81,6 +96,9 @@ class Group:
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        await self._agent.confirm()
+        if not self._agent.listens:  # otherwise only the gate may be restarting, and the sessions continue
+            await self.leave()
         await self._tasks.stop()
         await self.link.close()
 
@@ -90,10 +108,38 @@ class Group:
         self.offers.start()
 
     @property
+    def has_left(self) -> bool:
+        """Whether the gate has announced that its agent stops, and its drain has not been canceled since."""
+        self._left &= not self._runtime.ready
+        return self._left
+
+    async def leave(self) -> None:
+        """Tell the peers that the agent stops, so that they do not wait for its sessions to come back."""
+        if self.has_left:
+            return
+        self._left = True
+        if calls := [self._tasks.start(self.link.call(each, Call.RELEASE, LEAVING)) for each in self._members.ready()]:
+            await asyncio.wait(calls, timeout=_LEAVE_SECONDS)
+
+    @property
     def is_free(self) -> bool:
-        """Whether a new run would find a worker in this pod."""
+        """Whether a new run would find a worker and a healthy agent in this pod."""
         limiter = self._runtime.limiter
-        return self._accepting() and not limiter.waiting and limiter.running < limiter.limit
+        has_worker = not limiter.waiting and limiter.running < limiter.limit
+        return has_worker and self._accepting() and self._health.takes_runs(time.monotonic())
+
+    def ran(self, status: int) -> None:
+        """Record the status of a run in this pod. A client's own mistakes must not take the pod out of the group."""
+        if status not in range(400, 500):
+            self._health.record(succeeded=status < 400, now=time.monotonic())
+
+    async def owner_of_job(self, target: str) -> Peer | None:
+        """Return the peer whose agent has issued an ID in a URL."""
+        with suppress(OwnerSilentError):
+            for each in handles.ids_in(target):
+                if (peer := await self.locator.locate(handle_key(each))) is not None:
+                    return peer
+        return None
 
     async def destination(self, session: Session | None, messages: Sequence[Message]) -> Peer | None:
         """Return the peer that gets a client's request without waiting in this gate's queue, if there is one.
@@ -122,11 +168,13 @@ class Group:
             await asyncio.sleep(_POLL_SECONDS)
 
     def _accepting(self) -> bool:
-        return self._runtime.ready and self._agent.listens and self.readiness.ready
+        return self._runtime.ready and self._agent.listens and self.readiness.ready and self.discovery.introduced
 
     def _status(self) -> Reply:
         runs = self._runtime.running + self._runtime.limiter.waiting
-        return Reply(self._members.own_id, accepting=self._accepting(), free=self.is_free, runs=runs)
+        return Reply(
+            self._members.own_id, accepting=self._accepting(), free=self.is_free, runs=runs, leaving=self.has_left
+        )
 
     def _changed(self, peer: Peer) -> None:
         self.discovery.wake()

@@ -1,7 +1,7 @@
 """The search for the pod that owns a session, and the choice of a pod for a new one.
 
-Invariant: a session is treated as unowned only after every ready peer has denied it, and every peer that has just
-fallen silent has had time to recover. All gates then choose the same pod for it, so concurrent first requests meet.
+Invariant: a session is treated as unowned only after every ready peer has denied it, and no peer is in doubt.
+All gates then choose the same pod for it, so concurrent first requests meet.
 """
 
 from __future__ import annotations
@@ -19,10 +19,8 @@ from agentscaler.gate.peers.protocol import Call, Reply, digest
 from agentscaler.gate.peers.sessions import Kind, Session, Sessions
 from agentscaler.gate.peers.tasks import Tasks
 
-HOLD_SECONDS: Final = 5.0
-"""How long requests wait for a silent peer that may own their session."""
-LOST_SECONDS: Final = 60.0
-"""How long a known owner must be silent before its sessions count as lost."""
+HOLD_SECONDS: Final = 20.0
+"""How long requests wait for a peer in doubt. It outlasts the doubt about a peer that refuses connections."""
 _MAX_REMEMBERED: Final = 10_000
 _MAX_CALLS: Final = 32
 _POLL_SECONDS: Final = 0.1
@@ -31,7 +29,7 @@ _NEW_SESSION_SECONDS: Final = 0.25
 
 
 class OwnerSilentError(Exception):
-    """The pod that owns a session does not respond, but it may come back."""
+    """A pod that may own a session does not respond, but it may come back."""
 
 
 def place(session: Session, gates: Iterable[str]) -> str:
@@ -64,33 +62,36 @@ class Locator:
         """Return the peer that must get a request of a session, or None for this pod.
 
         Raises:
-            OwnerSilentError: The owner is known and has been silent for longer than a request waits.
+            OwnerSilentError: A peer that may own the session has not responded for as long as a request waits.
         """
         replies: dict[Peer, Reply] = {}
-        until = time.monotonic() + 2 * HOLD_SECONDS  # bounds the wait for a peer that recovers and fails repeatedly
+        until = time.monotonic() + HOLD_SECONDS
         while not self._sessions.owns(session):
             now = time.monotonic()
             owner = self._members.with_id(self._owners.get(session, ""))
             if owner is not None and owner.state is State.READY:
                 self._owners.move_to_end(session)
                 return owner
-            if owner is not None and owner.silent_seconds(now) < LOST_SECONDS:
-                if owner.silent_seconds(now) >= HOLD_SECONDS or now >= until:
-                    raise OwnerSilentError
+            if now >= until:
+                raise OwnerSilentError
+            if owner is not None and owner.in_doubt(now):
                 await asyncio.sleep(_POLL_SECONDS)
-            elif now < until and (unasked := [each for each in self._members.ready() if each not in replies]):
-                await self._ask(unasked, session, replies, enough=lambda reply: reply.owns)
-                for peer in [peer for peer, reply in replies.items() if reply.owns]:
+            elif unasked := [each for each in self._members.ready() if each not in replies]:
+                await self._ask(unasked, session, replies, enough=_confirms)
+                for peer in [peer for peer, reply in replies.items() if _confirms(reply)]:
                     self.remember(session, peer)
-            elif now < until and any(each.silent_seconds(now) < HOLD_SECONDS for each in self._members):
-                await asyncio.sleep(_POLL_SECONDS)
+            elif self._members.complete and (earlier := self._earlier_owners(session, replies)):
+                return self._choose(session, earlier)
+            elif session.kind != Kind.HANDLE and self._in_doubt():  # no pod claims a handle, so none needs to wait
+                await self._wait_for_news(until)
+                replies.clear()
             else:
                 return self._unowned(session, replies)
         return None
 
     async def better_pod(self) -> Peer | None:
         """Return a peer for a session that the agent has yet to create, when this pod is full or cannot take it."""
-        ready = self._members.ready()
+        ready = [each for each in self._members.ready() if each.health.takes_runs(time.monotonic())]
         # A pod that is only full can keep the session. One that is about to stop would lose it, so it looks longer.
         count, seconds = (_NEW_SESSION_PEERS, _NEW_SESSION_SECONDS) if self._accepting() else (len(ready), CALL_SECONDS)
         sampled = random.sample(ready, min(len(ready), count))
@@ -105,11 +106,30 @@ class Locator:
         self._owners.pop(session, None)
         if session.kind != Kind.CUSTOM:
             return None  # the agent's own 404 tells the client to start a new session
-        peers = {peer.id: peer for peer, reply in replies.items() if reply.accepting and peer.state is State.READY}
-        chosen = peers.get(place(session, [*peers, self._members.own_id] if self._accepting() else peers))
+        gates: dict[str, Peer | None] = {self._members.own_id: None} if self._accepting() else {}
+        gates |= {peer.id: peer for peer, reply in replies.items() if reply.accepting and peer.state is State.READY}
+        return self._choose(session, gates)
+
+    def _earlier_owners(self, session: Session, replies: dict[Peer, Reply]) -> dict[str, Peer | None]:
+        gates: dict[str, Peer | None] = {self._members.own_id: None} if self._sessions.is_unconfirmed(session) else {}
+        return gates | {peer.id: peer for peer, reply in replies.items() if reply.owns and peer.state is State.READY}
+
+    def _choose(self, session: Session, gates: dict[str, Peer | None]) -> Peer | None:
+        chosen = gates.get(place(session, gates))
         if chosen is not None:
             self.remember(session, chosen)
         return chosen
+
+    def _in_doubt(self) -> set[Peer | None]:
+        """Return the peers in doubt. None stands for those that this gate has yet to meet."""
+        now = time.monotonic()
+        peers: set[Peer | None] = {each for each in self._members if each.in_doubt(now)}
+        return peers if self._members.complete else peers | {None}
+
+    async def _wait_for_news(self, until: float) -> None:
+        before = self._in_doubt()
+        while self._in_doubt() >= before and time.monotonic() < until:  # noqa: ASYNC110 (doubt also ends with time)
+            await asyncio.sleep(_POLL_SECONDS)
 
     async def _ask(
         self,
@@ -143,3 +163,7 @@ class Locator:
             return
         finally:
             wanted = False
+
+
+def _confirms(reply: Reply) -> bool:
+    return reply.owns and not reply.unconfirmed

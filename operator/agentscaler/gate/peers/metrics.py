@@ -26,6 +26,9 @@ class PeerMetrics:
         self.runs = Counter(
             "agent_peer_runs", "Runs forwarded between gates, by direction.", ["direction"], registry=registry
         )
+        self.ejections = Counter(
+            "agent_peer_ejections", "Times that a peer got no more offers because its runs failed.", registry=registry
+        )
         self.forwarded_runs = Gauge(
             "agent_peer_forwarded_runs", "Number of runs that pass through this gate to a peer.", registry=registry
         )

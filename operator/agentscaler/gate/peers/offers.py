@@ -7,6 +7,7 @@ offer names no run, so the rate of declined offers does not depend on the length
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import random
 import time
@@ -15,6 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from agentscaler.gate.peers.health import is_success
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.metrics import PeerMetrics
@@ -27,6 +29,8 @@ _REPLY_SECONDS: Final = 0.05
 """How long an offer may take before the next peer is asked. A later acceptance is still used."""
 _MIN_PAUSE_SECONDS: Final = 0.02
 MAX_PAUSE_SECONDS: Final = 0.2
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +49,7 @@ def pause_seconds(declined_seconds: float) -> float:
 class Offers:
     """Hands queued runs over to peers. It does nothing while the queue is empty.
 
-    `preferred` returns `workers.preferredConcurrent`.
+    `preferred` returns `workers.preferredConcurrent`, and `longest_run` the seconds that a run has recently taken.
     """
 
     def __init__(
@@ -57,7 +61,9 @@ class Offers:
         metrics: PeerMetrics,
         *,
         preferred: Callable[[], float] = lambda: math.inf,
+        longest_run: Callable[[], float] = lambda: math.inf,
     ) -> None:
+        self._longest_run = longest_run
         self._preferred = preferred
         self._limiter = limiter
         self._members = members
@@ -78,6 +84,25 @@ class Offers:
     def prefer(self, peer: Peer) -> None:
         """Ask a peer first, because it is likely to have free workers."""
         self._promising = [peer, *(each for each in self._promising if each is not peer and each.state is State.READY)]
+
+    def is_healthy(self, peer: Peer) -> bool:
+        """Return whether a peer may get offers."""
+        return peer.health.takes_runs(time.monotonic(), self._longest_run() if peer.health.unanswered else math.inf)
+
+    def sent(self, peer: Peer) -> Callable[[int | None], None]:
+        """Note that a run is on its way to a peer. Pass its status, or None if it gets none, to the result once."""
+        health, sent_at = peer.health, time.monotonic()
+        health.unanswered.append(sent_at)
+
+        def answered(status: int | None) -> None:
+            health.unanswered.remove(sent_at)
+            if (succeeded := is_success(status)) is not None and health.record(
+                succeeded=succeeded, now=time.monotonic()
+            ):
+                self._metrics.ejections.inc()
+                log.warning("Runs fail in the pod at %s, so it gets no offers for a while.", peer.address)
+
+        return answered
 
     async def ask(self, peer: Peer, *, fewer_than: int | None = None) -> Reply | None:
         """Send one offer. With `fewer_than`, the peer accepts only if it has fewer runs."""
@@ -118,7 +143,7 @@ class Offers:
         """Return the least loaded of the promising peers, or else the next of all peers."""
 
         def usable(peer: Peer) -> bool:
-            return peer.state is State.READY and peer not in self._asked and peer not in tried
+            return peer.state is State.READY and peer not in self._asked and peer not in tried and self.is_healthy(peer)
 
         best = min(filter(usable, self._promising), key=lambda each: each.runs, default=None)
         if best is not None and (tried or best.runs < self._preferred()):

@@ -13,7 +13,7 @@ import hashlib
 import json
 import math
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
@@ -28,7 +28,12 @@ WAITED: Final = "Agentscaler-Waited"
 REFUSED: Final = "Agentscaler-Refused"
 """Response header that marks a 403 as the gate's own: it does not know the key, and has forwarded nothing."""
 REQUEST_HEADERS: Final = (KEY, SUBJECT, WAITED)
-MAX_REPLY_BYTES: Final = 1_024
+MAX_REPLY_BYTES: Final = 65_536
+"""Older gates accept only 1,024 bytes, so only the reply to `PEERS` may be longer than that."""
+PEERS: Final = "peers"
+"""The subject of a `LOCATE` that asks for the addresses of the other gates. Older gates name none."""
+LEAVING: Final = "leaving"
+"""The subject of a `RELEASE` with which a gate announces that its agent is about to stop. Older gates ignore it."""
 
 
 class Call(StrEnum):
@@ -45,6 +50,7 @@ class Call(StrEnum):
 
 
 CALLS: Final = {each.value: each for each in Call}
+_FLAGS: Final = ("knows_sender", "owns", "accepting", "free", "conditional_offers", "unconfirmed", "leaving")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +62,9 @@ class Reply:
         knows_sender: Whether it has found the sender at one of its listed addresses.
         ticket: Names the worker that it has reserved. Empty if it declines an offer.
         owns: Whether its pod owns the session.
+        unconfirmed: Whether it knows that only from before its restart, so that another pod may own the session now.
+        leaving: Whether its agent is about to stop, which ends its sessions.
+        peers: The addresses of the other gates that it knows, if it was asked for them.
         accepting: Whether its agent is listening and ready, and its pod is not draining.
         free: Whether it has a free worker and no queue.
         runs: The number of its runs, including queued runs and reserved workers. None in the reply to a hello, and from
@@ -71,10 +80,13 @@ class Reply:
     free: bool = False
     runs: int | None = None
     conditional_offers: bool = True
+    unconfirmed: bool = False
+    leaving: bool = False
+    peers: tuple[str, ...] = ()
 
     def encode(self) -> bytes:
         """Return the response body."""
-        return json.dumps({"agentscaler": VERSION, **asdict(self)}).encode()
+        return json.dumps({"agentscaler": VERSION, **{name: getattr(self, name) for name in self.__slots__}}).encode()
 
     @classmethod
     def decode(cls, body: bytes) -> Reply | None:
@@ -85,10 +97,14 @@ class Reply:
             return None
         match value:
             case {"agentscaler": version, "id": str(gate), "ticket": str(ticket)} if version == VERSION and gate:
-                flags = ("knows_sender", "owns", "accepting", "free", "conditional_offers")
-                knows, owns, accepting, free, conditional = (value.get(each) is True for each in flags)
-                runs = value.get("runs")
-                return cls(gate, knows, ticket, owns, accepting, free, runs if type(runs) is int else None, conditional)
+                runs, peers = value.get("runs"), value.get("peers")
+                return cls(
+                    gate,
+                    ticket=ticket,
+                    runs=runs if type(runs) is int else None,
+                    peers=tuple(map(str, peers)) if isinstance(peers, list) else (),
+                    **{each: value.get(each) is True for each in _FLAGS},
+                )
         return None
 
 

@@ -2,6 +2,7 @@
 
 Invariant: the pod owns a session from before its client can know the ID, and ownership ends only when the table is
 full. An MCP session is never claimed on the word of a client alone, because it may exist in a pod that was not found.
+After a restart of the gate, the sessions in its journal are *unconfirmed*: another pod may have taken them meanwhile.
 """
 
 from __future__ import annotations
@@ -19,8 +20,11 @@ from urllib.parse import quote, unquote
 
 import prometheus_client
 
+from agentscaler.gate.peers.journal import Journal
 from agentscaler.gate.peers.protocol import digest
+from agentscaler.gate.protocols import handles
 from agentscaler.gate.protocols.sse_sessions import SseSession, session_key
+from agentscaler_runtime.json_rpc import Message
 
 MCP_HEADER: Final = "mcp-session-id"
 IDLE_SECONDS: Final = 600.0
@@ -50,6 +54,8 @@ class Kind(StrEnum):
     """A header that the user has named. The client may choose the ID, so an unknown ID starts a session."""
     SSE = "sse"
     """The message URL of MCP's HTTP+SSE transport. The session lasts as long as its stream."""
+    HANDLE = "handle"
+    """The ID of a task or job, or the state of an unfinished call. It is routed, but does not count as a session."""
 
 
 class Session(str):
@@ -63,6 +69,16 @@ class Session(str):
         return self.partition(":")[0]
 
 
+def handle_key(handle: str) -> Session:
+    """Return the key under which a handle is routed."""
+    return Session(f"{Kind.HANDLE}:{digest(handle)}")
+
+
+def names_sse_session(target: str) -> bool:
+    """Return whether a URL looks like the message URL of MCP's HTTP+SSE transport."""
+    return _SSE_PARAMETER.search(target) is not None
+
+
 class Sessions:
     """Recognizes sessions, and records those of this pod.
 
@@ -71,6 +87,7 @@ class Sessions:
         headers: Session headers in addition to `Mcp-Session-Id`.
         idle_seconds: How long an unused session counts as live.
         clock: A monotonic clock, in seconds.
+        journal: Keeps the sessions across restarts of the gate.
 
     Attributes:
         streams: The open sessions with the HTTP+SSE transport, which `Progress` maintains.
@@ -83,7 +100,11 @@ class Sessions:
         headers: Sequence[str] = (),
         idle_seconds: float = IDLE_SECONDS,
         clock: Callable[[], float] = time.monotonic,
+        journal: Journal | None = None,
     ) -> None:
+        self._journal = journal
+        self._unconfirmed = dict.fromkeys(map(Session, journal.read()[-2 * MAX_LIVE :] if journal else ()))
+        self._handles: OrderedDict[Session, None] = OrderedDict()
         self._headers = tuple(dict.fromkeys([MCP_HEADER, *(each.lower() for each in headers)]))
         self._idle_seconds = idle_seconds
         self._clock = clock
@@ -112,22 +133,35 @@ class Sessions:
             if (value := headers.get(name))
         ]
 
-    def of_request(self, headers: Mapping[str, str], target: str, *, json_rpc: bool) -> Session | None:
+    def of_request(self, headers: Mapping[str, str], target: str, messages: Sequence[Message]) -> Session | None:
         """Return the session that a request belongs to."""
         if named := self.named_in(headers):
             return named[0]
-        if not json_rpc and not self.streams:
+        if not messages and not self.streams:
             return None
         key = session_key(target)
-        if len(key) <= _MAX_SSE_KEY and (key in self.streams or (json_rpc and _SSE_PARAMETER.search(target))):
+        if len(key) <= _MAX_SSE_KEY and (key in self.streams or (messages and names_sse_session(target))):
             return Session(f"{Kind.SSE}:{quote(key, errors='surrogateescape')}")
-        return None
+        handle = handles.of_messages(messages, headers)
+        return None if handle is None else handle_key(handle)
 
     def owns(self, session: Session) -> bool:
         """Return whether requests of a session belong in this pod."""
         if session.kind == Kind.SSE:
             return unquote(session.partition(":")[2], errors="surrogateescape") in self.streams
-        return session in self._used_at or session in self._inactive
+        return session in self._used_at or session in self._inactive or session in self._handles
+
+    def is_unconfirmed(self, session: Session) -> bool:
+        """Return whether this pod owned a session before the gate restarted, and has not served it since."""
+        return session in self._unconfirmed and not self.owns(session)
+
+    def issued(self, handle: Session) -> None:
+        """Record that the agent has named a handle. Call this before the client gets it."""
+        self._record(handle)
+        self._handles[handle] = None
+        self._handles.move_to_end(handle)
+        if len(self._handles) > MAX_LIVE:
+            self._handles.popitem(last=False)
 
     def live(self) -> int:
         """Return the number of sessions that have not ended, and are open or were used recently."""
@@ -143,7 +177,7 @@ class Sessions:
 
     def serving(self, session: Session | None) -> AbstractContextManager[None]:
         """Record that this pod handles a request of a session, including the time that it waits for a worker."""
-        return _NO_SESSION if session is None else self._serving(session)
+        return _NO_SESSION if session is None or session.kind == Kind.HANDLE else self._serving(session)
 
     @contextmanager
     def _serving(self, session: Session) -> Iterator[None]:
@@ -168,7 +202,7 @@ class Sessions:
                 self._deactivate(session)
         elif status < 400:
             for each in (session, *self.named_in(headers)):
-                if each is not None and each.kind != Kind.SSE:
+                if each is not None and each.kind in (Kind.MCP, Kind.CUSTOM):
                     self._activate(each)
 
     def _touch(self, session: Session) -> None:
@@ -177,7 +211,12 @@ class Sessions:
         elif session.kind == Kind.SSE and self.owns(session):
             self._stream_used_at = self._clock()
 
+    def _record(self, session: Session) -> None:
+        if self._journal is not None and not self.owns(session):
+            self._journal.add(session, lambda: (*self._unconfirmed, *self._inactive, *self._handles, *self._used_at))
+
     def _activate(self, session: Session) -> None:
+        self._record(session)
         if self._used_at.pop(session, None) is None:
             self._created.inc()
             self._inactive.pop(session, None)
@@ -186,6 +225,7 @@ class Sessions:
             self._used_at.popitem(last=False)
 
     def _deactivate(self, session: Session) -> None:
+        self._record(session)
         self._used_at.pop(session, None)
         self._inactive[session] = None
         if len(self._inactive) > MAX_INACTIVE:

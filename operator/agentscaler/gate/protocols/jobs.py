@@ -1,4 +1,4 @@
-"""Recognition of background jobs in the responses of A2A and LangGraph servers."""
+"""Recognition of background jobs in the responses of A2A, MCP and LangGraph servers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _UNFINISHED_RUN: Final = ("pending", "running")
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """An A2A task or a LangGraph run."""
+    """An A2A or MCP task, or a LangGraph run."""
 
     id: str
     unfinished: bool
@@ -26,7 +26,7 @@ class Job:
 
 def jobs_in(body: bytes) -> list[Job]:
     """Return the jobs that a JSON response describes."""
-    if b'"run_id"' not in body and b'"contextId"' not in body:
+    if b'"run_id"' not in body and b'"contextId"' not in body and b'"taskId"' not in body:
         return []
     try:
         value = json.loads(body)
@@ -53,4 +53,6 @@ def _job(value: object) -> Job | None:
             return Job(name[:200], status in _UNFINISHED_RUN)
         case {"id": str(name), "contextId": _, "status": {"state": str(state)}}:
             return Job(name[:200], state.removeprefix("TASK_STATE_").lower() in _UNFINISHED_TASK)
+        case {"taskId": str(name), "status": str(status)}:
+            return Job(name[:200], status in _UNFINISHED_TASK)
     return None

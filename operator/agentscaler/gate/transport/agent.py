@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, Self
 
-from aiohttp import ClientConnectorError, ClientError, ClientResponse, ConnectionTimeoutError, HttpVersion11, web
+from aiohttp import ClientConnectorError, ClientResponse, ConnectionTimeoutError, HttpVersion11, web
 from aiohttp.http import RawResponseMessage
 from multidict import CIMultiDict
 from yarl import URL
@@ -26,6 +26,8 @@ CONNECT_WAIT_SECONDS: Final = 60.0
 """How long runs wait for an agent that is not listening, for example during a container restart."""
 _LOOK_EVERY_SECONDS: Final = 0.25
 _CONNECT_SECONDS: Final = 5.0
+_CONFIRM_SECONDS, _CONFIRMED_SECONDS = 0.5, 0.1
+"""How long `confirm` may take, and how long its result holds."""
 
 log = logging.getLogger(__name__)
 
@@ -43,7 +45,7 @@ class Agent:
         self._candidates = (url, url.with_host("::1")) if url.host == "127.0.0.1" else (url,)
         self._listens = False
         self._connect_wait_seconds = CONNECT_WAIT_SECONDS
-        self._away_since = time.monotonic()
+        self._away_since = self._confirmed_at = time.monotonic()
         self._lookout: asyncio.Task[None] | None = None
 
     @property
@@ -55,6 +57,15 @@ class Agent:
     def worth_waiting(self) -> bool:
         """Whether the agent is not listening and runs should wait for it. This ends after `CONNECT_WAIT_SECONDS`."""
         return not self.listens and time.monotonic() < self._away_since + self._connect_wait_seconds
+
+    async def confirm(self) -> None:
+        """Bring `listens` up to date. An idle gate would not notice that its agent has exited."""
+        if self._listens and time.monotonic() >= self._confirmed_at + _CONFIRMED_SECONDS:
+            with suppress(TimeoutError):  # an agent with a full backlog is busy, but not gone
+                async with asyncio.timeout(_CONFIRM_SECONDS):
+                    if await self._listening_url() is None:
+                        self._gone("the connection was refused")
+            self._confirmed_at = time.monotonic()
 
     def give_up(self) -> None:
         """Stop making runs wait for the agent to listen."""
@@ -98,7 +109,7 @@ class Agent:
                 )
             except (ClientConnectorError, ConnectionTimeoutError) as error:
                 # Nothing was sent, so a retry cannot run the request twice.
-                self._gone(error)
+                self._gone(reason(error))
                 await self._wait_for_it()
 
     async def _wait_for_it(self) -> None:
@@ -107,12 +118,12 @@ class Agent:
                 raise AgentAwayError
             await asyncio.sleep(_LOOK_EVERY_SECONDS)
 
-    def _gone(self, error: ClientError) -> None:
+    def _gone(self, why: str) -> None:
         if self.listens:
             log.warning(
                 "The agent at %s is not accepting connections (%s). Runs are queued until it does.",
                 self._url,
-                reason(error),
+                why,
             )
             self._listens = False
             self._away_since = time.monotonic()
@@ -138,7 +149,8 @@ class Agent:
     async def _listening_url(self) -> URL | None:
         for url in self._candidates:
             with suppress(OSError, TimeoutError):
-                _, writer = await asyncio.wait_for(asyncio.open_connection(url.host, url.port), _CONNECT_SECONDS)
+                async with asyncio.timeout(_CONNECT_SECONDS):
+                    _, writer = await asyncio.open_connection(url.host, url.port)
                 writer.close()
                 return url
         return None

@@ -16,6 +16,7 @@ from agentscaler_runtime import json_rpc
 
 _PREFIX_SECONDS: Final = 5.0
 """How long the gate waits for the beginning of a body. A client may wait for the response before it sends more."""
+_REFERENCES: Final = ("requestId", "requestState", "taskId")
 
 
 class RequestBody:
@@ -28,8 +29,8 @@ class RequestBody:
         self.forwarded = not request.body_exists
         """Whether the whole body has been passed on."""
 
-    async def messages(self) -> tuple[json_rpc.Message, ...]:
-        """Return the JSON-RPC messages in the body. Read no more than is needed to recognize them."""
+    async def messages(self, *, mcp: bool) -> tuple[json_rpc.Message, ...]:
+        """Return the JSON-RPC messages in the body, which may be known to be MCP. Read no more than is needed."""
         request = self._request
         if not request.body_exists or not json_rpc.is_examined(request.headers.get):
             return ()
@@ -40,7 +41,7 @@ class RequestBody:
                 async with asyncio.timeout(_PREFIX_SECONDS):
                     while json_rpc.needs_more(self._prefix) and (chunk := await request.content.readany()):
                         self._prefix += chunk
-        messages = json_rpc.read_messages(self._prefix, mcp=json_rpc.is_mcp(request.headers.get))
+        messages = json_rpc.read_messages(self._prefix, mcp=mcp or json_rpc.is_mcp(request.headers.get))
         return tuple(map(_without_payload, messages))
 
     def payload(self) -> BytesPayload | AsyncIterator[bytes] | None:
@@ -85,6 +86,10 @@ class _Whole(BytesPayload):
 
 
 def _without_payload(message: json_rpc.Message) -> json_rpc.Message:
-    """Drop the parameters, except the ID of a canceled request. Parsed JSON can be far larger than its text."""
-    canceled = message.params.get("requestId") if isinstance(message.params, dict) else None
-    return replace(message, params={"requestId": canceled} if isinstance(canceled, str | int) else None)
+    """Keep only the parameters that refer to earlier requests. Parsed JSON can be far larger than its text."""
+    if not isinstance(params := message.params, dict):
+        return replace(message, params=None if params is None else {})
+    kept = {name: value for name in _REFERENCES if isinstance(value := params.get(name), str | int)}
+    if isinstance(inner := params.get("message"), dict) and (inner.get("taskId") or inner.get("contextId")):  # A2A
+        kept["message"] = True
+    return replace(message, params=kept)

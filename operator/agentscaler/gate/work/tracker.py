@@ -115,6 +115,10 @@ class Work:
         oldest = next(iter(self._runs.values()), -math.inf)
         return max(self._failed_at, self._background_at + UNSEEN_SECONDS) < at < oldest
 
+    def longest_run_seconds(self) -> float:
+        """Return the duration of the longest recent run, or infinity if none has completed."""
+        return max(self._run_seconds, default=math.inf)
+
     def responded_early(self) -> None:
         """Record that a run has responded and its work continues."""
         self._early.inc()

@@ -110,8 +110,10 @@ def _is_function(tool: object) -> bool:
     match tool:
         case {"type": kind}:
             return kind in ("function", "custom")
-        case {"name": _} | {"functionDeclarations": _} | {"function_declarations": _}:
-            return "name" in tool or len(tool) == 1
+        case {"name": _}:
+            return True
+        case {"functionDeclarations": _, **others} | {"function_declarations": _, **others}:
+            return not others
     return False
 
 

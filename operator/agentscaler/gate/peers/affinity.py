@@ -1,0 +1,52 @@
+"""State in an agent that no session header names, and the runs that must therefore stay where they arrive. No I/O.
+
+Invariant: a run moves to a peer only if nothing in it suggests that its client has chosen this pod.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from agentscaler.gate.peers.sessions import Sessions, handle_key
+from agentscaler.gate.protocols import handles
+from agentscaler_runtime.json_rpc import Message
+
+_MAX_JOB_PATHS: Final = 256
+
+
+class Affinity:
+    """Records the handles that this pod's agent issues in `sessions`."""
+
+    def __init__(self, sessions: Sessions) -> None:
+        self._sessions = sessions
+        self._job_paths: dict[int, None] = {}
+        """An ordered set of the hashed paths at which runs were answered with 202."""
+
+    def may_move(self, headers: Mapping[str, str], target: str, messages: Sequence[Message]) -> bool:
+        """Return whether any pod can serve a run that names no session."""
+        if "Cookie" in headers:  # a load balancer may have used it to choose this pod
+            return False
+        if any(each.params != {} for each in messages):  # they name state, or were too long to be read
+            return False
+        if not self._job_paths:
+            return True
+        # A job takes a worker only for a moment, and the gates cannot route IDs that each pod counts from 1.
+        starts_job = hash(target.partition("?")[0]) in self._job_paths
+        return not starts_job and not any(self._sessions.owns(handle_key(each)) for each in handles.ids_in(target))
+
+    def reader(
+        self, target: str, status: int, headers: Mapping[str, str], *, json_rpc: bool, local: bool
+    ) -> Callable[[bytes], None] | None:
+        """Note the response to a run. Return a function that needs each chunk of its body before the client has it."""
+        if json_rpc:
+            return handles.mcp_reader(self._issued) if local else None
+        if status != 202:
+            return None
+        self._job_paths[hash(target.partition("?")[0])] = None
+        if len(self._job_paths) > _MAX_JOB_PATHS:
+            del self._job_paths[next(iter(self._job_paths))]
+        return handles.job_reader(target, headers, self._issued) if local else None
+
+    def _issued(self, handle: str) -> None:
+        self._sessions.issued(handle_key(handle))
