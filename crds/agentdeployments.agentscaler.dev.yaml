@@ -283,15 +283,28 @@ spec:
                   message: 'cache requires providers, because the gate can only cache calls that it proxies: list the model
                     providers in gate.providers'
                   rule: '!has(self.cache) || has(self.providers) || has(self.line)'
+                - fieldPath: .callTimeoutSeconds
+                  message: 'callTimeoutSeconds requires providers, because the gate sees only the calls that it proxies: list
+                    the model providers in gate.providers'
+                  rule: '!has(self.callTimeoutSeconds) || has(self.providers) || has(self.line)'
+                - fieldPath: .maxHoldSeconds
+                  message: 'maxHoldSeconds requires providers, because the gate sees only the calls that it proxies: list
+                    the model providers in gate.providers'
+                  rule: '!has(self.maxHoldSeconds) || has(self.providers) || has(self.line)'
+                - fieldPath: .maxRunWaitSeconds
+                  message: 'maxRunWaitSeconds requires providers, because the gate sees only the calls that it proxies: list
+                    the model providers in gate.providers'
+                  rule: '!has(self.maxRunWaitSeconds) || has(self.providers) || has(self.line)'
                 - fieldPath: .inbound
                   message: 'inbound: false requires providers, because the gate then sees only the agent''s model calls: list
                     the model providers in gate.providers'
                   rule: '!has(self.inbound) || self.inbound || has(self.providers) || has(self.line)'
                 - fieldPath: .inbound
-                  message: 'port, portVariable, runs, sessionHeaders, drainSeconds and shareQueue apply only to inbound requests:
-                    remove them, or remove inbound: false'
+                  message: 'port, portVariable, runs, sessionHeaders, queueSize, runTimeoutSeconds, maxRunWaitSeconds, drainSeconds
+                    and shareQueue apply only to inbound requests: remove them, or remove inbound: false'
                   rule: '!has(self.inbound) || self.inbound || !(has(self.port) || has(self.portVariable) || has(self.runs)
-                    || has(self.sessionHeaders) || has(self.drainSeconds) || (has(self.shareQueue) && self.shareQueue))'
+                    || has(self.sessionHeaders) || has(self.queueSize) || has(self.runTimeoutSeconds) || has(self.maxRunWaitSeconds)
+                    || has(self.drainSeconds) || (has(self.shareQueue) && self.shareQueue))'
                 properties:
                   inbound:
                     type: boolean
@@ -339,6 +352,19 @@ spec:
                           maxLength: 256
                           minLength: 1
                           type: string
+                  queueSize:
+                    maximum: 100000
+                    minimum: 0
+                    type: integer
+                    description: 'Maximum number of runs that wait for a worker in each pod. Further runs get status 503.
+                      Effective default: 100.'
+                  runTimeoutSeconds:
+                    maximum: 86400
+                    minimum: 1
+                    type: integer
+                    description: 'Maximum duration of a run after it has left the queue. The gate then closes its connection
+                      to the agent, frees the worker and counts an error. The client gets status 504, or a broken response
+                      if that has begun. It does not apply to WebSockets. Effective default: no limit.'
                   shareQueue:
                     type: boolean
                     description: 'If true, a gate whose workers are all busy passes new runs to a pod with a free worker,
@@ -393,6 +419,28 @@ spec:
                     description: 'Maximum concurrent calls to the model providers, across all pods. Set it to this service''s
                       share of the account''s limit. Further calls wait. Requires providers and delivery mode Hot. Effective
                       default: no limit.'
+                  callTimeoutSeconds:
+                    maximum: 86400
+                    minimum: 1
+                    type: integer
+                    description: 'Maximum duration of one attempt of a provider call, including a streamed response. The agent
+                      then gets status 504, or a broken response, and the call counts as a timeout. Requires providers. Effective
+                      default: no limit.'
+                  maxHoldSeconds:
+                    maximum: 86400
+                    minimum: 0
+                    type: integer
+                    description: 'Maximum time for which the gate holds and retries a provider call during an outage or a
+                      rate limit. A hold never exceeds half of the timeout that the client states. Requires providers. Effective
+                      default: that half, or 60 if the client states no timeout.'
+                  maxRunWaitSeconds:
+                    maximum: 86400
+                    minimum: 0
+                    type: integer
+                    description: 'Maximum time for which a new run waits in the queue while the circuit breakers are open.
+                      It then gets status 503. For a rate limit, a run waits at most 20 seconds. With 0, open breakers reject
+                      runs at once, and no run waits for a rate limit. Requires providers. Effective default: maxHoldSeconds,
+                      or 60.'
                   cache:
                     description: 'Caches the responses of the model providers in each gate, separately for each credential.
                       Identical calls that are in flight share one request. Requires providers. `tuning.cache` sets the size
@@ -407,8 +455,8 @@ spec:
                         - All
                         type: string
                         description: 'The calls that are cached. Deterministic: embeddings, and generation with temperature
-                          0 and no tools. All: embeddings and all generation, so identical prompts get the same response even
-                          at a higher temperature. Effective default: Deterministic.'
+                          0 and no tools. All: also generation at a higher temperature or with function tools, so identical
+                          prompts get the same response. Effective default: Deterministic.'
                   drainSeconds:
                     maximum: 3600
                     minimum: 0

@@ -162,6 +162,7 @@ AGENTS_ROW: Final = (
         },
         unit="ops",
     ),
+    Panel("Tokens per minute", {"{{direction}}": f"60 * {rate('agent_provider_tokens_total', 'direction', AGENTS)}"}),
     Panel(
         "Circuit breaker state (0 closed, 1 half-open, 2 open)",
         {"{{pod}}": f"max by (pod) (agent_breaker_state{AGENTS})"},

@@ -1,4 +1,4 @@
-"""Measure the overhead of the gate and the effect of its shared queue, and print the results as Markdown."""
+"""Measure the overhead of the gate and the effect of its shared queue and egress proxy."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from benchmarks.gate import offers, overhead, report, sharing
+from benchmarks.gate import offers, overhead, provider, report, sharing
 from benchmarks.gate.pods import ROOT
 
-PARTS = ("overhead", "waits", "offers", "disruption")
+PARTS = ("overhead", "waits", "offers", "disruption", "provider")
 REPORT = ROOT / "benchmarks/gate.md"
 
 
@@ -37,6 +37,7 @@ def main() -> None:
         "waits": lambda directory: asyncio.run(sharing.waits(directory, args.load_seconds)),
         "offers": lambda directory: asyncio.run(offers.rates(directory, args.gates, args.seconds / 2)),
         "disruption": lambda directory: [asyncio.run(sharing.disruption(directory))],
+        "provider": lambda directory: asyncio.run(provider.measure_all(directory)),
     }
     machine = f"{len(os.sched_getaffinity(0))} cores ({platform.machine()}) with Python {platform.python_version()}"
     sections = [f"# Gate benchmark\n\n`make bench-gate` wrote this page on {machine}. A missed target is bold.\n"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from benchmarks.gate import provider as providers
 from benchmarks.gate import sharing
 from benchmarks.gate.offers import OfferRate
 from benchmarks.gate.overhead import Row
@@ -81,6 +82,26 @@ def disruption(rows: Sequence[Disruption]) -> str:
             (
                 *(f"{row.runs:,}", row.failed_on_killed_pod, row.failed_through_killed_pod),
                 *(_zero(row.other_failures), _zero(row.started_twice)),
+            )
+            for row in rows
+        ),
+    )
+
+
+def provider(rows: Sequence[providers.Row]) -> str:
+    """Format the runs that survive rate limits and outages."""
+    return _section(
+        "Provider limits and outages",
+        f"A run makes {providers.CALLS} calls of about 1 s through the OpenAI SDK, and all paths get the same runs. "
+        f"The rate limit is {providers.CALLS_PER_SECOND:g} calls\nper second. Where other calls are throttled, they "
+        "belong to two thirds of the runs, and the row covers the remaining runs.\nA paid call is wasted if its run "
+        "fails. The target behind the gate is at most 1% of wasted calls.",
+        "Provider | Path | Runs | Finished | Paid calls wasted | p50, s | p95, s",
+        (
+            (
+                *(row.scenario, row.arm, row.runs, row.finished),
+                _marked(f"{row.wasted_share:.1%}", missed=row.arm == providers.GATE and row.wasted_share > 0.01),
+                *(f"{row.p50_seconds:.1f}", f"{row.p95_seconds:.1f}"),
             )
             for row in rows
         ),

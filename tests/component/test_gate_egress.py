@@ -236,7 +236,7 @@ async def test_calls_wait_while_a_provider_is_unavailable(
 async def test_runs_on_the_openai_sdk_survive_an_outage(gate: EgressGate, provider: Provider) -> None:
     """The SDK alone gives up after three attempts within three seconds."""
     provider.answers += [status(503)] * 8
-    program = ROOT / "benchmarks/gate/runs.py"
+    program = ROOT / "tests/component/sdk_runs.py"
     client = await asyncio.create_subprocess_exec(
         await asyncio.to_thread(ensure, "openai", program.with_name("openai.lock")),
         *(program, f"{gate.egress_url}/openai/v1", "2", "2", "1"),
@@ -508,9 +508,7 @@ def test_invalid_provider_option_exits_2_with_a_remedy(tmp_path: Path, options: 
     assert expected in (tmp_path / "gate.log").read_text()
 
 
-async def test_new_runs_are_rejected_while_calls_of_running_ones_wait(
-    gate: EgressGate, provider: Provider, http_client: ClientSession
-) -> None:
+async def test_runs_survive_an_outage(gate: EgressGate, provider: Provider, http_client: ClientSession) -> None:
     agent = Server()
     await agent.start(gate.agent_port)
     try:
@@ -520,11 +518,11 @@ async def test_new_runs_are_rejected_while_calls_of_running_ones_wait(
         provider.answers += [status(503)] * 50
         calls = [asyncio.create_task(http_client.post(f"{gate.egress_url}/openai/v1/chat")) for _ in range(3)]
         await metric(http_client, gate, 'agent_provider_breaker_state{provider="openai"}', 2)
-        async with http_client.post(f"{gate.url}/plain") as refused:
-            assert (refused.status, "breaker" in await refused.text()) == (503, True)
+        later = asyncio.create_task(http_client.post(f"{gate.url}/plain"))
         provider.answers.clear()
+        await asyncio.wait([later, *calls])
         agent.go_on.set()
-        for each in (run, *calls):
+        for each in (run, later, *calls):
             async with await each as response:
                 assert response.status == 200
         assert (await metrics(http_client, gate))["agent_calls_outside_runs_total"] == 0

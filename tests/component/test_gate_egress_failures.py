@@ -174,18 +174,19 @@ async def test_one_refused_call_does_not_open_the_breaker(stage: Stage) -> None:
     assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (0, 200)
 
 
-async def test_three_refused_calls_open_the_breaker_and_new_runs_are_rejected(stage: Stage) -> None:
+async def test_three_refused_calls_open_the_breaker_and_new_runs_wait(stage: Stage) -> None:
     for _ in range(30):
         await stage.call("a")
     stage.respond(a=status(503))
     calls = [asyncio.create_task(stage.call("a")) for _ in range(3)]
     await metric(stage.session, stage.gate, BREAKER, 2)
-    assert await stage.run() == 503
+    calls.append(asyncio.create_task(stage.run()))
+    await metric(stage.session, stage.gate, "agent_queue_depth", 1)
     stage.respond()
     (stage.gate.directory / "tuning.json").write_text(
         '{"generation": 2, "circuitBreaker": {"waitDurationInOpenStateSeconds": 1}}'
     )
-    assert await asyncio.gather(*calls) == [200] * 3
+    assert await asyncio.gather(*calls) == [200] * 4
     await metric(stage.session, stage.gate, BREAKER, 0)
 
 
@@ -209,7 +210,7 @@ async def test_a_rate_limit_affects_one_model_and_one_credential(stage: Stage) -
     async with asyncio.timeout(15):
         for _ in range(12):
             assert (await stage.call("large"), await stage.call("small")) == (429, 200)
-        assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (2, 200)
+        assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (0, 200)
         stage.respond()
         assert await stage.call("large", key="another") == 200
 

@@ -30,6 +30,8 @@ def url() -> Iterator[str]:
         stage.gauge("agent_bypassing_connections", 1, at)
         for provider in ("openai", "google"):
             stage.counter("agent_provider_calls_total", 0.5, {**at, "provider": provider, "outcome": "success"})
+            stage.counter("agent_provider_tokens_total", 50, {**at, "provider": provider, "direction": "in"})
+        stage.counter("agent_provider_wait_seconds_total", 0.5 * (pod == PODS[0]), at)
         stage.counter("agent_calls_outside_runs_total", 0.25, at)
         stage.gauge("agent_background_runs", 3, at)
         stage.counter("agent_early_responses_total", 0.125, at)
@@ -84,6 +86,8 @@ EXPECTED = {
     SignalName.UPSTREAM_CALL_RATE: 8.0,
     SignalName.BYPASSING: 2.0,
     SignalName.PROVIDER_CALL_RATE: 2.0,
+    SignalName.PROVIDER_WAIT_RATIO: 0.25,
+    SignalName.TOKEN_RATE: 200.0,
     SignalName.OUTSIDE_CALL_RATE: 0.5,
     SignalName.BACKGROUND_RUNS: 6.0,
     SignalName.EARLY_RESPONSE_RATE: 0.25,

@@ -1,4 +1,4 @@
-"""`spec.gate.providers` and its original name, `spec.gate.line`."""
+"""The limits in `spec.gate`, and `providers` with its original name, `line`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import pytest
 from agentscaler.api.spec import parse_spec
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.manifest import spec_of
+from agentscaler.gate.command import build_parser
 from agentscaler.kube.manifests import owned_objects
 from agentscaler.policy.resolve import resolve
 from tests.api_corpus import TEMPLATE, owned
@@ -42,3 +43,20 @@ def test_both_names_resolve_to_the_same_policy() -> None:
 def test_manifest_reader_refuses_both_names_together() -> None:
     with pytest.raises(CliError, match="keep providers and remove line"):
         spec_of({"spec": owned(gate=GATES[0] | GATES[1])})
+
+
+LIMITS = {"queueSize": 0, "runTimeoutSeconds": 1, "callTimeoutSeconds": 2, "maxHoldSeconds": 3, "maxRunWaitSeconds": 0}
+
+
+def test_the_gate_accepts_the_flags_of_its_limits():
+    made = owned_objects.deployment(record(TEMPLATE, gate=GATES[1] | LIMITS), gate_image="gate:1")
+    (sidecar,) = made["spec"]["template"]["spec"]["initContainers"]
+    parsed = build_parser().parse_args(sidecar["args"][1:])
+    timeouts = parsed.run_timeout_seconds, parsed.call_timeout_seconds
+    assert [parsed.queue_size, *timeouts, parsed.max_hold_seconds, parsed.max_run_wait_seconds] == [*LIMITS.values()]
+
+
+@pytest.mark.parametrize("field", ["callTimeoutSeconds", "maxHoldSeconds", "maxRunWaitSeconds"])
+def test_limits_of_calls_require_providers(field):
+    with pytest.raises(CliError, match=f"{field} requires providers"):
+        spec_of({"spec": owned(gate={field: 5})})

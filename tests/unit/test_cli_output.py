@@ -129,6 +129,15 @@ def test_explain_from_status_says_what_is_missing_and_why() -> None:
     assert "Conflict" not in text  # its status is normal
 
 
+def test_explain_shows_tokens_and_the_wait_for_a_provider():
+    values = {"tokenRate": "250", "providerWaitRatio": "0.4"}
+    signals = [{"name": name, "value": value, "health": "Fresh"} for name, value in values.items()]
+    body = {**BODY, "status": {**BODY["status"], "signals": signals}}
+    text = printed(explained(from_status(body, missing=""), full=False, now=NOW))
+    assert "15,000 per minute" in text
+    assert "waited for it during 40% of the last minute" in text
+
+
 def test_explain_without_a_decision_suggests_checking_the_operator() -> None:
     text = printed(explained(from_status(dict(EMPTY), missing="no record"), full=True, now=NOW))
     assert "Check that the operator is running" in text

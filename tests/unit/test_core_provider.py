@@ -94,3 +94,16 @@ def test_call_counter_at_zero_is_not_a_hanging_provider() -> None:
     loop = Loop(FOUR)
     loop.ticks(60, **busy(12, upstream_call_rate=0.0))
     assert loop.ticks(60, **busy(120, upstream_call_rate=0.0)).settings.replicas >= 30
+
+
+@pytest.mark.parametrize(
+    ("cause", "reason"),
+    [({"upstream_429_rate": 2.0}, Reason.RATE_LIMITED), ({"breaker_state": 2.0}, Reason.HOLDING_DEPENDENCY)],
+)
+def test_no_pod_is_added_for_runs_that_wait_for_the_provider(cause, reason):
+    loop = Loop(FOUR)
+    before = loop.ticks(120, **busy(20, upstream_call_rate=10.0)).settings.replicas
+    queue = busy(20, upstream_call_rate=10.0, queue_depth=200.0, provider_wait_ratio=0.5)
+    held = loop.ticks(60, **queue, **cause)
+    assert (held.settings.replicas, held.kept[0].reason) == (before, reason)
+    assert loop.ticks(5, **queue).settings.replicas > before, "a backlog is load once the provider has recovered"

@@ -65,6 +65,15 @@ def test_existing_gate_is_updated_without_rerouting_traffic() -> None:
     }
 
 
+def test_a_new_limit_updates_the_image_and_keeps_other_flags():
+    old = {"name": "agentscaler-gate", "image": "gate:1", "args": ["gate", "--queue-size=5", "--run-timeout-seconds=1"]}
+    patch = gate_patch(
+        adopting(gate={"runTimeoutSeconds": 9, "image": "gate:2"}), deployment(initContainers=[old]), "gate:2"
+    )
+    (changed,) = patch["spec"]["template"]["spec"]["initContainers"]
+    assert (changed["image"], changed["args"]) == ("gate:2", ["gate", "--queue-size=5", "--run-timeout-seconds=9"])
+
+
 def test_deployment_that_cannot_be_patched_is_reported() -> None:
     with pytest.raises(GateError, match="has no container other"):
         gate_patch(adopting(container="other"), deployment(), "gate:1")

@@ -22,6 +22,7 @@ NOT_SIMULATED = {
     SignalName.EXTERNAL_DEMAND: "all work comes as requests",
     SignalName.EXTERNAL_RUNNING: "all work comes as requests",
     SignalName.BACKGROUND_RUNS: "all work is done within requests",
+    SignalName.PROVIDER_WAIT_RATIO: "simulated pods reject runs while their breakers are open",
     SignalName.APPLIED_GENERATION: "it only shows that a queue worker has settings",
     SignalName.PEER_LINKS: "simulated pods have no gates that pass runs to each other",
     SignalName.SHARED_RUN_RATE: "it counts only together with the links between gates",

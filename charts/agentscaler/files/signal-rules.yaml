@@ -18,11 +18,12 @@ groups:
     rules:
       - record: agentscaler:signal:by_object
         labels:
-          rule: long-1e41baa3
+          rule: long-a9f834ae
         expr: |-
           label_replace(sum by (namespace,obj)(max by (namespace,pod,obj)(label_replace(label_replace(sum by (namespace,pod,agent_deployment,job,instance,prometheus_replica,__replica__)(rate(agent_requests_total{}[300s])),"obj","$1","pod","(.+)-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"),"obj","$1","agent_deployment","(.+)"))),"signal","requestRate300","","")
           or label_replace(sum by (namespace,obj)(max by (namespace,pod,obj)(label_replace(label_replace(sum by (namespace,pod,agent_deployment,job,instance,prometheus_replica,__replica__)(rate(agent_requests_total{}[600s])),"obj","$1","pod","(.+)-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"),"obj","$1","agent_deployment","(.+)"))),"signal","requestRate600","","")
           or label_replace(sum by (namespace,obj)(max by (namespace,pod,obj)(label_replace(label_replace(sum by (namespace,pod,agent_deployment,job,instance,prometheus_replica,__replica__)(rate(agent_provider_calls_total{}[600s])),"obj","$1","pod","(.+)-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"),"obj","$1","agent_deployment","(.+)"))),"signal","providerCallRate","","")
+          or label_replace(sum by (namespace,obj)(max by (namespace,pod,obj)(label_replace(label_replace(sum by (namespace,pod,agent_deployment,job,instance,prometheus_replica,__replica__)(rate(agent_provider_tokens_total{}[300s])),"obj","$1","pod","(.+)-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"),"obj","$1","agent_deployment","(.+)"))),"signal","tokenRate","","")
           or label_replace(sum by (namespace,obj)(max by (namespace,pod,obj)(label_replace(label_replace(sum by (namespace,pod,agent_deployment,job,instance,prometheus_replica,__replica__)(rate(agent_calls_outside_runs_total{}[600s])),"obj","$1","pod","(.+)-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"),"obj","$1","agent_deployment","(.+)"))),"signal","outsideCallRate","","")
           or label_replace(sum by (namespace,obj)(max by (namespace,pod,obj)(label_replace(label_replace(sum by (namespace,pod,agent_deployment,job,instance,prometheus_replica,__replica__)(rate(agent_early_responses_total{}[600s])),"obj","$1","pod","(.+)-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"),"obj","$1","agent_deployment","(.+)"))),"signal","earlyResponseRate","","")
           or label_replace(sum by (namespace,obj)(max by (namespace,pod,obj)(label_replace(label_replace(sum by (namespace,pod,agent_deployment,job,instance,prometheus_replica,__replica__)(rate(agent_peer_runs_total{direction="received"}[300s])),"obj","$1","pod","(.+)-[4-9bcdf]{5,10}-[b-df-hj-np-tv-xz24-9]{5}"),"obj","$1","agent_deployment","(.+)"))),"signal","sharedRunRate","","")

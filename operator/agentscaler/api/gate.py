@@ -83,7 +83,7 @@ class GateCache(Model):
 
     calls: Literal["Deterministic", "All"] | None = None
     """The calls that are cached. Deterministic: embeddings, and generation with temperature 0 and no tools. All:
-    embeddings and all generation, so identical prompts get the same response even at a higher temperature.
+    also generation at a higher temperature or with function tools, so identical prompts get the same response.
     Effective default: Deterministic."""
 
 
@@ -91,7 +91,28 @@ def _call_limit_has_providers(gate: Gate) -> bool:
     return gate.max_concurrent_calls is None or gate.providers is not None
 
 
-_INBOUND_FIELDS = ("port", "portVariable", "runs", "sessionHeaders", "drainSeconds")
+_INBOUND_FIELDS = (
+    "port",
+    "portVariable",
+    "runs",
+    "sessionHeaders",
+    "queueSize",
+    "runTimeoutSeconds",
+    "maxRunWaitSeconds",
+    "drainSeconds",
+)
+_Seconds = Annotated[int, Field(ge=0, le=86_400)]
+_Timeout = Annotated[int, Field(ge=1, le=86_400)]
+
+
+def _needs_providers(field: str, name: str) -> Rule:
+    return Rule(
+        f"!has(self.{field}) || has(self.providers) || has(self.line)",
+        f"{field} requires providers, because the gate sees only the calls that it proxies: list the model providers "
+        "in gate.providers",
+        lambda gate: getattr(gate, name) is None or gate.providers is not None,
+        f".{field}",
+    )
 
 
 class Gate(Model):
@@ -118,6 +139,9 @@ class Gate(Model):
             lambda gate: gate.cache is None or gate.providers is not None,
             ".cache",
         ),
+        _needs_providers("callTimeoutSeconds", "call_timeout_seconds"),
+        _needs_providers("maxHoldSeconds", "max_hold_seconds"),
+        _needs_providers("maxRunWaitSeconds", "max_run_wait_seconds"),
         Rule(
             "!has(self.inbound) || self.inbound || has(self.providers) || has(self.line)",
             "inbound: false requires providers, because the gate then sees only the agent's model calls: list the "
@@ -148,6 +172,13 @@ class Gate(Model):
     the gate takes over only the port's name, and Services must use that name as targetPort. Effective default: none."""
     runs: GateRuns | None = None
     """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
+    queue_size: Annotated[int, Field(ge=0, le=100_000)] | None = None
+    """Maximum number of runs that wait for a worker in each pod. Further runs get status 503.
+    Effective default: 100."""
+    run_timeout_seconds: _Timeout | None = None
+    """Maximum duration of a run after it has left the queue. The gate then closes its connection to the agent, frees
+    the worker and counts an error. The client gets status 504, or a broken response if that has begun. It does not
+    apply to WebSockets. Effective default: no limit."""
     share_queue: bool | None = None
     """If true, a gate whose workers are all busy passes new runs to a pod with a free worker, and requests that belong
     to a session reach the pod that holds the session. Leave it off if a load balancer keeps clients on their pods by
@@ -177,6 +208,17 @@ class Gate(Model):
     max_concurrent_calls: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Maximum concurrent calls to the model providers, across all pods. Set it to this service's share of the account's
     limit. Further calls wait. Requires providers and delivery mode Hot. Effective default: no limit."""
+    call_timeout_seconds: _Timeout | None = None
+    """Maximum duration of one attempt of a provider call, including a streamed response. The agent then gets status
+    504, or a broken response, and the call counts as a timeout. Requires providers. Effective default: no limit."""
+    max_hold_seconds: _Seconds | None = None
+    """Maximum time for which the gate holds and retries a provider call during an outage or a rate limit. A hold never
+    exceeds half of the timeout that the client states. Requires providers. Effective default: that half, or 60 if the
+    client states no timeout."""
+    max_run_wait_seconds: _Seconds | None = None
+    """Maximum time for which a new run waits in the queue while the circuit breakers are open. It then gets status 503.
+    For a rate limit, a run waits at most 20 seconds. With 0, open breakers reject runs at once, and no run waits for a
+    rate limit. Requires providers. Effective default: maxHoldSeconds, or 60."""
     cache: GateCache | None = None
     """Caches the responses of the model providers in each gate, separately for each credential. Identical calls that
     are in flight share one request. Requires providers. `tuning.cache` sets the size and TTL. The cache can use three
@@ -210,7 +252,8 @@ class Gate(Model):
     def configures_inbound(self) -> bool:
         """Whether a field is set that applies only to inbound requests."""
         fields = (self.port, self.port_variable, self.runs, self.session_headers, self.drain_seconds)
-        return bool(self.inbound or self.share_queue) or any(each is not None for each in fields)
+        limits = (self.queue_size, self.run_timeout_seconds, self.max_run_wait_seconds)
+        return bool(self.inbound or self.share_queue) or any(each is not None for each in (*fields, *limits))
 
 
 def pod_fields(gate: Mapping[str, Any]) -> dict[str, Any]:

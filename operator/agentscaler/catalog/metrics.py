@@ -66,6 +66,8 @@ OF_PEERS: Final = frozenset(
 OF_GATES: Final = OF_PEERS | {
     "bypassing",
     "provider_calls",
+    "provider_wait",
+    "tokens",
     "outside_calls",
     "early_responses",
     "background_work",
@@ -116,6 +118,8 @@ class Metrics:
     cache_entries: Metric | None = None
     bypassing: Metric | None = None
     provider_calls: Metric | None = None
+    provider_wait: Metric | None = None
+    tokens: Metric | None = None
     outside_calls: Metric | None = None
     early_responses: Metric | None = None
     background_work: Metric | None = None

@@ -41,6 +41,8 @@ CONTRACT: Final = Metrics(
     applied_generation=gauge("agent_tuning_applied_generation"),
     bypassing=gauge("agent_bypassing_connections"),
     provider_calls=counter("agent_provider_calls_total"),
+    provider_wait=counter("agent_provider_wait_seconds_total"),
+    tokens=counter("agent_provider_tokens_total"),
     outside_calls=counter("agent_calls_outside_runs_total"),
     early_responses=counter("agent_early_responses_total"),
     background_work=gauge("agent_background_work"),
@@ -121,6 +123,10 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.CACHE_MISS_RATE: Source("1/s", "cache_misses", window=300, query="cache"),
     S.BYPASSING: Source("connections", "bypassing", query="waiting", about="gate only"),
     S.PROVIDER_CALL_RATE: Source("1/s", "provider_calls", window=600, query="refusals", about="egress proxy only"),
+    S.PROVIDER_WAIT_RATIO: Source(
+        "0..1", "provider_wait", "avg", window=60, query="refusals", about="egress proxy only"
+    ),
+    S.TOKEN_RATE: Source("1/s", "tokens", window=300, query="refusals", about="egress proxy only"),
     S.OUTSIDE_CALL_RATE: Source("1/s", "outside_calls", window=600, query="refusals", about="egress proxy only"),
     S.BACKGROUND_RUNS: Source("runs", "background_runs", query="waiting", about="egress proxy only"),
     S.EARLY_RESPONSE_RATE: Source("1/s", "early_responses", window=600, query="refusals", about="gate only"),

@@ -17,6 +17,7 @@ from agentscaler.cli.explain_capacity import capacity_rows, curve_chart
 from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
 from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
 from agentscaler.core.estimators.routing import SEPARATE_QUEUES
+from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import ControllerState, PodLimit
 from agentscaler.core.model.wording import counted
 from agentscaler.stored import stored_memory
@@ -193,7 +194,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
     sections: dict[str, Sequence[RenderableType]] = {
         "Decision": _decision(e, moment),
         "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
-        "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e)]),
+        "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e), *_provider(e)]),
         "Learned": _labelled(_learned(e.state)) if e.state is not None else [],
         "Run time by concurrency": curve_chart(e.state.capacity) if e.state is not None else [],
         "Conditions": [_conditions(e, full=full)],
@@ -255,6 +256,17 @@ def _load(e: Explanation) -> list[tuple[str, str]]:
     rows.append(("Forecast", f"{e.demand_runs:.1f} concurrent runs{horizon}, when a new pod could be ready"))
     if e.margin_runs is not None:
         rows.append(("Headroom", f"{e.margin_runs:.1f} workers above the sustained load"))
+    return rows
+
+
+def _provider(e: Explanation) -> list[tuple[str, str]]:
+    """Describe the use of the model providers."""
+    fresh = {each.name: float(each.value or 0) for each in e.signals if each.health == "Fresh"}
+    rows = []
+    if tokens := fresh.get(SignalName.TOKEN_RATE):
+        rows.append(("Tokens", f"{60 * tokens:,.0f} per minute"))
+    if share := fresh.get(SignalName.PROVIDER_WAIT_RATIO):
+        rows.append(("Provider", f"queued runs waited for it during {share:.0%} of the last minute"))
     return rows
 
 

@@ -23,6 +23,7 @@ from agentscaler.gate.transport.address import Address
 if TYPE_CHECKING:
     from agentscaler.gate.serve import Options
 
+_MAX_SECONDS: Final = 86_400
 _DESCRIPTION: Final = (
     "Run the gate, a sidecar reverse proxy in front of an agent. It limits concurrent runs (agent requests), queues "
     "the excess, exports metrics, and drains in-flight runs before the pod terminates."
@@ -56,7 +57,7 @@ def gate(words: Sequence[str]) -> None:
     options = Options(
         url, listen, admin, parsed.settings_dir, parsed.workers, parsed.queue_size, parsed.drain_seconds, runs
     )
-    options = _with_peers(options, parsed)
+    options = _with_times(_with_peers(options, parsed), parsed)
     if parsed.memory_limit is not None:
         options = replace(options, memory_limit_bytes=parsed.memory_limit * 2**20)
     if parsed.egress_listen is not None or parsed.provider:
@@ -123,6 +124,12 @@ def build_parser() -> ArgumentParser:
         type=int,
     )
     option(
+        "--run-timeout-seconds",
+        "SECONDS",
+        "Maximum duration of a run after it has left the queue. It then gets status 504. Default: no limit.",
+        type=float,
+    )
+    option(
         "--memory-limit",
         "MIB",
         "Memory in MiB that the gate may use. Default: the memory limit of its container, or if there is none, 128 "
@@ -152,6 +159,26 @@ def build_parser() -> ArgumentParser:
         "NAME=URL",
         "Model provider that the egress proxy serves. Can be repeated. Default: openai, anthropic and google.",
         action="append",
+    )
+    option(
+        "--call-timeout-seconds",
+        "SECONDS",
+        "Maximum duration of one attempt of a provider call, including its response. Default: no limit.",
+        type=float,
+    )
+    option(
+        "--max-hold-seconds",
+        "SECONDS",
+        "Maximum time for which a provider call is held and retried. Default: half of the client's timeout, or 60 if "
+        "the client states none.",
+        type=float,
+    )
+    option(
+        "--max-run-wait-seconds",
+        "SECONDS",
+        "Maximum time for which a new run waits for a failing provider. For a rate limit, it waits at most 20. With 0, "
+        "an open circuit breaker rejects runs at once. Default: --max-hold-seconds, or 60.",
+        type=float,
     )
     parser.add_argument(
         "--cache",
@@ -227,6 +254,7 @@ def _read(words: Sequence[str]) -> Namespace:
     for name in ("drain_seconds", "session_idle_seconds", "session_drain_seconds"):
         if not getattr(parsed, name) >= 0:  # also rejects NaN
             parser.error(f"--{name.replace('_', '-')} must be at least 0.")
+    _check_times(parser, parsed)
     if parsed.cache_calls is not None and not parsed.cache:
         parser.error("--cache-calls requires --cache.")
     if parsed.no_inbound and parsed.egress_listen is None:
@@ -234,6 +262,30 @@ def _read(words: Sequence[str]) -> Namespace:
     if parsed.no_inbound and (parsed.peers or parsed.session_header or parsed.run_method or parsed.run_path):
         parser.error("--no-inbound cannot be combined with --peers, --session-header, --run-method or --run-path.")
     return parsed
+
+
+def _check_times(parser: ArgumentParser, parsed: Namespace) -> None:
+    for name in ("run_timeout_seconds", "call_timeout_seconds", "max_hold_seconds", "max_run_wait_seconds"):
+        flag, seconds = f"--{name.replace('_', '-')}", getattr(parsed, name)
+        if seconds is None:
+            continue
+        if not 0 <= seconds <= _MAX_SECONDS:  # also rejects NaN
+            parser.error(f"{flag} must be between 0 and {_MAX_SECONDS}.")
+        if "timeout" in name and not seconds:
+            parser.error(f"{flag} must be more than 0. For no limit, leave it out.")
+        if name != "run_timeout_seconds" and parsed.egress_listen is None:
+            parser.error(f"{flag} requires --egress-listen, for example --egress-listen=127.0.0.1:15081.")
+
+
+def _with_times(options: Options, parsed: Namespace) -> Options:
+    waits = (parsed.max_run_wait_seconds, parsed.max_hold_seconds, options.max_run_wait_seconds)
+    return replace(
+        options,
+        run_timeout_seconds=parsed.run_timeout_seconds,
+        call_timeout_seconds=parsed.call_timeout_seconds,
+        max_hold_seconds=parsed.max_hold_seconds,
+        max_run_wait_seconds=next(each for each in waits if each is not None),
+    )
 
 
 def _with_egress(options: Options, address: str | None, provider: list[str] | None) -> Options:

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import signal
 import traceback
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,6 +21,7 @@ from agentscaler.gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_bu
 from agentscaler.gate.peers.drain import SESSION_DRAIN_SECONDS
 from agentscaler.gate.peers.journal import Journal
 from agentscaler.gate.peers.sessions import IDLE_SECONDS, Sessions
+from agentscaler.gate.provider_wait import RUN_WAIT_SECONDS, ProviderWait
 from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import Agent
 from agentscaler.gate.transport.budget import Budget
@@ -65,6 +66,12 @@ class Options:
     session_drain_seconds: float = SESSION_DRAIN_SECONDS
     cache: Scope | None = None
     """The calls whose responses the egress proxy caches, or None for no cache."""
+    run_timeout_seconds: float | None = None
+    call_timeout_seconds: float | None = None
+    max_hold_seconds: float | None = None
+    """The longest hold of a provider call, or None for the default."""
+    max_run_wait_seconds: float = RUN_WAIT_SECONDS
+    """How long a run waits for a provider. With 0, an open circuit breaker rejects it at once."""
 
 
 async def serve(options: Options) -> None:
@@ -76,6 +83,7 @@ async def serve(options: Options) -> None:
     logging.getLogger("aiohttp.server").addFilter(_quotes_nothing)
     keep_header_bytes()
     agent = None if options.listen is None else Agent(options.agent)
+    conditions: list[Callable[[], bool]] = [] if agent is None else [lambda: not agent.worth_waiting]
     runtime = Runtime(
         settings_directory=options.settings_dir,
         defaults=Settings(workers=WorkerSettings(max_concurrent=options.workers)),
@@ -83,7 +91,8 @@ async def serve(options: Options) -> None:
         drain_delay_seconds=0.0 if agent is None else options.drain_seconds,
         serve_while_draining=True,
         runs_elsewhere=True,
-        may_start=lambda: agent is None or not agent.worth_waiting,
+        may_start=lambda: all(each() for each in conditions),
+        rejects_for_providers=not options.max_run_wait_seconds,
     )
     work = Work(runtime.metrics.registry, lambda: runtime.running)
     terminating = asyncio.Event()
@@ -96,7 +105,7 @@ async def serve(options: Options) -> None:
                 runtime.metrics.registry, options.memory_limit_bytes, runtime.cache if options.cache else None
             )
         )
-        gate = _Gate(options, stack, runtime, work, budget)
+        gate = _Gate(options, stack, runtime, work, budget, conditions)
         inbound, group = None, None
         if agent is not None and options.listen is not None:
             inbound, group = await gate.start_inbound(agent, options.listen)
@@ -123,6 +132,7 @@ class _Gate:
     runtime: Runtime
     work: Work
     budget: Budget
+    start_conditions: list[Callable[[], bool]]
 
     async def start_inbound(self, agent: Agent, address: Address) -> tuple[Inbound, Group | None]:
         options, stack, runtime, registry = self.options, self.stack, self.runtime, self.runtime.metrics.registry
@@ -142,7 +152,9 @@ class _Gate:
             stack.callback(lambda: journal.delete() if group.has_left else None)
             await stack.enter_async_context(group)  # before the listener, so that it outlives the last request
             stack.enter_context(self.work.tracking(group.obligations))
-        proxy = InboundProxy(runtime, agent, options.runs, self.work, sessions, group=group)
+        proxy = InboundProxy(
+            runtime, agent, options.runs, self.work, sessions, group=group, timeout_seconds=options.run_timeout_seconds
+        )
         listener = await stack.enter_async_context(Port(proxy.handle, address, self.budget, INBOUND))
         if group is not None:
             group.start()
@@ -152,10 +164,22 @@ class _Gate:
     async def start_egress(self, address: Address) -> None:
         from agentscaler.gate.egress.proxy import PROVIDERS, EgressProxy  # noqa: PLC0415 (see the class)
 
-        providers = self.options.providers or PROVIDERS
+        options = self.options
+        providers = options.providers or PROVIDERS
         egress = await self.stack.enter_async_context(
-            EgressProxy(self.runtime, self.work, providers, self.options.cache)
+            EgressProxy(
+                self.runtime,
+                self.work,
+                providers,
+                options.cache,
+                max_hold_seconds=options.max_hold_seconds,
+                timeout_seconds=options.call_timeout_seconds,
+            )
         )
+        if options.max_run_wait_seconds:
+            wait = ProviderWait(self.runtime, egress.throttle.holds_runs, options.max_run_wait_seconds)
+            self.start_conditions.append(wait.may_start)
+            self.stack.callback(asyncio.create_task(wait.enforce()).cancel)
         self.budget.include(lambda: egress.buffered_bytes)
         self.work.background.export(self.runtime.metrics.registry)
         await self.stack.enter_async_context(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import Any, Final
 
+from agentscaler.kube.manifests.gate_limits import with_limit_args
 from agentscaler.kube.manifests.gate_peers import sidecar_of, with_peer_args
 from agentscaler.kube.manifests.gate_sidecar import GateError, update_gate
 from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
@@ -48,6 +49,8 @@ def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> B
 def _update(pod: Body, record: AgentDeploymentRecord, image: str) -> None:
     sidecar = sidecar_of(pod)
     args = with_peer_args(sidecar.get("args") or (), record)
+    if record.spec is not None and record.spec.gate is not None:
+        args = with_limit_args(args, record.spec.gate)
     if set(args) != set(sidecar.get("args") or ()):
         # An older gate exits on these arguments, so the image is updated with them.
         _check_image_is_current(record)

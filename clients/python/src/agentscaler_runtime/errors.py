@@ -11,6 +11,7 @@ class RejectReason(StrEnum):
     MEMORY = "memory"
     BREAKER = "breaker"
     DRAINING = "draining"
+    RATE_LIMIT = "rate_limit"
 
 
 _CAUSES: Final = {
@@ -18,6 +19,7 @@ _CAUSES: Final = {
     RejectReason.MEMORY: "the pod is low on memory",
     RejectReason.BREAKER: "a circuit breaker is open",
     RejectReason.DRAINING: "the pod is shutting down",
+    RejectReason.RATE_LIMIT: "a model provider is limiting the rate of calls",
 }
 
 

@@ -221,7 +221,7 @@ class Provider:
             if succeeded:
                 route.record_success(epoch, sent_at)
                 counted = True
-            else:
+            elif call.status != 429 or history.counts_rate_limits:
                 counted |= route.record_failure(epoch, history, call.status, refused=call.refused)
             self._calls.pump()
 

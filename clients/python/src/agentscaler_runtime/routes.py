@@ -35,6 +35,7 @@ class CallHistory:
         arrived_at: Time of the call's arrival on the monotonic clock.
         failed_at: Time of the call's first failure.
         release_at: The latest time at which the client gets the provider's own response, even from an open breaker.
+        counts_rate_limits: Whether status 429 counts against the breaker. Clear it if the caller handles rate limits.
     """
 
     counted: bool = False
@@ -42,6 +43,7 @@ class CallHistory:
     arrived_at: float = field(default_factory=time.monotonic)
     failed_at: float = math.inf
     release_at: float = math.inf
+    counts_rate_limits: bool = True
 
 
 @dataclass(eq=False, slots=True)

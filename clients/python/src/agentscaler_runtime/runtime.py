@@ -98,6 +98,7 @@ class Runtime:
         runs_elsewhere: Whether another process executes the runs, as with a proxy. Memory is then not checked, and
             process metrics are not exported, because they would be mistaken for the agent's.
         may_start: Called before each start. Runs wait while it returns False.
+        rejects_for_providers: Whether runs are rejected while `check_providers` fails. If not, use `may_start`.
         registry: The registry for the metrics. By default, a new one is created.
 
     Attributes:
@@ -122,6 +123,7 @@ class Runtime:
         serve_while_draining: bool = False,
         runs_elsewhere: bool = False,
         may_start: Callable[[], bool] = lambda: True,
+        rejects_for_providers: bool = True,
         registry: CollectorRegistry | None = None,
     ) -> None:
         if memory_limit_bytes is not None and memory_limit_bytes < 1:
@@ -150,6 +152,7 @@ class Runtime:
             self._settings.circuit_breaker, self.metrics, classify=classify, window_calls=breaker_window_calls
         )
         self._classify = classify
+        self._rejects_for_providers = rejects_for_providers
         self._providers: dict[str, Provider] = {}
         self._routes = Routes(lambda: Circuit(self._settings.circuit_breaker, window_calls=breaker_window_calls))
         self._calls = Calls(self._settings.providers.max_concurrent_calls)
@@ -332,6 +335,14 @@ class Runtime:
             )
         return self._providers[name]
 
+    def check_providers(self) -> None:
+        """Check that a new run could use at least one of the models and credentials that runs have used recently.
+
+        Raises:
+            CircuitOpenError: The breakers of all of them would hold its calls.
+        """
+        self._routes.check()
+
     def drain(self) -> None:
         """Start a drain. Become unready now, and reject new and queued runs after the drain delay."""
         if self._draining.is_set():
@@ -388,7 +399,8 @@ class Runtime:
                 self._check_breakers()
             wait_seconds = await self._limiter.acquire(admission)
             try:
-                self._routes.check()
+                if self._rejects_for_providers:
+                    self.check_providers()
                 return wait_seconds, self.breaker.reserve()  # the breaker may have opened during the wait
             except CircuitOpenError:
                 self._limiter.release()
@@ -398,7 +410,8 @@ class Runtime:
 
     def _check_breakers(self) -> None:
         self.breaker.check()
-        self._routes.check()
+        if self._rejects_for_providers:
+            self.check_providers()
 
     def _refuse_if_draining(self) -> None:
         if self._shut.is_set() and not self._serve_while_draining:

@@ -111,11 +111,8 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
         cause = Cause.THROTTLED if provider.is_throttled(ctx) else Cause.FAILING_PROVIDER
         # 429s arrive in waves as breakers open and close, so removed pods would be needed again between waves.
         yield Limit(cause, min=current if cause is Cause.THROTTLED else min(before, current))
-        yield Limit(
-            cause,
-            max=max(before * (DEGRADED_GROWTH if provider.most_calls_succeed(ctx) else 1), current),
-            reported=True,
-        )
+        grows = provider.most_calls_succeed(ctx) and not provider.runs_wait(ctx)
+        yield Limit(cause, max=max(before * (DEGRADED_GROWTH if grows else 1), current), reported=True)
         yield Limit(cause, max=ctx.current.workers, knob=SettingName.WORKERS)
     elif before:  # it is unknown whether the outage has ended, which does not block scale-out
         yield Limit(Cause.UNKNOWN_DEMAND, min=min(before, current))

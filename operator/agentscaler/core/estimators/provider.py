@@ -16,6 +16,8 @@ number of calls, which is low enough for its window to fill at an agent's call r
 REJECTED_SHARE = 0.25
 """Share of runs that open breakers must reject to indicate a provider outage, so that the breaker of one pod does not
 tighten those of all others."""
+WAITING_SHARE = 0.1
+"""Share of the time in which gates must hold runs back for a provider, so that their queue does not count as load."""
 HYSTERESIS = 0.1
 """Distance from one half that the share of failed calls needs to switch the breaker between opening early and late. It
 prevents flapping when about half of the calls fail."""
@@ -69,11 +71,19 @@ def is_failing(ctx: DecisionContext) -> bool:
 
 
 def breakers_reject(ctx: DecisionContext, seconds: float) -> bool:
-    """Return whether breakers have rejected many runs for this long, or, without that counter, whether one is open."""
+    """Return whether breakers hold or reject many runs for this long, or, without a counter, whether one is open."""
     rejected, ended = ctx.value(SignalName.REJECTED_BREAKER_RATE), ctx.amount(SignalName.REQUEST_RATE_60)
+    if ctx.amount(SignalName.BREAKER_STATE) >= OPEN and runs_wait(ctx):
+        return True
     if rejected is None:
         return ctx.amount(SignalName.BREAKER_STATE) >= OPEN
     return rejected > REJECTED_SHARE * min(seconds / RATE_SECONDS, 1.0) * (rejected + ended)
+
+
+def runs_wait(ctx: DecisionContext) -> bool:
+    """Return whether gates keep new runs in their queues because of a rate limit or an outage that still lasts."""
+    lasts = is_throttled(ctx) or ctx.amount(SignalName.BREAKER_STATE) >= OPEN
+    return lasts and ctx.amount(SignalName.PROVIDER_WAIT_RATIO) >= WAITING_SHARE
 
 
 def hides_demand(ctx: DecisionContext) -> bool:
@@ -86,7 +96,7 @@ def hides_demand(ctx: DecisionContext) -> bool:
     calls = ctx.value(SignalName.UPSTREAM_CALL_RATE)
     since = ctx.state.upstream_bad_since
     most_refused = ctx.amount(SignalName.REJECTED_BREAKER_RATE) > ctx.amount(SignalName.REQUEST_RATE_60)
-    if throttled >= DOWN_SHARE or (most_refused and ctx.amount(SignalName.BREAKER_STATE) >= OPEN):
+    if throttled >= DOWN_SHARE or runs_wait(ctx) or (most_refused and ctx.amount(SignalName.BREAKER_STATE) >= OPEN):
         return True
     if calls == 0 and ctx.now - ctx.state.called_at < RECENT_SECONDS and ctx.amount(SignalName.IN_FLIGHT) >= MIN_CALLS:
         return True  # hanging calls have no outcome yet

@@ -71,6 +71,8 @@ class SignalName(StrEnum):
     UPSTREAM_CALL_RATE = "upstreamCallRate"
     BYPASSING = "bypassing"
     PROVIDER_CALL_RATE = "providerCallRate"
+    PROVIDER_WAIT_RATIO = "providerWaitRatio"
+    TOKEN_RATE = "tokenRate"  # noqa: S105 (tokens of a model)
     OUTSIDE_CALL_RATE = "outsideCallRate"
     BACKGROUND_RUNS = "backgroundRuns"
     EARLY_RESPONSE_RATE = "earlyResponseRate"

@@ -21,21 +21,26 @@ _NEARLY: Final = 0.95
 
 
 class CallTimeout:
-    """The SDK's timeout for one call, measured from the call's arrival.
+    """The SDK's timeout for one call, measured from the call's arrival. `max_hold_seconds` replaces the default hold.
 
     Attributes:
         release_at: When the client gets the provider's own response, even if the breaker is open. It is on the
             monotonic clock, and may be infinite.
+        asks_for_hold: Whether the client has stated how long the call may be held.
 
     Raises:
         ValueError: The client's limit on the hold time is invalid.
     """
 
-    def __init__(self, headers: Mapping[str, str]) -> None:
+    def __init__(self, headers: Mapping[str, str], max_hold_seconds: float | None = None) -> None:
         self._heard_at = time.monotonic()
         self._timeout = next((seconds for name in _TIMEOUT_HEADERS if (seconds := _seconds(headers.get(name)))), None)
         # Leave the other half of the timeout for the provider's response.
-        self._held_until = self._heard_at + (self._timeout / 2 if self._timeout else HOLD_SECONDS)
+        half = self._timeout / 2 if self._timeout else math.inf
+        if max_hold_seconds is None:
+            max_hold_seconds = half if self._timeout else HOLD_SECONDS
+        self._held_until = self._heard_at + min(half, max_hold_seconds)
+        self.asks_for_hold = MAX_HOLD_HEADER in headers
         self.release_at = self._heard_at + _max_hold_seconds(headers)
 
     @property

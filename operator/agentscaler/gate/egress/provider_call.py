@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -27,6 +28,8 @@ from agentscaler.gate.egress.follow_up import FollowUps
 from agentscaler.gate.egress.metrics import EgressMetrics
 from agentscaler.gate.egress.provider_error import ResponseStart
 from agentscaler.gate.egress.recipient import Recipient
+from agentscaler.gate.egress.throttle import Kind, Throttle
+from agentscaler.gate.egress.throttled_call import ThrottledCall
 from agentscaler.gate.egress.token_usage import TokenUsage
 from agentscaler.gate.egress.upstream import Upstream
 from agentscaler.gate.transport.http import ProxiedResponse, Written, end_to_end, reason, refusal
@@ -34,7 +37,7 @@ from agentscaler.gate.transport.tunnel import tunnel
 from agentscaler_runtime import Call, CircuitOpenError, Provider
 from agentscaler_runtime.routes import CallHistory
 from agentscaler_runtime.target import Operation, Target
-from agentscaler_runtime.upstream import NOT_PROCESSED, client_retries
+from agentscaler_runtime.upstream import NOT_PROCESSED, UpstreamErrorKind, client_retries
 
 _NOT_AGAIN: Final = {"x-should-retry": "false"}
 """Stops the OpenAI and Anthropic SDKs from retrying. The call has already waited longer than their retries would."""
@@ -54,6 +57,10 @@ class _TimedOutError(_HungUpError, TimeoutError):
     """The agent disconnected because its timeout expired."""
 
 
+class _TooSlowError(TimeoutError):
+    """The attempt has exceeded the gate's own timeout."""
+
+
 @dataclass(frozen=True, slots=True)
 class Destination:
     """Where a call is sent."""
@@ -62,6 +69,15 @@ class Destination:
     upstream: Upstream
     url: URL
     follow_ups: FollowUps
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """What all calls have in common. `timeout_seconds` limits each attempt, including its response."""
+
+    metrics: EgressMetrics
+    throttle: Throttle
+    timeout_seconds: float | None
 
 
 class ProviderCall:
@@ -75,15 +91,20 @@ class ProviderCall:
         target: Target,
         *,
         timeout: CallTimeout,
-        metrics: EgressMetrics,
+        shared: Shared,
     ) -> None:
         self._request = request
         self._body = body
         self._provider = provider
         self._target = target
-        self._metrics = metrics
+        self._metrics = shared.metrics
+        self._timeout_seconds = None if "Upgrade" in request.headers else shared.timeout_seconds
+        kind = Kind.of(provider.name, target, request.headers, body.content)
+        self._rate_limit = ThrottledCall(shared.throttle, kind, body.content, timeout)
         self._client_timeout = timeout
-        self._history = CallHistory(counted=client_retries(request.headers) > 0, release_at=timeout.release_at)
+        self._history = CallHistory(
+            counted=client_retries(request.headers) > 0, release_at=timeout.release_at, counts_rate_limits=False
+        )
         self._failed = 0
         self._may_repeat_work = request.method in ("GET", "HEAD") or target.operation is not Operation.OTHER
         self._held_in_full = False
@@ -96,7 +117,7 @@ class ProviderCall:
             if isinstance(attempted, web.StreamResponse):
                 return attempted
             self._failed += 1
-            with self._metrics.pausing(self._provider.name):
+            with self._metrics.pausing(self._provider.name), self._rate_limit.holding():
                 await asyncio.sleep(attempted)
 
     async def _space_client_retry(self) -> None:
@@ -121,7 +142,7 @@ class ProviderCall:
                 hold_seconds=self._client_timeout.left_seconds, target=self._target, history=self._history
             ) as call:
                 try:
-                    return await self._send(call, destination, recipient)
+                    return await self._send_in_time(call, destination, recipient)
                 except (asyncio.CancelledError, ConnectionError) as error:
                     if not recipient.gone:
                         raise
@@ -131,6 +152,8 @@ class ProviderCall:
                     raise
         except _HungUpError:
             return Written(status=499)
+        except _TooSlowError:
+            return self._too_slow(recipient)
         except CircuitOpenError as error:
             return refusal(
                 503,
@@ -145,6 +168,17 @@ class ProviderCall:
             if call is not None and (outcome := call.outcome or ("429" if call.status == 429 else None)):
                 self._metrics.calls.labels(self._provider.name, outcome).inc()
 
+    async def _send_in_time(
+        self, call: Call, destination: Destination, recipient: Recipient
+    ) -> web.StreamResponse | float:
+        try:
+            async with asyncio.timeout(self._timeout_seconds) as limit:
+                return await self._send(call, destination, recipient)
+        except TimeoutError:
+            if limit.expired():
+                raise _TooSlowError from None
+            raise
+
     async def _send(self, call: Call, destination: Destination, recipient: Recipient) -> web.StreamResponse | float:
         request, upstream, url = self._request, destination.upstream, destination.url
         headers = end_to_end(request.headers)
@@ -154,7 +188,7 @@ class ProviderCall:
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         if socket:
             headers["Connection"], headers["Upgrade"] = "Upgrade", "websocket"
-        body = self._body.pieces() if request.body_exists else None
+        body, sent_at = self._body.pieces() if request.body_exists else None, time.monotonic()
         async with destination.session.request(
             request.method,
             url,
@@ -170,9 +204,14 @@ class ProviderCall:
             if socket and provider_response.status == 101:
                 await tunnel(request, provider_response)
                 return Written(status=101)
-            pause_seconds = self._pause_seconds(start.status, provider_response.headers)
-            if pause_seconds is not None:
+            if call.outcome == "success":
+                self._rate_limit.succeeded(sent_at)
+            elif call.outcome == UpstreamErrorKind.RATE_LIMITED:  # unlike an exhausted quota, it passes with time
+                if (pause_seconds := self._throttled_pause_seconds(provider_response.headers)) is not None:
+                    return pause_seconds
+            elif (pause_seconds := self._pause_seconds(start.status, provider_response.headers)) is not None:
                 return pause_seconds
+            self._rate_limit.forget_body()
             self._body.release()  # a stream can last minutes, and other calls need the space
             response = ProxiedResponse()
             response.set_status(provider_response.status, provider_response.reason)
@@ -219,6 +258,19 @@ class ProviderCall:
         log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
         recipient.abort()
         return Written(status=502)
+
+    def _too_slow(self, recipient: Recipient) -> web.StreamResponse:
+        if recipient.begun:
+            recipient.abort()
+            return Written(status=504)
+        what = f"Provider {self._provider.name} did not respond within {self._timeout_seconds:g} s."
+        return refusal(504, f"{what} To wait longer, raise spec.gate.callTimeoutSeconds.", None)
+
+    def _throttled_pause_seconds(self, headers: Mapping[str, str]) -> float | None:
+        seconds = self._rate_limit.pause_seconds(headers)
+        if seconds is None or not self._body.whole:
+            return None
+        return seconds if seconds <= self._client_timeout.left_seconds else None
 
     def _unanswered(self, error: ClientError) -> web.StreamResponse | float:
         name = self._provider.name

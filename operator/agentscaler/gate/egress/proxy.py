@@ -16,8 +16,9 @@ from agentscaler.gate.egress.cache.response_cache import CachedCall, ResponseCac
 from agentscaler.gate.egress.call_timeout import CallTimeout
 from agentscaler.gate.egress.follow_up import FollowUps
 from agentscaler.gate.egress.metrics import EgressMetrics
-from agentscaler.gate.egress.provider_call import Destination, ProviderCall
+from agentscaler.gate.egress.provider_call import Destination, ProviderCall, Shared
 from agentscaler.gate.egress.recipient import Client, Recipient
+from agentscaler.gate.egress.throttle import Throttle
 from agentscaler.gate.egress.upstream import Upstream, forward_proxy, trusted_certificates
 from agentscaler.gate.transport.http import refusal, session
 from agentscaler.gate.work.tracker import Work
@@ -69,7 +70,16 @@ def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
 class EgressProxy:
     """Handles the agent's provider calls. Use it as an async context manager."""
 
-    def __init__(self, runtime: Runtime, work: Work, providers: Mapping[str, URL], cache: Scope | None = None) -> None:
+    def __init__(
+        self,
+        runtime: Runtime,
+        work: Work,
+        providers: Mapping[str, URL],
+        cache: Scope | None = None,
+        *,
+        max_hold_seconds: float | None = None,
+        timeout_seconds: float | None = None,
+    ) -> None:
         """Set up the routes without connecting.
 
         Args:
@@ -77,11 +87,16 @@ class EgressProxy:
             work: Knows which runs a call can belong to.
             providers: URLs by provider name. Each provider is served under `/NAME`.
             cache: The calls whose responses are cached, or None for no cache.
+            max_hold_seconds: The longest hold of a call, or None for the default.
+            timeout_seconds: The longest duration of an attempt, or None for no limit.
         """
         self._runtime = runtime
         tls = trusted_certificates()
         self._upstreams = {name: Upstream(name, url, forward_proxy(name, url), tls) for name, url in providers.items()}
         self._metrics = EgressMetrics(runtime.metrics.registry, [runtime.provider(name) for name in providers])
+        self.throttle = Throttle(lambda: runtime.limiter.waiting > 0)
+        self._shared = Shared(self._metrics, self.throttle, timeout_seconds)
+        self._max_hold_seconds = max_hold_seconds
         self._pool = BufferPool(ALL_BODIES_BYTES)
         self._follow_ups = FollowUps()
         self._cache = None if cache is None else ResponseCache(runtime, providers, cache, work.only_new_runs_since)
@@ -104,7 +119,7 @@ class EgressProxy:
         if found is None:
             return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._upstreams)}.", None)
         try:
-            timeout = CallTimeout(request.headers)
+            timeout = CallTimeout(request.headers, self._max_hold_seconds)
         except ValueError as error:
             return refusal(400, str(error), None)
         upstream, url = found
@@ -117,7 +132,7 @@ class EgressProxy:
             async def send(recipient: Recipient) -> web.StreamResponse:
                 if self._runtime.running == 0:
                     self._metrics.outside_runs.inc()
-                call = ProviderCall(request, body, provider, target, timeout=timeout, metrics=self._metrics)
+                call = ProviderCall(request, body, provider, target, timeout=timeout, shared=self._shared)
                 return await call.forward(Destination(self._session, upstream, url, self._follow_ups), recipient)
 
             if self._cache is None or not self._cache.accepts(request, target, body):

@@ -53,7 +53,15 @@ class InboundProxy:
     """Handles client requests. Paths are never logged, because they can contain tokens or names."""
 
     def __init__(
-        self, runtime: Runtime, agent: Agent, runs: Runs, work: Work, sessions: Sessions, *, group: Group | None
+        self,
+        runtime: Runtime,
+        agent: Agent,
+        runs: Runs,
+        work: Work,
+        sessions: Sessions,
+        *,
+        group: Group | None,
+        timeout_seconds: float | None,
     ) -> None:
         self._runtime = runtime
         self._agent = agent
@@ -61,6 +69,7 @@ class InboundProxy:
         self._work = work
         self._sessions = sessions
         self._group = group
+        self._timeout_seconds = timeout_seconds
         self._cancellations = Cancellations()
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -207,7 +216,8 @@ class InboundProxy:
                 run = exchange.run = await self._wait_for_worker(exchange, admission)
                 response.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
                 try:
-                    handled = await self._pass(exchange)
+                    limited = self._timeout_seconds is not None and not exchange.socket
+                    handled = await (self._pass_in_time(exchange) if limited else self._pass(exchange))
                 except asyncio.CancelledError:
                     if response.prepared and response.status < 500:
                         # Not a failure: many clients close a stream at its last event, before the agent does.
@@ -249,6 +259,17 @@ class InboundProxy:
         if not self._runtime.ready:
             response.force_close()
         return response
+
+    async def _pass_in_time(self, exchange: Exchange) -> web.StreamResponse:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._timeout_seconds):
+                return await self._pass(exchange)
+        if not exchange.response.prepared:
+            what = f"The run did not finish within {self._timeout_seconds:g} s."
+            return refusal(504, f"{what} To wait longer, raise spec.gate.runTimeoutSeconds.", None)
+        if exchange.request.transport is not None:
+            exchange.request.transport.abort()  # otherwise the client would take the response for complete
+        return Written(status=504)
 
     async def _pass(self, exchange: Exchange) -> web.StreamResponse:
         request, socket, progress = exchange.request, exchange.socket, exchange.progress

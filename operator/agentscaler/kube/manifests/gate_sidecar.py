@@ -24,6 +24,7 @@ from agentscaler.api.gate import Gate
 from agentscaler.api.quantity import format_size
 from agentscaler.gate.cache_size import MIN_LIMIT_BYTES
 from agentscaler.kube.manifests.gate_egress import EGRESS_PORT, Egress, EgressError, route_through_gate
+from agentscaler.kube.manifests.gate_limits import with_limit_args
 from agentscaler.kube.manifests.gate_resources import default_resources
 from agentscaler.kube.manifests.sleep_hook import sleep_seconds
 from agentscaler.policy.gate_cache import memory_limit_bytes
@@ -358,7 +359,7 @@ def _sidecar(pod: Body, gate: Gate, image: str, settings: Body, egress: Egress, 
         "name": CONTAINER,
         "image": image,
         "restartPolicy": "Always",
-        "args": ["gate", *args, *egress.args, *_cache_args(gate)],
+        "args": with_limit_args(["gate", *args, *egress.args, *_cache_args(gate)], gate),
         **({"env": list(egress.env)} if egress.env else {}),
         "readinessProbe": {"httpGet": {"path": "/readyz", "port": ADMIN_PORT}, "timeoutSeconds": 5, "periodSeconds": 2},
         "lifecycle": {"postStart": _post_start()},

@@ -8,16 +8,9 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
-from typing import Final, Self
+from typing import Self
 
-PER_REQUEST_HEADER: Final = re.compile(
-    r"host|connection|keep-alive|content-length|transfer-encoding|expect|accept-encoding|cache-control|pragma|date"
-    r"|user-agent|x-stainless-.*|x-goog-api-client|x-server-timeout|(x-(ms-)?(client-)?)?request-id"
-    r"|x-correlation-id|traceparent|tracestate|baggage|b3|x-b3-.*|x-datadog-.*|sentry-trace|langsmith-trace"
-    r"|x-amzn-trace-id|x-cloud-trace-context|uber-trace-id",
-    re.IGNORECASE,
-)
-"""Headers that cannot change a response. All others are in the key, because any of them may hold a credential."""
+from agentscaler.gate.egress.headers import PER_REQUEST_HEADER
 
 
 @dataclass(frozen=True, slots=True)

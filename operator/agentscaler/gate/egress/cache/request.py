@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
 
-from agentscaler.gate.egress.cache.directives import PER_REQUEST_HEADER
 from agentscaler.gate.egress.cache.json_members import members
 from agentscaler.gate.egress.cache.skipped import Skipped
+from agentscaler.gate.egress.headers import PER_REQUEST_HEADER
 from agentscaler_runtime.target import Operation, Target
 
 _HASH_KEY: Final = os.urandom(32)

@@ -1,0 +1,156 @@
+"""Rate limits, the wait of new runs for a provider, and timeouts, in a real gate."""
+
+import asyncio
+import json
+
+import pytest
+from aiohttp import ClientError, ClientSession, web
+
+from agentscaler.gate.command import gate as gate_command
+from tests.component.test_gate import Server, metric, metrics, until
+from tests.component.test_gate_egress import EgressGate, provider, status
+from tests.component.test_gate_egress_failures import BREAKER, Stage
+
+__all__ = ["provider"]
+
+QUEUE = "agent_queue_depth"
+
+
+@pytest.fixture
+async def stage(tmp_path, provider, request):
+    """A gate with one run in flight. A test's parameter holds further arguments."""
+    (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": {"minimumNumberOfCalls": 1}}))
+    gate, agent = EgressGate(tmp_path, provider.port, *getattr(request, "param", ())), Server()
+    await agent.start(gate.agent_port)
+    gate.process.start()
+    try:
+        async with ClientSession() as session:
+            await until(session, f"{gate.admin_url}/readyz", 200)
+            run = asyncio.create_task(session.post(f"{gate.url}/waits"))
+            await metric(session, gate, "agent_inflight_requests", 1)
+            yield Stage(gate, provider, session)
+            agent.go_on.set()
+            (await run).close()
+    finally:
+        gate.process.kill()
+        await agent.stop()
+    assert "Traceback" not in (tmp_path / "gate.log").read_text()
+
+
+async def reaches(stage, name, value):
+    await metric(stage.session, stage.gate, name, value)
+
+
+async def test_a_repeated_call_is_held_and_new_runs_wait_for_it(stage):
+    assert await stage.call("a") == 200
+    stage.respond(a=status(429))
+    assert await stage.call("a") == 429, "a client that falls back gets the chance"
+    repeated = asyncio.create_task(stage.call("a"))
+    runs = []
+    while (await metrics(stage.session, stage.gate))["agent_provider_wait_seconds_total"] < 1:
+        runs.append(asyncio.create_task(stage.run()))
+        await asyncio.sleep(0.1)
+    assert not repeated.done()
+    stage.respond()
+    assert set(await asyncio.gather(repeated, *runs)) == {200}
+    assert (await metrics(stage.session, stage.gate))[BREAKER] == 0
+
+
+async def test_a_limit_on_one_tier_passes_through(stage):
+    async def call(**members):
+        url = f"{stage.gate.egress_url}/openai/v1/chat/completions"
+        async with stage.session.post(url, json={"model": "a", **members}) as response:
+            await response.read()
+            return response.status
+
+    assert await call() == 200
+    stage.respond(a=status(429))
+    assert [await call(service_tier="flex") for _ in range(20)] == [429] * 20
+    assert (len(stage.provider.seen), await stage.run()) == (21, 200)
+    stage.respond()
+    assert await call() == 200
+
+
+async def open_the_breaker(stage):
+    stage.respond(a=status(500))
+    assert await stage.call("a") >= 500
+    await reaches(stage, BREAKER, 2)
+
+
+async def test_a_run_waits_for_an_open_breaker(stage):
+    await open_the_breaker(stage)
+    run = asyncio.create_task(stage.run())
+    await reaches(stage, QUEUE, 1)
+    (stage.gate.directory / "tuning.json").write_text(
+        '{"generation":2,"circuitBreaker":{"waitDurationInOpenStateSeconds":1}}'
+    )
+    assert await run == 200
+
+
+@pytest.mark.parametrize(
+    ("stage", "waits"),
+    [(["--max-run-wait-seconds=0"], False), (["--max-run-wait-seconds=1"], True), (["--max-hold-seconds=1"], True)],
+    indirect=["stage"],
+)
+async def test_the_wait_for_an_open_breaker_is_bounded(stage, waits):
+    await open_the_breaker(stage)
+    async with stage.session.post(f"{stage.gate.url}/plain") as refused:
+        assert (refused.status, "breaker" in await refused.text(), "Retry-After" in refused.headers) == (
+            503,
+            True,
+            True,
+        )
+    found = await metrics(stage.session, stage.gate)
+    assert (found['agent_rejected_total{reason="breaker"}'], found["agent_queue_wait_seconds_sum"] >= 1) == (1, waits)
+
+
+@pytest.mark.parametrize("stage", [["--max-hold-seconds=0"]], indirect=True)
+async def test_the_longest_hold_applies_to_calls(stage):
+    stage.respond(a=status(503), b=status(429))
+    assert (await stage.call("b"), await stage.call("a"), stage.sent()) == (429, 503, {"a": 1, "b": 1})
+
+
+@pytest.mark.parametrize("stage", [["--run-timeout-seconds=1"]], indirect=True)
+async def test_a_hung_run_frees_its_worker_and_counts_as_an_error(stage):
+    async with stage.session.post(f"{stage.gate.url}/waits") as response:
+        assert (response.status, "runTimeoutSeconds" in await response.text()) == (504, True)
+    async with stage.session.post(f"{stage.gate.url}/events") as stream:
+        with pytest.raises(ClientError):
+            await stream.read()
+    await reaches(stage, 'agent_requests_total{status="error"}', 3)
+    await reaches(stage, "agent_inflight_requests", 0)
+
+
+@pytest.mark.parametrize(
+    "stage", [["--call-timeout-seconds=1"], ["--call-timeout-seconds=1", "--cache"]], indirect=True
+)
+async def test_a_hung_call_ends_and_counts_as_a_timeout(stage):
+    async def stalls(request):
+        response = web.StreamResponse()
+        await response.prepare(request)
+        await response.write(b"{")
+        await stage.provider.go_on.wait()
+        return response
+
+    stage.respond(a=stage.provider.waits, b=stalls)
+    assert await stage.call("a", path="embeddings") == 504
+    with pytest.raises(ClientError):
+        await stage.call("b", path="embeddings")
+    await reaches(stage, 'agent_provider_calls_total{outcome="timeout",provider="openai"}', 2)
+    assert stage.sent() == {"a": 1, "b": 1}
+
+
+@pytest.mark.parametrize(
+    ("option", "message"),
+    [
+        ("--run-timeout-seconds=0", "more than 0"),
+        ("--run-timeout-seconds=nan", "between 0 and"),
+        ("--max-hold-seconds=-1", "between 0 and"),
+        ("--call-timeout-seconds=5", "requires --egress-listen"),
+    ],
+)
+def test_invalid_times_are_named(option, message, capsys):
+    with pytest.raises(SystemExit):
+        gate_command([option])
+    last_line = capsys.readouterr().err.splitlines()[-1]
+    assert (option.partition("=")[0] in last_line, message in last_line) == (True, True)
