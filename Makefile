@@ -103,8 +103,8 @@ docs-serve: docs ## Build the site and serve it at http://127.0.0.1:8000
 bench-scale: linux setup ## Measure the operator with N objects on a real control plane (JSON=file saves the results)
 	$(BIN)/python -m benchmarks.scale --objects $(N) $(if $(JSON),--json $(JSON))
 
-bench-gate: linux setup ## Measure the gate's overhead against a direct connection and Go's reverse proxy (JSON=file saves the results)
-	$(BIN)/python -m benchmarks.gate $(if $(JSON),--json $(JSON))
+bench-gate: linux setup ## Measure the gate's overhead against a direct connection and Go's reverse proxy (BASELINE=ref adds other commits, JSON=file saves the results)
+	$(BIN)/python -m benchmarks.gate $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
 
 bench-control: setup ## Compare scaling quality with other autoscalers on recorded loads (JSON=file saves the results, FULL=1 runs all variants)
 	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full)

@@ -28,12 +28,13 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=10.0, help="duration of each overhead and offers measurement")
     parser.add_argument("--load-seconds", type=float, default=60.0, help="duration of the load in the part waits")
     parser.add_argument("--gates", type=int, default=100, help="number of gates in the part offers")
+    parser.add_argument("--baseline", action="append", default=[], help="also measure the overhead of this commit")
     parser.add_argument("--json", type=Path, help="write the result rows to this file")
     args = parser.parse_args()
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 16_384), hard))  # each queued run is an open connection
     measure: dict[str, Callable[[Path], Sequence[Any]]] = {
-        "overhead": lambda directory: overhead.measure_all(directory, args.rounds, args.seconds),
+        "overhead": lambda directory: overhead.measure_all(directory, args.rounds, args.seconds, args.baseline),
         "waits": lambda directory: asyncio.run(sharing.waits(directory, args.load_seconds)),
         "offers": lambda directory: asyncio.run(offers.rates(directory, args.gates, args.seconds / 2)),
         "disruption": lambda directory: [asyncio.run(sharing.disruption(directory))],
@@ -48,7 +49,9 @@ def main() -> None:
         rows += [{"part": part, **asdict(each)} for each in results]
         sections.append(getattr(report, part)(results))
         print(sections[-1], flush=True)
-    if vars(args) | {"json": None} == vars(parser.parse_args([])):  # only a complete run replaces the report
+    if vars(args) | {"json": None, "baseline": []} == vars(
+        parser.parse_args([])
+    ):  # only a complete run replaces the report
         REPORT.write_text("\n".join(sections))
     if args.json:
         args.json.write_text(json.dumps(rows, indent=1))

@@ -7,6 +7,7 @@ import compileall
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
@@ -75,8 +76,18 @@ def follow(way: Way, seconds: float) -> None:
     way.row.streams_mebibytes = way.mebibytes
 
 
-def measure_all(directory: Path, rounds: int, seconds: float) -> list[Row]:
-    """Measure all paths to one agent."""
+def _gate_of(commit: str, current: Process) -> Process:
+    """Return the same command for the source of another commit."""
+    source, packages = current.log.with_suffix(".source"), ("operator", "clients/python/src")
+    source.mkdir()
+    archive = subprocess.run(["git", "archive", commit, *packages], cwd=ROOT, check=True, stdout=subprocess.PIPE)
+    subprocess.run(["tar", "-x"], cwd=source, check=True, input=archive.stdout)
+    compileall.compile_dir(source, quiet=1)
+    return Process(current.argv, current.log, env={"PYTHONPATH": os.pathsep.join(packages)}, cwd=source)
+
+
+def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequence[str] = ()) -> list[Row]:
+    """Measure all paths to one agent, including the gates of the commits in `baselines`."""
     subprocess.run(
         [go(), "build", "-o", directory / "reverse_proxy", ROOT / "benchmarks/gate/reverse_proxy.go"],
         check=True,
@@ -100,6 +111,13 @@ def measure_all(directory: Path, rounds: int, seconds: float) -> list[Row]:
         Way("gate with --peers", sharing, gates[sharing]),
         Way("Go's ReverseProxy", proxy, go_proxy),
     ]
+    for commit in baselines:
+        port, admin = free_port(), free_port()
+        admins[port], gates[port] = (
+            admin,
+            _gate_of(commit, gate_process(directory, url, port, admin, "--workers=10000")),
+        )
+        ways.append(Way(f"gate of {commit}", port, gates[port]))
     with ExitStack() as stack:
         for process in (server, go_proxy, *gates.values()):
             process.start()

@@ -1,4 +1,4 @@
-"""Runs of an agent on the OpenAI SDK with its defaults: `python runs.py URL COUNT CALLS SEED`.
+"""Runs of an agent on the OpenAI SDK with its defaults: `python sdk_runs.py URL COUNT CALLS SEED`.
 
 It runs in a separate environment that has the SDK. It prints each run's duration as JSON, with null for a failed run.
 """
