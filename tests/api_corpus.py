@@ -254,7 +254,8 @@ CASES: tuple[Case, ...] = (
     Case(
         "a worker's gate with a port",
         owned(gate={"inbound": False, "providers": ["openai"], "port": 8000}),
-        "spec.gate.inbound: port, portVariable, runs, sessionHeaders, drainSeconds and shareQueue apply only",
+        "spec.gate.inbound: port, portVariable, runs, sessionHeaders, queueSize, runTimeoutSeconds, "
+        "maxRunWaitSeconds, drainSeconds and shareQueue apply only",
     ),
     Case(
         "call limit without providers",
@@ -270,6 +271,12 @@ CASES: tuple[Case, ...] = (
         "a path without its slash",
         owned(gate={"runs": {"paths": ["v1"]}}),
         "spec.gate.runs.paths: each path must start with '/'",
+    ),
+    Case("timeouts", owned(gate={"providers": ["openai"], "runTimeoutSeconds": 300, "callTimeoutSeconds": 60})),
+    Case("a timeout of zero", owned(gate={"runTimeoutSeconds": 0}), "spec.gate.runTimeoutSeconds"),
+    *(
+        Case(f"{name} without providers", owned(gate={name: 5}), f"spec.gate.{name}: {name} requires providers")
+        for name in ("callTimeoutSeconds", "maxHoldSeconds", "maxRunWaitSeconds")
     ),
     Case("a negative drain time", owned(gate={"drainSeconds": -1}), "spec.gate.drainSeconds"),
     Case("a shared queue", owned(gate={"shareQueue": True, "sessionHeaders": ["X-Session-Id", "Tenant"]})),

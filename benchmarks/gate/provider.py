@@ -39,6 +39,7 @@ class Scenario:
         phases: The seconds of each phase, and its load relative to `CALLS_PER_SECOND`.
         status: Returns a call's status, given its body and headers, its arm and the seconds since the start.
         marked: How two thirds of the runs differ from the others, if they do. Only the others are reported then.
+        names_users: Whether each run names its own `user`.
         arms: The paths to the provider.
         pods: The pods of each arm.
         workers: The workers of each gate.
@@ -49,6 +50,7 @@ class Scenario:
     phases: tuple[tuple[float, float], ...]
     status: Callable[[dict[str, Any], Any, Arm, float], int]
     marked: dict[str, Any] | None = None
+    names_users: bool = False
     arms: tuple[str, ...] = (ALONE, GATE)
     pods: int = 1
     workers: int = 64
@@ -90,12 +92,20 @@ class Row:
     p95_seconds: float
 
 
+_OVERLOAD: Final = ((30.0, 0.7), (150.0, 1.5), (40.0, 0.7))
 _PARTIAL: Final = ((60.0, 0.7),)
 SCENARIOS: Final = (
     Scenario(
         "150% of a rate limit",
-        ((30, 0.7), (150, 1.5), (40, 0.7)),
+        _OVERLOAD,
         lambda _, __, arm, now: arm.take_token(now),
+        pods=PODS,
+    ),
+    Scenario(
+        "The same, with a `user` for each run",
+        _OVERLOAD,
+        lambda _, __, arm, now: arm.take_token(now),
+        names_users=True,
         pods=PODS,
     ),
     Scenario(
@@ -115,9 +125,9 @@ SCENARIOS: Final = (
         workers=16,
     ),
     Scenario(
-        "Another tier is unavailable",
+        "Another tier becomes unavailable",
         _PARTIAL,
-        lambda body, *_: 429 if "service_tier" in body else 200,
+        lambda body, _, __, now: 429 if "service_tier" in body and now > 10 else 200,
         {"options": {"service_tier": "flex"}},
         workers=16,
     ),
@@ -177,6 +187,8 @@ class _Stage:
                 while (at := at + chance.expovariate(load * CALLS_PER_SECOND / CALLS)) < until:
                     await asyncio.sleep(self._began + at - time.monotonic())
                     run = {"name": f"{at:.6f}", "calls": CALLS, "options": {}, "padding": 0}
+                    if scenario.names_users:
+                        run["options"] = {"user": run["name"]}
                     if scenario.marked is not None and chance.random() < 2 / 3:
                         run |= scenario.marked
                     else:

@@ -65,6 +65,18 @@ async def mcp_session() -> None:
         assert [each.content[0].text for each in results] == [f"yes {name}" for name in NAMES]
 
 
+async def stateless_mcp_questions() -> None:
+    from mcp import Client
+    from mcp.types import ElicitResult
+
+    async def reply(_context: object, _question: object) -> ElicitResult:
+        return ElicitResult(action="accept", content={"text": "yes"})
+
+    async with Client(f"{URL}/mcp", elicitation_callback=reply) as client:
+        for name in NAMES:
+            assert (await client.call_tool("ask", {"name": name})).content[0].text == f"yes {name}"
+
+
 async def a2a_tasks() -> None:
     import httpx
     from a2a.client import ClientConfig, create_client
@@ -224,6 +236,7 @@ SCENARIOS = {
     "mcp-sse": mcp_calls,
     "mcp-session": mcp_session,
     "mcp-sse-session": mcp_session,
+    "mcp-stateless": stateless_mcp_questions,
     "a2a": a2a_tasks,
     "a2a-cancel": a2a_tasks,
     "gradio": gradio_jobs,

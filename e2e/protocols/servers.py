@@ -33,6 +33,24 @@ def serve_mcp() -> None:
     uvicorn.run(server.sse_app() if KIND == "mcp-sse" else server.streamable_http_app(), port=PORT)
 
 
+def serve_stateless_mcp() -> None:
+    """Ask the user without a session. The SDK seals the state of the call with a key that only this process has."""
+    from mcp.server.mcpserver import Context, MCPServer
+    from mcp.types import ElicitRequest, ElicitRequestFormParams, InputRequiredResult
+
+    server = MCPServer("questions")
+
+    @server.tool()
+    async def ask(name: str, ctx: Context) -> str | InputRequiredResult:
+        if ctx.input_responses:
+            return f"{ctx.input_responses['reply'].content['text']} {ctx.request_state}"
+        schema = {"type": "object", "properties": {"text": {"type": "string"}}}
+        question = ElicitRequest(params=ElicitRequestFormParams(message=name, requested_schema=schema))
+        return InputRequiredResult(input_requests={"reply": question}, request_state=name)
+
+    uvicorn.run(server.streamable_http_app(), port=PORT)
+
+
 def serve_a2a() -> None:
     from a2a.helpers.proto_helpers import new_task_from_user_message
     from a2a.server.agent_execution import AgentExecutor, RequestContext
@@ -93,6 +111,7 @@ def serve_socketio() -> None:
 SERVERS = {
     "mcp": serve_mcp,
     "mcp-sse": serve_mcp,
+    "mcp-stateless": serve_stateless_mcp,
     "a2a": serve_a2a,
     "gradio": serve_gradio,
     "adk": serve_adk,

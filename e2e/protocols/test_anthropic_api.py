@@ -93,8 +93,8 @@ class Stage:
 
 
 @pytest.fixture
-async def stage(tmp_path: Path, provider: Provider) -> AsyncIterator[Stage]:
-    gate = EgressGate(tmp_path, provider.port)
+async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[Stage]:
+    gate = EgressGate(tmp_path, provider.port, *getattr(request, "param", ()))
     gate.process.start()
     try:
         async with ClientSession() as session:
@@ -169,3 +169,23 @@ async def test_litellm_survives_an_outage_of_both_models(stage: Stage, max_hold:
     """The outage outlasts LiteLLM's own attempts on both models."""
     stage.provider.answers = [*[error(529, "overloaded_error")] * (2 * ATTEMPTS + 1), message]
     assert await stage.client("litellm", 1, max_hold) in (["large"], ["small"])
+
+
+@pytest.mark.parametrize("stage", [("--cache", "--cache-calls=all")], indirect=True)
+@pytest.mark.parametrize(
+    "scenario", [("anthropic", "create", "create"), ("anthropic", "stream", "stream"), ("litellm", 2)]
+)
+async def test_the_cache_stores_the_answer_and_lets_a_retry_through(stage: Stage, scenario: tuple[object, ...]) -> None:
+    stage.provider.answers = [message] * 2
+    assert await stage.client(*scenario) == stage.models() == ["large"] * 2
+    found = await metrics(stage.session, stage.gate)
+    skipped = {name: value for name, value in found.items() if name.startswith("agent_cache_skipped_total") and value}
+    assert skipped == {'agent_cache_skipped_total{reason="retry"}': 1}
+
+
+async def test_litellm_falls_back_from_a_rate_limit_and_is_then_not_held(stage: Stage) -> None:
+    stage.provider.answers = large_is_down(429, "rate_limit_error")
+    assert await stage.client("litellm", 1) == ["small"]
+    stage.provider.seen.clear()
+    assert await stage.client("litellm", 1) == ["small"]
+    assert stage.models() == [*["large"] * ATTEMPTS, "small"]

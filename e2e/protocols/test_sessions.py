@@ -82,3 +82,27 @@ async def test_a_session_survives_a_scale_out(tmp_path: Path, kind: str) -> None
         for gate in gates[1:]:
             assert (await metrics(session, gate))['agent_session_requests_total{route="forwarded"}'] > 0
         await metric(session, gates[0], "agent_sessions", 0)
+
+
+@pytest.mark.parametrize("routed", [True, False])
+async def test_the_answer_to_a_stateless_server_reaches_the_pod_that_asked(tmp_path: Path, routed: bool) -> None:
+    python = python_command("mcp", tmp_path)
+    gates = [Gate(tmp_path / name) for name in "ab"]
+    async with AsyncExitStack() as stack:
+        session = await stack.enter_async_context(ClientSession(connector=TCPConnector(limit=0)))
+        for gate in gates:
+            gate.directory.mkdir()
+            if routed:
+                gate.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.listen_port}" for each in gates))
+            argv = [*python, str(HERE / "servers.py"), "mcp-stateless", str(gate.agent_port)]
+            for process in (Process(argv, gate.directory / "agent.log", cwd=gate.directory), gate.process):
+                process.start()
+                stack.callback(process.kill)
+        for gate in gates:
+            await until(session, f"{gate.admin_url}/readyz", 200)
+        url = await stack.enter_async_context(balancer(session, gates))
+        client = Process([*python, HERE / "clients.py", "mcp-stateless", url, tmp_path, "6"], tmp_path / "client.log")
+        client.start()
+        stack.callback(client.kill)
+        await eventually(lambda: not client.alive)
+        assert (client.returncode == 0, "requestState" in client.log.read_text()) == (routed, not routed)

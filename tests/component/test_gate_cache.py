@@ -15,7 +15,7 @@ from aiohttp import ClientError, ClientResponse, ClientSession, TCPConnector, we
 from aiohttp.test_utils import RawTestServer
 
 from agentscaler.gate.cache_size import reserved_bytes
-from agentscaler.gate.egress.cache.entry import SETTLED_ANSWERS
+from agentscaler.gate.egress.cache.entry import RETRY_SECONDS, SETTLED_ANSWERS
 from agentscaler.gate.egress.cache.response_cache import IN_TRANSIT_BYTES, RESULT_HEADER
 from agentscaler.gate.egress.cache.shared import MAX_RESPONSE_BYTES
 from agentscaler.gate.egress.cache.skipped import Skipped
@@ -210,6 +210,16 @@ async def test_the_age_of_a_response_includes_its_time_in_other_caches(stage):
     async with await post(stage, input="a") as hit:
         assert int(hit.headers["Age"]) >= 500
     assert await result(stage, {"Cache-Control": "max-age=60"}, input="a") == "miss"
+
+
+async def test_a_rejected_answer_stays_blocked_after_a_slow_retry_that_fails(stage):
+    stage.provider.answers = [answer("bad"), after(stage.provider, answer("cut", "length")), answer("good")]
+    await result(stage)
+    retry = asyncio.create_task(result(stage))
+    await until_true(lambda: stage.provider.running == 1, "the retry reaches the provider")
+    await asyncio.sleep(RETRY_SECONDS)
+    stage.provider.go_on.set()
+    assert [await retry, await result(stage)] == ["miss", "miss"]
 
 
 async def test_each_idempotency_key_reaches_the_provider(stage):

@@ -9,8 +9,12 @@ Intended exceptions:
   run's connection or its provider calls end with that process.
 - A run may fail with 502 if it was on its way to the killed gate. It may have started, so it cannot be sent again.
 
-Not covered, because the bounds are longer than these faults: a gate that is away for more than 15 s (refusing) or
-60 s (silent) loses its sessions, and requests of sessions get 503 after 20 s of doubt.
+These exceptions need longer faults or more load than this test has:
+
+- While any gate is silent for more than 20 s, a new header session gets 503 in every pod. That gate may own it.
+- A gate that refuses connections for 15 s, or is silent for 60 s, loses its sessions. Otherwise the 503 would not end.
+- A tenant without a call in the last 10 minutes waits for another tenant's rate limit, and may be rejected. Nothing
+  shows that the limit is partial until one of its runs has started.
 """
 
 import asyncio

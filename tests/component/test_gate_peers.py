@@ -283,6 +283,17 @@ async def test_a_peer_that_fails_its_runs_is_ejected(stage: Stage) -> None:
     assert (await a.value("agent_peer_ejections_total"), b.agent.count("/flaky")) == (1, MAX_FAILURES)
 
 
+async def test_clients_cannot_eject_a_healthy_peer(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await a.occupy()
+    for number in range(MAX_FAILURES):
+        assert (await a.request("/no_chat")).status == 403
+        impatient = a.later("/busy")
+        await eventually(lambda sent=number: b.agent.count("/busy") > sent)
+        impatient.cancel()
+    assert ((await a.request("/who")).text, await a.value("agent_peer_ejections_total")) == ("b", 0)
+
+
 async def test_a_peer_whose_run_hangs_gets_no_further_run(stage: Stage) -> None:
     a, b = await stage.group("ab")
     await b.tune(workers={"maxConcurrent": 8})

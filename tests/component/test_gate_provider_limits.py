@@ -7,8 +7,10 @@ import pytest
 from aiohttp import ClientError, ClientSession, web
 
 from agentscaler.gate.command import gate as gate_command
+from harness.process import WAIT_TIMEOUT_SECONDS
+from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import Server, metric, metrics, until
-from tests.component.test_gate_egress import EgressGate, provider, status
+from tests.component.test_gate_egress import EgressGate, provider, status, well
 from tests.component.test_gate_egress_failures import BREAKER, Stage
 
 __all__ = ["provider"]
@@ -27,7 +29,7 @@ async def stage(tmp_path, provider, request):
         async with ClientSession() as session:
             await until(session, f"{gate.admin_url}/readyz", 200)
             run = asyncio.create_task(session.post(f"{gate.url}/waits"))
-            await metric(session, gate, "agent_inflight_requests", 1)
+            await until_true(lambda: agent.seen, "the run reaches the agent")
             yield Stage(gate, provider, session)
             agent.go_on.set()
             (await run).close()
@@ -37,38 +39,48 @@ async def stage(tmp_path, provider, request):
     assert "Traceback" not in (tmp_path / "gate.log").read_text()
 
 
+async def call(stage, **members):
+    url = f"{stage.gate.egress_url}/openai/v1/chat/completions"
+    async with stage.session.post(url, json={"model": "a", **members}) as response:
+        await response.read()
+        return response.status
+
+
 async def reaches(stage, name, value):
     await metric(stage.session, stage.gate, name, value)
 
 
 async def test_a_repeated_call_is_held_and_new_runs_wait_for_it(stage):
-    assert await stage.call("a") == 200
-    stage.respond(a=status(429))
-    assert await stage.call("a") == 429, "a client that falls back gets the chance"
-    repeated = asyncio.create_task(stage.call("a"))
-    runs = []
-    while (await metrics(stage.session, stage.gate))["agent_provider_wait_seconds_total"] < 1:
-        runs.append(asyncio.create_task(stage.run()))
-        await asyncio.sleep(0.1)
+    """The provider throttles the first attempt of each call, and all attempts of one call until `go_on`."""
+    throttled = set()
+
+    async def limit(request):
+        prompt = (await request.json())["prompt"]
+        passes = stage.provider.go_on.is_set() or (prompt in throttled and prompt != "unlucky")
+        throttled.add(prompt)
+        return await (well if passes else status(429))(request)
+
+    stage.provider.answers = [limit] * 1000
+    assert await call(stage, prompt="unlucky") == 429, "a client that falls back gets the chance"
+    assert 200 in [await call(stage, prompt=0) for _ in range(2)]
+    repeated, runs = asyncio.create_task(call(stage, prompt="unlucky")), []
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while (await metrics(stage.session, stage.gate))["agent_provider_wait_seconds_total"] < 1:
+            runs += [asyncio.create_task(stage.run()) for _ in range(2)]
+            await call(stage, prompt=len(runs))
     assert not repeated.done()
-    stage.respond()
+    stage.provider.go_on.set()
     assert set(await asyncio.gather(repeated, *runs)) == {200}
     assert (await metrics(stage.session, stage.gate))[BREAKER] == 0
 
 
 async def test_a_limit_on_one_tier_passes_through(stage):
-    async def call(**members):
-        url = f"{stage.gate.egress_url}/openai/v1/chat/completions"
-        async with stage.session.post(url, json={"model": "a", **members}) as response:
-            await response.read()
-            return response.status
-
-    assert await call() == 200
+    assert await call(stage, service_tier="flex") == 200
     stage.respond(a=status(429))
-    assert [await call(service_tier="flex") for _ in range(20)] == [429] * 20
+    assert [await call(stage, service_tier="flex") for _ in range(20)] == [429] * 20
     assert (len(stage.provider.seen), await stage.run()) == (21, 200)
     stage.respond()
-    assert await call() == 200
+    assert await call(stage) == 200
 
 
 async def open_the_breaker(stage):

@@ -54,9 +54,3 @@ def test_the_gate_accepts_the_flags_of_its_limits():
     parsed = build_parser().parse_args(sidecar["args"][1:])
     timeouts = parsed.run_timeout_seconds, parsed.call_timeout_seconds
     assert [parsed.queue_size, *timeouts, parsed.max_hold_seconds, parsed.max_run_wait_seconds] == [*LIMITS.values()]
-
-
-@pytest.mark.parametrize("field", ["callTimeoutSeconds", "maxHoldSeconds", "maxRunWaitSeconds"])
-def test_limits_of_calls_require_providers(field):
-    with pytest.raises(CliError, match=f"{field} requires providers"):
-        spec_of({"spec": owned(gate={field: 5})})

@@ -205,6 +205,10 @@ LEAVES |= {
     "spec.gate.imagePullSecrets[].name": Builds(
         "one", "two", owned(gate={"port": 8000, "imagePullSecrets": [{"name": "three"}]})
     ),
+    **{
+        f"spec.gate.{name}": Builds(10, 20, owned(gate={"port": 8000, "providers": ["openai"]}))
+        for name in ("queueSize", "runTimeoutSeconds", "callTimeoutSeconds", "maxHoldSeconds", "maxRunWaitSeconds")
+    },
     "spec.gate.drainSeconds": Builds(10, 20, GATED),
     "spec.gate.securityContext": Builds({"runAsUser": 1}, {"runAsUser": 2}, GATED),
 }

@@ -161,6 +161,7 @@ async def test_a_confirmed_owner_comes_before_an_unconfirmed_one(tasks):
 
 def test_the_journal_stays_bounded_and_skips_damage(tmp_path, monkeypatch):
     monkeypatch.setattr(journal, "MAX_LINES", 8)
+    monkeypatch.setattr(journal, "KEPT_LINES", 4)
     monkeypatch.setattr("agentscaler.gate.peers.sessions.MAX_LIVE", 3)
     sessions = table(tmp_path)
     created = [create(sessions, str(number)) for number in range(50)]
@@ -170,6 +171,16 @@ def test_the_journal_stays_bounded_and_skips_damage(tmp_path, monkeypatch):
     assert (len(kept) <= 8, kept[-3:], Journal("another", tmp_path).read()) == (True, created[-3:], [])
     Journal("gate", tmp_path).delete()
     assert not path.exists()
+
+
+def test_the_journal_keeps_an_old_session_that_is_in_use(tmp_path, monkeypatch):
+    monkeypatch.setattr(journal, "MAX_LINES", 8)
+    monkeypatch.setattr(journal, "KEPT_LINES", 4)
+    sessions = table(tmp_path)
+    old = create(sessions, "old")
+    for number in range(50):
+        sessions.issued(handle_key(str(number)))
+        assert table(tmp_path).is_unconfirmed(old)
 
 
 def test_a_gate_works_without_its_journal(tmp_path, caplog):
@@ -227,7 +238,7 @@ def test_failures_in_a_row_eject_a_pod_for_longer_each_time():
     assert [health.takes_runs(each) for each in (EJECTION_SECONDS - 1, EJECTION_SECONDS)] == [False, True]
     assert health.record(succeeded=False, now=100)
     assert [health.takes_runs(100 + each * EJECTION_SECONDS) for each in (1.9, 2)] == [False, True]
-    assert [is_success(each) for each in (200, 400, 404, 500, None)] == [True, None, False, False, False]
+    assert [is_success(each) for each in (200, 401, 500)] == [True, None, False]
 
 
 def test_a_pod_with_an_overdue_run_gets_none_until_it_answers_another():

@@ -74,6 +74,18 @@ def test_a_new_limit_updates_the_image_and_keeps_other_flags():
     assert (changed["image"], changed["args"]) == ("gate:2", ["gate", "--queue-size=5", "--run-timeout-seconds=9"])
 
 
+def test_a_limit_that_the_spec_no_longer_has_is_removed():
+    old = {"name": "agentscaler-gate", "image": "gate:1", "args": ["gate", "--run-timeout-seconds=1"]}
+    patch = gate_patch(adopting(gate={"image": "gate:1"}), deployment(initContainers=[old]), "gate:1")
+    assert patch["spec"]["template"]["spec"]["initContainers"] == [{"name": "agentscaler-gate", "args": ["gate"]}]
+
+
+def test_a_gate_without_the_egress_proxy_gets_no_limit_of_calls():
+    live = deployment(initContainers=[{"name": "agentscaler-gate", "image": "gate:1", "args": ["gate"]}])
+    with pytest.raises(GateError, match="has no egress proxy"):
+        gate_patch(adopting(gate={"providers": ["openai"], "callTimeoutSeconds": 30}), live, "gate:2")
+
+
 def test_deployment_that_cannot_be_patched_is_reported() -> None:
     with pytest.raises(GateError, match="has no container other"):
         gate_patch(adopting(container="other"), deployment(), "gate:1")

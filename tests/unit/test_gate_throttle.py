@@ -5,7 +5,15 @@ import math
 
 import pytest
 
-from agentscaler.gate.egress.throttle import PROMPT_SECONDS, STUCK_ATTEMPTS, Kind, Throttle
+from agentscaler.gate.egress.throttle import (
+    BLOCKED_ATTEMPTS,
+    BLOCKED_SECONDS,
+    PROMPT_SECONDS,
+    STUCK_ATTEMPTS,
+    Kind,
+    Patience,
+    Throttle,
+)
 from agentscaler.gate.provider_wait import RATE_LIMIT_SECONDS, SCOUT_SECONDS, ProviderWait
 from agentscaler_runtime import RejectedError, RejectReason, Runtime
 from agentscaler_runtime.target import Operation, Target
@@ -37,7 +45,7 @@ class Limit:
 
     def result(self, attempts=STUCK_ATTEMPTS):
         """Return the hold of a first attempt and of a repeated one, and whether runs wait meanwhile."""
-        holds = [self.throttle.hold_seconds(CHAT, patient=each) for each in (False, True)]
+        holds = [self.throttle.hold_seconds(CHAT, attempts, each) for each in (Patience.UNKNOWN, Patience.REPEATED)]
         with self.throttle.holding(CHAT, attempts):
             return *holds, self.throttle.holds_runs()
 
@@ -63,11 +71,38 @@ def test_started_runs_go_first_under_a_limit_on_all_calls():
     assert limit.result(STUCK_ATTEMPTS - 1) == (PROMPT_SECONDS, math.inf, False)
 
 
-def test_calls_that_have_worked_wait_while_all_are_throttled():
+def test_a_client_with_retries_can_fall_back_while_no_call_gets_through():
     limit = Limit()
     limit.succeeds()
     limit.fails()
-    assert limit.result() == (PROMPT_SECONDS, math.inf, True)
+    assert limit.result() == (PROMPT_SECONDS, BLOCKED_SECONDS, False)
+    assert limit.result(BLOCKED_ATTEMPTS + 1) == (0, 0, False)
+    assert limit.throttle.hold_seconds(CHAT, BLOCKED_ATTEMPTS + 1, Patience.STATED) == math.inf
+    limit.runs_queue = True
+    assert limit.result() == (0, 0, False), "the queued runs may use another key"
+
+
+def test_the_flex_tier_is_never_held():
+    limit = Limit()
+    limit.succeeds(OTHERS["tier"])
+    limit.throttle.throttled(OTHERS["tier"], "held")
+    assert limit.throttle.hold_seconds(OTHERS["tier"], 2, Patience.REPEATED) == 0
+
+
+def test_a_repeated_call_is_held_if_those_of_other_users_get_through():
+    limit = rate_limited()
+    limit.succeeds(OTHERS["tenant header"])
+    limit.throttle.throttled(OTHERS["user"], "held")
+    assert limit.throttle.hold_seconds(OTHERS["user"], 2, Patience.REPEATED) == math.inf
+
+
+def test_no_run_waits_while_a_rare_kind_of_calls_may_be_unaffected():
+    limit = Limit()
+    limit.succeeds(OTHERS["key"])
+    limit.clock.now += 300
+    limit.fails("earlier")
+    limit.succeeds(call="earlier")
+    assert limit.result() == (PROMPT_SECONDS, math.inf, False)
 
 
 def test_calls_that_have_never_worked_are_held_briefly():

@@ -65,6 +65,7 @@ class ProviderWait:
             RejectReason.BREAKER: _Wait(max_seconds),
             RejectReason.RATE_LIMIT: _Wait(min(max_seconds, RATE_LIMIT_SECONDS)),
         }
+        runtime.metrics.rejected.labels(RejectReason.RATE_LIMIT.value)
         self._held = Counter(
             "agent_provider_wait_seconds",
             "Time during which queued runs were waiting for a rate limit or an open circuit breaker.",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import Any, Final
 
-from agentscaler.kube.manifests.gate_limits import with_limit_args
+from agentscaler.kube.manifests.gate_limits import lacks_egress, with_limit_args
 from agentscaler.kube.manifests.gate_peers import sidecar_of, with_peer_args
 from agentscaler.kube.manifests.gate_sidecar import GateError, update_gate
 from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
@@ -50,6 +50,11 @@ def _update(pod: Body, record: AgentDeploymentRecord, image: str) -> None:
     sidecar = sidecar_of(pod)
     args = with_peer_args(sidecar.get("args") or (), record)
     if record.spec is not None and record.spec.gate is not None:
+        if lacks_egress(args, record.spec.gate):
+            raise GateError(
+                f"spec.gate limits provider calls, but the gate in Deployment {record.target_name} has no egress "
+                "proxy. First remove the gate by applying your own manifest again, and then add it anew."
+            )
         args = with_limit_args(args, record.spec.gate)
     if set(args) != set(sidecar.get("args") or ()):
         # An older gate exits on these arguments, so the image is updated with them.

@@ -3,8 +3,8 @@
 A run that dies halfway has paid for its calls, so under a rate limit, started runs go first: their calls are held and
 sent again, and new runs wait.
 
-Invariant: runs wait only for a limit that concerns all calls. A limit is *partial* if calls of another kind succeed
-without being throttled, or if new calls succeed while no throttled call ever does.
+Invariant: runs wait only for a limit that lets throttled calls through and is not *partial*. A limit is partial if
+calls of another kind succeed without being throttled, or if new calls succeed while no throttled call does.
 """
 
 from __future__ import annotations
@@ -16,13 +16,17 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final, NamedTuple, Self
 
 from agentscaler.gate.egress.headers import PER_REQUEST_HEADER
 from agentscaler_runtime.target import Operation, Target
 
 PROMPT_SECONDS: Final = 2.0
-"""The longest hold of a call whose client may want to fall back. A client that repeats the call wants to wait."""
+"""The longest hold of a call whose client may want to fall back."""
+BLOCKED_SECONDS, BLOCKED_ATTEMPTS = 10.0, 8
+"""While no call gets through, the longest hold of a repeated call, and its most attempts including the client's own.
+The client may fall back after its retries."""
 STUCK_ATTEMPTS: Final = 3
 """Throttled attempts of one call from which new runs wait. Fewer happen by chance, and SDKs survive them."""
 _CURRENT_SECONDS, _RECENT_SECONDS, _KNOWN_SECONDS = 15.0, 60.0, 600.0
@@ -31,18 +35,33 @@ _OF_MODELS: Final = (Operation.GENERATION, Operation.EMBEDDING)
 _TENANT_OR_TIER: Final = re.compile(rb'"(?:user|user_id|safety_identifier|service_tier)"\s*:\s*"([^"]{0,256})')
 
 
+class Patience(Enum):
+    """What is known about a client's wish to wait."""
+
+    UNKNOWN = auto()
+    REPEATED = auto()
+    """It has sent the call again after a 429."""
+    STATED = auto()
+    """It has said how long the call may be held."""
+
+
 class Kind(NamedTuple):
-    """Everything by which a provider may tell calls apart, other than the prompt."""
+    """Everything by which a provider may tell calls apart, other than the prompt.
+
+    OpenAI's flex tier asks its clients to fall back to the standard tier, so its calls are never held.
+    """
 
     provider: str
     target: Target
     rest: int
+    is_flex: bool
 
     @classmethod
     def of(cls, provider: str, target: Target, headers: Mapping[str, str], body: bytes | bytearray) -> Self:
         """Classify a call. Any header may name a tenant."""
         named = frozenset(each for each in headers.items() if not PER_REQUEST_HEADER.fullmatch(each[0]))
-        return cls(provider, target, hash((named, *_TENANT_OR_TIER.findall(body))))
+        members = _TENANT_OR_TIER.findall(body)
+        return cls(provider, target, hash((named, *members)), b"flex" in members)
 
 
 @dataclass(slots=True)
@@ -94,13 +113,20 @@ class Throttle:
             del self._attempts[next(iter(self._attempts))]
         return attempts
 
-    def hold_seconds(self, kind: Kind, *, patient: bool) -> float:
-        """Return for how long a throttled call may be held in all. `patient` says that its client wants to wait."""
+    def hold_seconds(self, kind: Kind, attempts: int, patience: Patience) -> float:
+        """Return for how long the client's current request may be held, after this many throttled attempts."""
         record = self._record(kind)
-        if self._is_partial(record, (kind.target.operation,)):
-            # A held call keeps its run's worker, which must not delay the runs that the limit does not concern.
-            return math.inf if patient and self._recovers(record) and not self._runs_queue() else 0.0
-        return math.inf if patient and self._has_worked(record) else PROMPT_SECONDS
+        partial = self._is_partial(record, (kind.target.operation,), _RECENT_SECONDS)
+        # A held call keeps its run's worker, which must not delay runs that the limit may not concern.
+        if kind.is_flex or (self._runs_queue() and (partial or not self._recovers(record))):
+            return 0.0
+        same_model = (each for other, each in self._kinds.items() if other[:2] == kind[:2])
+        if patience is Patience.STATED or (patience is Patience.REPEATED and any(map(self._recovers, same_model))):
+            return math.inf
+        if partial or attempts > BLOCKED_ATTEMPTS:
+            return 0.0
+        has_worked = self._clock() - record.worked_at < _KNOWN_SECONDS
+        return BLOCKED_SECONDS if patience is Patience.REPEATED and has_worked else PROMPT_SECONDS
 
     @contextmanager
     def holding(self, kind: Kind, attempts: int) -> Iterator[None]:
@@ -117,24 +143,21 @@ class Throttle:
     def holds_runs(self) -> bool:
         """Return whether new runs should wait, because they would only take quota from the started ones."""
         return self._stuck > 0 and any(
-            each.stuck and self._has_worked(each) and not self._is_partial(each, _OF_MODELS)
+            each.stuck and self._recovers(each) and not self._is_partial(each, _OF_MODELS, _KNOWN_SECONDS)
             for each in self._kinds.values()
         )
 
-    def _is_partial(self, record: _Record, operations: tuple[Operation, ...]) -> bool:
+    def _is_partial(self, record: _Record, operations: tuple[Operation, ...], seconds: float) -> bool:
         now = self._clock()
         if record.worked_at > max(record.throttled_since, now - _CURRENT_SECONDS) and not self._recovers(record):
             return True
         return any(
-            each.throttled_at < now - _RECENT_SECONDS < each.worked_at and kind.target.operation in operations
+            each.throttled_at < now - seconds < each.worked_at and kind.target.operation in operations
             for kind, each in self._kinds.items()
         )
 
     def _recovers(self, record: _Record) -> bool:
         return self._clock() - record.recovered_at < _CURRENT_SECONDS
-
-    def _has_worked(self, record: _Record) -> bool:
-        return self._clock() - record.worked_at < _KNOWN_SECONDS
 
     def _record(self, kind: Kind) -> _Record:
         if (record := self._kinds.get(kind)) is None:

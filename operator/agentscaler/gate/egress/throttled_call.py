@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager
 from typing import Final
 
 from agentscaler.gate.egress.call_timeout import CallTimeout
-from agentscaler.gate.egress.throttle import Kind, Throttle
+from agentscaler.gate.egress.throttle import Kind, Patience, Throttle
 from agentscaler_runtime.upstream import retry_after_seconds
 
 _PAUSE_SECONDS: Final = (0.5, 1.0)
@@ -28,7 +28,7 @@ class ThrottledCall:
         self._arrived_at = time.monotonic()
         self._identity: Hashable = None
         self._attempts = 0
-        self._is_repeated = False
+        self._patience = Patience.STATED if timeout.asks_for_hold else Patience.UNKNOWN
 
     def succeeded(self, sent_at: float) -> None:
         """Record a successful attempt."""
@@ -41,11 +41,12 @@ class ThrottledCall:
     def pause_seconds(self, headers: Mapping[str, str]) -> float | None:
         """Record a 429. Return the delay before the next attempt, or None if the client should get the response."""
         attempts = self._throttle.throttled(self._kind, self._identify())
-        self._is_repeated |= attempts > 1 and not self._attempts
+        if attempts > 1 and not self._attempts and self._patience is Patience.UNKNOWN:
+            self._patience = Patience.REPEATED
         self._attempts = attempts
         # Without jitter, the calls that were throttled together would come back together.
         pause = max(retry_after_seconds(headers), _PAUSE_SECONDS[attempts > 1]) * random.uniform(1, 1 + _JITTER)  # noqa: S311
-        hold = self._throttle.hold_seconds(self._kind, patient=self._is_repeated or self._timeout.asks_for_hold)
+        hold = self._throttle.hold_seconds(self._kind, attempts, self._patience)
         fits = time.monotonic() + pause <= min(self._arrived_at + hold, self._timeout.release_at)
         return pause if fits and headers.get("x-should-retry") != "false" else None
 

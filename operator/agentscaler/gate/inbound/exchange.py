@@ -56,7 +56,7 @@ class Exchange:
         self.grant = cast("Grant", destination)
 
     def report(self, status: int | None) -> None:
-        """Report the status of a run that a peer has taken, or None if it got none. Only the first report counts."""
+        """Report the status of a run that a peer has taken, or None if its client left. Only the first counts."""
         if (answered := self.answered) is not None:
             self.answered = None
             answered(status)

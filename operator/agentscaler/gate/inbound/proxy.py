@@ -196,6 +196,7 @@ class InboundProxy:
         try:
             with group.obligations.forwarded_run() if exchange.is_run and not exchange.socket else nullcontext():
                 handled = await self._pass(exchange)
+            exchange.report(handled.status)
         except NotSentError:
             exchange.to_peer, sent = None, False
             raise

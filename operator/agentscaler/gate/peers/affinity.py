@@ -23,6 +23,11 @@ class Affinity:
         self._job_paths: dict[int, None] = {}
         """An ordered set of the hashed paths at which runs were answered with 202."""
 
+    @property
+    def has_seen_jobs(self) -> bool:
+        """Whether any run has been answered with 202."""
+        return bool(self._job_paths)
+
     def may_move(self, headers: Mapping[str, str], target: str, messages: Sequence[Message]) -> bool:
         """Return whether any pod can serve a run that names no session."""
         if "Cookie" in headers:  # a load balancer may have used it to choose this pod

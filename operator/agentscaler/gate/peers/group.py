@@ -14,7 +14,7 @@ from agentscaler.gate.peers.discovery import Discovery
 from agentscaler.gate.peers.drain import Obligations
 from agentscaler.gate.peers.early_offers import EarlyOffers
 from agentscaler.gate.peers.endpoint import Endpoint
-from agentscaler.gate.peers.health import Health
+from agentscaler.gate.peers.health import Health, is_success
 from agentscaler.gate.peers.link import Link
 from agentscaler.gate.peers.locator import Locator, OwnerSilentError
 from agentscaler.gate.peers.members import Members, Peer, State
@@ -35,6 +35,7 @@ from agentscaler_runtime.limiter import Admission
 
 _POLL_SECONDS: Final = 0.1
 _LEAVE_SECONDS: Final = 0.5
+_JOB_SEARCH_SECONDS: Final = 0.25
 
 
 class Group:
@@ -129,16 +130,18 @@ class Group:
         return has_worker and self._accepting() and self._health.takes_runs(time.monotonic())
 
     def ran(self, status: int) -> None:
-        """Record the status of a run in this pod. A client's own mistakes must not take the pod out of the group."""
-        if status not in range(400, 500):
-            self._health.record(succeeded=status < 400, now=time.monotonic())
+        """Record the status of a run in this pod."""
+        if (succeeded := is_success(status)) is not None:
+            self._health.record(succeeded=succeeded, now=time.monotonic())
 
     async def owner_of_job(self, target: str) -> Peer | None:
-        """Return the peer whose agent has issued an ID in a URL."""
-        with suppress(OwnerSilentError):
-            for each in handles.ids_in(target):
-                if (peer := await self.locator.locate(handle_key(each))) is not None:
-                    return peer
+        """Return the peer whose agent has issued an ID in a URL. Until the gate has seen a job, it looks briefly."""
+        count, seconds = (None, None) if self.affinity.has_seen_jobs else (1, _JOB_SEARCH_SECONDS)
+        with suppress(OwnerSilentError, TimeoutError):
+            async with asyncio.timeout(seconds):
+                for each in handles.ids_in(target)[:count]:
+                    if (peer := await self.locator.locate(handle_key(each))) is not None:
+                        return peer
         return None
 
     async def destination(self, session: Session | None, messages: Sequence[Message]) -> Peer | None:

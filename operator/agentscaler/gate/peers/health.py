@@ -15,12 +15,11 @@ MAX_FAILURES: Final = 3
 EJECTION_SECONDS, MAX_EJECTION_SECONDS = 10.0, 300.0
 """Duration of the first ejection. It doubles with each further one."""
 _OVERDUE_FACTOR, _MIN_OVERDUE_SECONDS = 2.0, 2.0
-_INVALID_REQUEST: Final = (400, 413, 422)
 
 
-def is_success(status: int | None) -> bool | None:
-    """Return what a run's status says about its pod. None is no response, and an invalid request says nothing."""
-    return None if status in _INVALID_REQUEST else status is not None and status < 400
+def is_success(status: int) -> bool | None:
+    """Return what a run's status says about its pod. A client error says nothing, because any client can cause one."""
+    return None if 400 <= status < 500 else status < 400
 
 
 @dataclass(slots=True)

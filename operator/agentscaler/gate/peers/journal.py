@@ -10,7 +10,7 @@ import logging
 import os
 import re
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, TextIO
@@ -18,8 +18,8 @@ from typing import Final, TextIO
 from agentscaler.gate.peers.protocol import digest
 
 DIRECTORY: Final = Path("/dev/shm")  # noqa: S108 (the file's owner is checked)
-MAX_LINES: Final = 200_000
-"""More than twice the sessions that a gate keeps, so that the file is rarely rewritten."""
+MAX_LINES, KEPT_LINES = 60_000, 50_000
+"""The size at which the file is rewritten, and its largest size afterwards. A gate keeps up to 45,000 keys."""
 _LINE: Final = re.compile(r"[a-z]+:[0-9a-f]{32}")
 
 log = logging.getLogger(__name__)
@@ -48,8 +48,8 @@ class Journal:
         self._lines = len(lines)
         return [each for each in lines if _LINE.fullmatch(each)]
 
-    def add(self, key: str, all_keys: Callable[[], Iterable[str]]) -> None:
-        """Record a key. A file that has grown too long is replaced by `all_keys`."""
+    def add(self, key: str, all_keys: Callable[[], Sequence[str]]) -> None:
+        """Record a key. A file that has grown too long is replaced by `all_keys`, which has the newest last."""
         if self._disabled:
             return
         try:
@@ -57,7 +57,7 @@ class Journal:
                 keys = [key]
                 if self._lines >= MAX_LINES:
                     file.truncate(0)
-                    self._lines, keys = 0, [*all_keys(), key]
+                    self._lines, keys = 0, [*all_keys()[-KEPT_LINES:], key]
                 file.write("".join(f"{each}\n" for each in keys))
             self._lines += len(keys)
         except OSError as error:

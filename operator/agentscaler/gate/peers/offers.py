@@ -90,12 +90,14 @@ class Offers:
         return peer.health.takes_runs(time.monotonic(), self._longest_run() if peer.health.unanswered else math.inf)
 
     def sent(self, peer: Peer) -> Callable[[int | None], None]:
-        """Note that a run is on its way to a peer. Pass its status, or None if it gets none, to the result once."""
+        """Note that a run is on its way to a peer. Call the result with its status, or None if its client left."""
         health, sent_at = peer.health, time.monotonic()
         health.unanswered.append(sent_at)
 
         def answered(status: int | None) -> None:
             health.unanswered.remove(sent_at)
+            if status is None:  # an impatient client says nothing about the peer
+                status = 504 if time.monotonic() - sent_at > self._longest_run() else 499
             if (succeeded := is_success(status)) is not None and health.record(
                 succeeded=succeeded, now=time.monotonic()
             ):

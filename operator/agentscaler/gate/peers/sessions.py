@@ -103,7 +103,7 @@ class Sessions:
         journal: Journal | None = None,
     ) -> None:
         self._journal = journal
-        self._unconfirmed = dict.fromkeys(map(Session, journal.read()[-2 * MAX_LIVE :] if journal else ()))
+        self._unconfirmed = dict.fromkeys(map(Session, journal.read() if journal else ()))
         self._handles: OrderedDict[Session, None] = OrderedDict()
         self._headers = tuple(dict.fromkeys([MCP_HEADER, *(each.lower() for each in headers)]))
         self._idle_seconds = idle_seconds

@@ -7,8 +7,15 @@ from collections.abc import Sequence
 from agentscaler.api.gate import Gate
 
 
+def lacks_egress(args: Sequence[str], gate: Gate) -> bool:
+    """Return whether the spec limits provider calls, and a gate with these arguments has no egress proxy."""
+    of_calls = (gate.call_timeout_seconds, gate.max_hold_seconds, gate.max_run_wait_seconds)
+    has_egress = any(each.startswith(("--line", "--egress-listen")) for each in args)
+    return not has_egress and any(each is not None for each in of_calls)
+
+
 def with_limit_args(args: Sequence[str], gate: Gate) -> list[str]:
-    """Return a gate's arguments with the limits that the spec sets. Others keep their values, which a user may edit."""
+    """Return a gate's arguments with the limits of the spec. A queue size that only the arguments have is kept."""
     limits = {
         "--queue-size": gate.queue_size,
         "--run-timeout-seconds": gate.run_timeout_seconds,
@@ -17,5 +24,6 @@ def with_limit_args(args: Sequence[str], gate: Gate) -> list[str]:
         "--max-run-wait-seconds": gate.max_run_wait_seconds,
     }
     given = {flag: value for flag, value in limits.items() if value is not None}
-    kept = [each for each in args if each.partition("=")[0] not in given]
+    replaced = limits.keys() - ({"--queue-size"} - given.keys())  # users set it by hand before the field existed
+    kept = [each for each in args if each.partition("=")[0] not in replaced]
     return [*kept, *(f"{flag}={value}" for flag, value in given.items())]

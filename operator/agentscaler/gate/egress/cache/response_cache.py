@@ -205,10 +205,12 @@ class ResponseCache:
         if self._flights.get(flight.key) is not flight:  # a later call has replaced it, and has the newer answer
             return
         del self._flights[flight.key]
+        earlier: Entry | None = self._runtime.cache.get(flight.key)
         if isinstance(entry := _entry_of(response, flight.operation), Skipped):
             self._skipped.labels(entry).inc()
+            if earlier is not None:  # the client may have rejected it, and its next attempt follows from now
+                earlier.seen_at = time.monotonic()
             return
-        earlier: Entry | None = self._runtime.cache.get(flight.key)
         if earlier is not None and earlier.content == entry.content:
             entry.equal_answers += earlier.equal_answers
         self._runtime.cache.put(flight.key, entry, entry.size_bytes)
