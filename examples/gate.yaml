@@ -11,8 +11,13 @@ spec:
     runs: {methods: [POST], paths: ["/run"]}                 # other requests are not limited; default: every POST
     shareQueue: true        # pods with a free worker take queued runs, and sessions reach their pod; default: false
     sessionHeaders: [X-Session-Id]                           # in addition to Mcp-Session-Id; default: none
+    queueSize: 50           # runs that wait for a worker in each pod; default: 100
+    runTimeoutSeconds: 240  # frees the worker of a hung run; default: no limit
     providers: [openai]     # the gate proxies calls to OpenAI and holds them during an outage; default: none
     maxConcurrentCalls: 40  # across all pods: this service's share of the account's limit; default: no limit
+    callTimeoutSeconds: 120 # for one attempt of a provider call; default: no limit
+    maxHoldSeconds: 90      # how long a call is held and retried; default: half of the client's timeout
+    maxRunWaitSeconds: 30   # how long a new run waits for a failing provider; default: maxHoldSeconds, or 60
     cache: {calls: Deterministic}                            # cache embeddings and temperature 0; default: no cache
     resources: {requests: {cpu: 50m, memory: 160Mi}, limits: {memory: 256Mi}}
     image: agentscaler.dev/operator:0.2.0                    # default: the operator's image

@@ -124,3 +124,15 @@ def test_an_mcp_session_survives_a_scale_out_and_its_pod_is_removed_last(cluster
     change(cluster, namespace, name, {"replicas": 1})
     assert wait_ready(cluster, namespace, name, 1) == [new[0]]
     late.continues_on(new[0])
+
+    def in_gate(program: str) -> str:
+        words = ("exec", f"--namespace={namespace}", new[0], "--container=agentscaler-gate", "--", "python3", "-c")
+        return cluster.kubectl(*words, program, check=False).stdout
+
+    # The gate's root file system is read-only, and its record of the sessions must survive a restart of its container.
+    read_journal = "import glob; print(open(*glob.glob('/dev/shm/agentscaler-*')).read())"
+    late.stop()
+    assert (journal := in_gate(read_journal)).startswith("mcp:")
+    in_gate("import os; os.kill(1, 15)")
+    wait(lambda: cluster.pods_of(namespace, name)[0]["status"]["initContainerStatuses"][0]["restartCount"], "a restart")
+    assert wait(lambda: in_gate(read_journal), "the new gate") == journal

@@ -28,6 +28,7 @@ from harness.prometheus import Prometheus
 from tests.component.helm import CHART, RELEASE, ROOT, Helm, Json, of
 from tests.component.operator_process import as_rbac, until_applied
 from tests.component.operator_service import template
+from tests.component.test_gate_egress import EgressGate
 
 RULES = CHART / "files" / "rules.yaml"
 CASES = Path(__file__).with_name("chart_alerts.yaml")
@@ -156,11 +157,17 @@ def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> It
         upstream.start_serving(f"{url}/stats", "the upstream")
         fleet = stack.enter_context(Fleet(cluster.kubeconfig, url, namespace=NAMESPACE))
         health = free_port()
+        gate = EgressGate(directory, port)
+        stack.callback(gate.process.kill)
+        gate.process.start()
         prometheus = stack.enter_context(
             Prometheus(
                 scrape_interval_seconds=1,
                 http_sd_urls=[fleet.sd_url],
-                static_targets=[(f"127.0.0.1:{health}", {"job": JOB, "namespace": "system"})],
+                static_targets=[
+                    (f"127.0.0.1:{health}", {"job": JOB, "namespace": "system"}),
+                    (f"127.0.0.1:{gate.admin}", {"namespace": NAMESPACE, "pod": "gated-4b5c6-d7f8g"}),
+                ],
                 rules=RULES.read_text(),
             )
         )
@@ -208,7 +215,7 @@ def queries() -> list[tuple[str, str]]:
 @pytest.mark.parametrize(("title", "promql"), queries(), ids=lambda text: re.sub(r"\W+", "-", text)[:60])
 def test_every_dashboard_query_returns_data(stage: Stage, title: str, promql: str) -> None:
     def has_data() -> bool:
-        found = stage.values(promql)
+        found = stage.values(promql.replace("$name(", "gated(") if "agent_provider_" in promql else promql)
         return bool(found) and all(map(math.isfinite, found))
 
     stage.until(has_data, f"data for {title}: {promql}")

@@ -238,7 +238,7 @@ async def test_runs_on_the_openai_sdk_survive_an_outage(gate: EgressGate, provid
     provider.answers += [status(503)] * 8
     program = ROOT / "tests/component/sdk_runs.py"
     client = await asyncio.create_subprocess_exec(
-        await asyncio.to_thread(ensure, "openai", program.with_name("openai.lock")),
+        await asyncio.to_thread(ensure, "openai", ROOT / "benchmarks/gate/openai.lock"),
         *(program, f"{gate.egress_url}/openai/v1", "2", "2", "1"),
         stdout=subprocess.PIPE,
     )

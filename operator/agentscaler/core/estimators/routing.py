@@ -39,8 +39,9 @@ def learn_routing(ctx: DecisionContext) -> Routing:
     work, old, workers = ctx.work, ctx.state.routing, ctx.amount(SignalName.WORKER_LIMIT)
     if work is None or not work.certain or work.at == old.scraped_at:
         return ctx.state.routing
-    if ctx.state.upstream_bad_since is not None or ctx.amount(SignalName.BREAKER_STATE):
-        return replace(old, stuck=None, uneven=False)  # pods with an open breaker are idle
+    held = ctx.amount(SignalName.BREAKER_STATE) or ctx.amount(SignalName.PROVIDER_WAIT_RATIO)
+    if ctx.state.upstream_bad_since is not None or held:
+        return replace(old, stuck=None, uneven=False)  # workers are idle while runs wait for a provider
     slots = workers * min(work.pods, ctx.target.ready_replicas)
     idle, stranded = slots - work.running, old.stranded_share * 0.5 ** (ctx.elapsed / EVIDENCE_HALF_LIFE_SECONDS)
     last = ctx.state.work[-2:][0]
