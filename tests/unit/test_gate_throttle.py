@@ -26,6 +26,7 @@ OTHERS = {
     "user": Kind.of("openai", TARGET, {}, b'{"user": "1"}'),
     "tier": Kind.of("openai", TARGET, {}, b'{"service_tier":"flex"}'),
     "key": CHAT._replace(target=Target("model", b"other", Operation.GENERATION)),
+    "embeddings": CHAT._replace(target=Target("embed", b"key", Operation.EMBEDDING)),
     "provider": CHAT._replace(provider="azure"),
 }
 
@@ -89,20 +90,13 @@ def test_the_flex_tier_is_never_held():
     assert limit.throttle.hold_seconds(OTHERS["tier"], 2, Patience.REPEATED) == 0
 
 
-def test_a_repeated_call_is_held_if_those_of_other_users_get_through():
-    limit = rate_limited()
-    limit.succeeds(OTHERS["tenant header"])
-    limit.throttle.throttled(OTHERS["user"], "held")
-    assert limit.throttle.hold_seconds(OTHERS["user"], 2, Patience.REPEATED) == math.inf
-
-
-def test_no_run_waits_while_a_rare_kind_of_calls_may_be_unaffected():
+def test_nothing_waits_while_a_rare_kind_of_calls_may_be_unaffected():
     limit = Limit()
     limit.succeeds(OTHERS["key"])
     limit.clock.now += 300
     limit.fails("earlier")
     limit.succeeds(call="earlier")
-    assert limit.result() == (PROMPT_SECONDS, math.inf, False)
+    assert limit.result() == (0, 0, False)
 
 
 def test_calls_that_have_never_worked_are_held_briefly():
@@ -115,8 +109,6 @@ def test_calls_that_have_never_worked_are_held_briefly():
 def test_a_partial_limit_delays_no_other_run(other):
     limit = rate_limited()
     limit.succeeds(other)
-    assert limit.result() == (0, math.inf, False)
-    limit.runs_queue = True
     assert limit.result() == (0, 0, False)
     limit.throttle.throttled(other, "other")
     assert limit.result() == (PROMPT_SECONDS, math.inf, True)
@@ -129,12 +121,6 @@ def test_calls_that_never_get_through_while_others_do_are_not_held():
     limit.succeeds()
     limit.fails("another")
     assert limit.result() == (0, 0, False)
-
-
-def test_working_embeddings_keep_runs_starting_but_do_not_end_a_hold():
-    limit = rate_limited()
-    limit.succeeds(CHAT._replace(target=Target("embed", b"key", Operation.EMBEDDING)))
-    assert limit.result() == (PROMPT_SECONDS, math.inf, False)
 
 
 async def test_runs_wait_for_a_bounded_time_and_one_scouts(tmp_path):
@@ -158,13 +144,11 @@ async def test_runs_wait_for_a_bounded_time_and_one_scouts(tmp_path):
         throttled = False
         assert await waits_for(100)
         throttled = True
-        assert await waits_for(RATE_LIMIT_SECONDS), "the wait for a worker does not count"
+        assert await waits_for(RATE_LIMIT_SECONDS / 2 - 1), "a short hold rejects no run"
         assert not await waits_for(1)
         with pytest.raises(RejectedError) as rejection:
             await run
         assert rejection.value.reason is RejectReason.RATE_LIMIT
-        assert (
-            runtime.metrics.registry.get_sample_value("agent_provider_wait_seconds_total") == RATE_LIMIT_SECONDS + 0.25
-        )
+        assert runtime.metrics.registry.get_sample_value("agent_provider_wait_seconds_total") == RATE_LIMIT_SECONDS / 2
         runtime.drain()
         assert all(wait.may_start() for _ in range(2))

@@ -26,18 +26,18 @@ _RETRY_SECONDS: Final = 5.0
 class _Wait:
     """The recent moments at which one cause has held back the queue.
 
-    Only these count toward a run's wait, so that a short hold does not reject the runs that were waiting for a worker.
+    Runs are rejected only if these cover half of the longest wait. A short hold spares runs that wait for a worker.
     """
 
     def __init__(self, max_seconds: float) -> None:
         self._max_seconds = max_seconds
-        self._ticks: deque[float] = deque(maxlen=math.ceil(max_seconds / _TICK_SECONDS) + 1)
+        self._ticks: deque[float] = deque(maxlen=math.ceil(max_seconds / 2 / _TICK_SECONDS))
 
     def tick(self, now: float) -> float:
         """Record a moment, and return the latest arrival time of the runs that have waited long enough."""
         self._ticks.append(now)
-        is_over = len(self._ticks) == self._ticks.maxlen and now - self._ticks[0] < 2 * self._max_seconds + 1
-        return self._ticks[0] if is_over else -math.inf
+        is_over = len(self._ticks) == self._ticks.maxlen and now - self._ticks[0] <= self._max_seconds
+        return now - self._max_seconds if is_over else -math.inf
 
 
 class ProviderWait:

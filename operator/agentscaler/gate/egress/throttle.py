@@ -3,8 +3,8 @@
 A run that dies halfway has paid for its calls, so under a rate limit, started runs go first: their calls are held and
 sent again, and new runs wait.
 
-Invariant: runs wait only for a limit that lets throttled calls through and is not *partial*. A limit is partial if
-calls of another kind succeed without being throttled, or if new calls succeed while no throttled call does.
+Invariant: a *partial* limit passes through, as if the gate were not there. A limit is partial if calls of another kind
+succeed without being throttled, or if new calls succeed while no throttled call does.
 """
 
 from __future__ import annotations
@@ -31,7 +31,6 @@ STUCK_ATTEMPTS: Final = 3
 """Throttled attempts of one call from which new runs wait. Fewer happen by chance, and SDKs survive them."""
 _CURRENT_SECONDS, _RECENT_SECONDS, _KNOWN_SECONDS = 15.0, 60.0, 600.0
 _MAX_KINDS, _MAX_CALLS = 256, 2_000
-_OF_MODELS: Final = (Operation.GENERATION, Operation.EMBEDDING)
 _TENANT_OR_TIER: Final = re.compile(rb'"(?:user|user_id|safety_identifier|service_tier)"\s*:\s*"([^"]{0,256})')
 
 
@@ -116,14 +115,16 @@ class Throttle:
     def hold_seconds(self, kind: Kind, attempts: int, patience: Patience) -> float:
         """Return for how long the client's current request may be held, after this many throttled attempts."""
         record = self._record(kind)
-        partial = self._is_partial(record, (kind.target.operation,), _RECENT_SECONDS)
-        # A held call keeps its run's worker, which must not delay runs that the limit may not concern.
-        if kind.is_flex or (self._runs_queue() and (partial or not self._recovers(record))):
+        if kind.is_flex or self._is_partial(record):
+            # New runs keep starting, so held calls would pile up until their clients give up.
             return 0.0
-        same_model = (each for other, each in self._kinds.items() if other[:2] == kind[:2])
-        if patience is Patience.STATED or (patience is Patience.REPEATED and any(map(self._recovers, same_model))):
+        if self._recovers(record):
+            return PROMPT_SECONDS if patience is Patience.UNKNOWN else math.inf
+        if self._runs_queue():  # they may use a key that the gate has not seen, and a held call keeps a worker
+            return 0.0
+        if patience is Patience.STATED:
             return math.inf
-        if partial or attempts > BLOCKED_ATTEMPTS:
+        if attempts > BLOCKED_ATTEMPTS:
             return 0.0
         has_worked = self._clock() - record.worked_at < _KNOWN_SECONDS
         return BLOCKED_SECONDS if patience is Patience.REPEATED and has_worked else PROMPT_SECONDS
@@ -143,16 +144,15 @@ class Throttle:
     def holds_runs(self) -> bool:
         """Return whether new runs should wait, because they would only take quota from the started ones."""
         return self._stuck > 0 and any(
-            each.stuck and self._recovers(each) and not self._is_partial(each, _OF_MODELS, _KNOWN_SECONDS)
-            for each in self._kinds.values()
+            each.stuck and self._recovers(each) and not self._is_partial(each) for each in self._kinds.values()
         )
 
-    def _is_partial(self, record: _Record, operations: tuple[Operation, ...], seconds: float) -> bool:
+    def _is_partial(self, record: _Record) -> bool:
         now = self._clock()
         if record.worked_at > max(record.throttled_since, now - _CURRENT_SECONDS) and not self._recovers(record):
             return True
         return any(
-            each.throttled_at < now - seconds < each.worked_at and kind.target.operation in operations
+            each.throttled_at < now - _KNOWN_SECONDS < each.worked_at and kind.target.operation is not Operation.OTHER
             for kind, each in self._kinds.items()
         )
 
