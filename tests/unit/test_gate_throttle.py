@@ -14,7 +14,13 @@ from agentscaler.gate.egress.throttle import (
     Patience,
     Throttle,
 )
-from agentscaler.gate.provider_wait import RATE_LIMIT_SECONDS, SCOUT_SECONDS, ProviderWait
+from agentscaler.gate.provider_wait import (
+    RAMP_RUNS_PER_SECOND,
+    RAMP_SECONDS,
+    RATE_LIMIT_SECONDS,
+    SCOUT_SECONDS,
+    ProviderWait,
+)
 from agentscaler_runtime import RejectedError, RejectReason, Runtime
 from agentscaler_runtime.target import Operation, Target
 from clients.python.tests.support import Clock, settle
@@ -123,6 +129,27 @@ def test_calls_that_never_get_through_while_others_do_are_not_held():
     assert limit.result() == (0, 0, False)
 
 
+async def test_the_runs_in_flight_grow_slowly_after_a_rate_limit(tmp_path):
+    clock, throttled = Clock(), False
+    async with Runtime(settings_directory=tmp_path, runs_elsewhere=True) as runtime:
+        wait = ProviderWait(runtime, lambda: throttled, 60, clock)
+
+        def start_all():
+            while runtime.running < 50 and wait.may_start():
+                runtime.limiter.take()
+            return runtime.running
+
+        throttled = True
+        assert start_all() == 1
+        throttled = False
+        clock.now += 2
+        assert start_all() == 1 + 2 * RAMP_RUNS_PER_SECOND
+        runtime.limiter.release()
+        assert start_all() == 1 + 2 * RAMP_RUNS_PER_SECOND, "a run that ends is replaced at once"
+        clock.now += RAMP_SECONDS
+        assert start_all() == 50
+
+
 async def test_runs_wait_for_a_bounded_time_and_one_scouts(tmp_path):
     clock, throttled = Clock(), True
     async with Runtime(settings_directory=tmp_path, runs_elsewhere=True, may_start=lambda: False) as runtime:
@@ -140,7 +167,7 @@ async def test_runs_wait_for_a_bounded_time_and_one_scouts(tmp_path):
             await settle()
             return not run.done()
 
-        clock.now = asyncio.get_running_loop().time()
+        clock.now = max(clock.now, asyncio.get_running_loop().time()) + RAMP_SECONDS
         throttled = False
         assert await waits_for(100)
         throttled = True

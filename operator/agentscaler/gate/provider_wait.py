@@ -19,6 +19,9 @@ RATE_LIMIT_SECONDS: Final = 20.0
 """The longest wait for a rate limit. Overload lasts, so a longer queue would only make every run slower."""
 SCOUT_SECONDS: Final = 5.0
 """Under a rate limit, one run starts at least this often. Its calls may show that the limit does not concern all."""
+RAMP_SECONDS, RAMP_RUNS_PER_SECOND = 5.0, 1.0
+"""For this long after a rate limit, the runs in flight grow at this rate. Otherwise the whole queue would start at
+once, and every run would be slow."""
 _TICK_SECONDS: Final = 0.25
 _RETRY_SECONDS: Final = 5.0
 
@@ -60,7 +63,8 @@ class ProviderWait:
         self._runtime = runtime
         self._is_throttled = is_throttled
         self._clock = clock
-        self._started_at = -math.inf
+        self._started_at = self._throttled_at = -math.inf
+        self._throttled_runs = 0
         self._waits = {
             RejectReason.BREAKER: _Wait(max_seconds),
             RejectReason.RATE_LIMIT: _Wait(min(max_seconds, RATE_LIMIT_SECONDS)),
@@ -100,4 +104,9 @@ class ProviderWait:
             self._runtime.check_providers()
         except CircuitOpenError:
             return RejectReason.BREAKER
-        return RejectReason.RATE_LIMIT if self._is_throttled() else None
+        now, running = self._clock(), self._runtime.running
+        if self._is_throttled():
+            self._throttled_at, self._throttled_runs = now, running
+        seconds = now - self._throttled_at
+        is_full = seconds < RAMP_SECONDS and running >= self._throttled_runs + int(RAMP_RUNS_PER_SECOND * seconds)
+        return RejectReason.RATE_LIMIT if is_full else None
