@@ -83,7 +83,8 @@ def _gate_of(commit: str, current: Process) -> Process:
     archive = subprocess.run(["git", "archive", commit, *packages], cwd=ROOT, check=True, stdout=subprocess.PIPE)
     subprocess.run(["tar", "-x"], cwd=source, check=True, input=archive.stdout)
     compileall.compile_dir(source, quiet=1)
-    return Process(current.argv, current.log, env={"PYTHONPATH": os.pathsep.join(packages)}, cwd=source)
+    argv = [each.replace("--listen=", "--door=") for each in current.argv]  # the name that every gate accepts
+    return Process(argv, current.log, env={"PYTHONPATH": os.pathsep.join(packages)}, cwd=source)
 
 
 def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequence[str] = ()) -> list[Row]:
