@@ -276,11 +276,11 @@ spec:
                   message: 'providers and line are two names for the same field: keep providers and remove line'
                   rule: '!has(self.providers) || !has(self.line)'
                 - fieldPath: .maxConcurrentCalls
-                  message: 'maxConcurrentCalls requires providers, because the gate can only limit calls that it proxies:
-                    list the model providers in gate.providers'
+                  message: 'maxConcurrentCalls requires providers, because the gate sees only the calls that it proxies: list
+                    the model providers in gate.providers'
                   rule: '!has(self.maxConcurrentCalls) || has(self.providers) || has(self.line)'
                 - fieldPath: .cache
-                  message: 'cache requires providers, because the gate can only cache calls that it proxies: list the model
+                  message: 'cache requires providers, because the gate sees only the calls that it proxies: list the model
                     providers in gate.providers'
                   rule: '!has(self.cache) || has(self.providers) || has(self.line)'
                 - fieldPath: .callTimeoutSeconds

@@ -113,15 +113,15 @@ def markdown(recording: Recording) -> str:
     sections = [
         "# Agentscaler beside KEDA on a real cluster",
         (
-            f"`make bench-live` wrote this page on {setup.date}, on {setup.machine}. It ran commit {setup.commit} "
-            f"beside KEDA {setup.keda_version} on Kubernetes {setup.kubernetes_version}.{baseline} "
-            f"The load lasted {setup.plan.seconds / 60:.0f} minutes and had the seed {setup.plan.seed}. "
+            f"`make bench-live` wrote this page on {setup.date}, on {setup.machine}.\nIt ran commit {setup.commit} "
+            f"beside KEDA {setup.keda_version} on Kubernetes {setup.kubernetes_version}.{baseline}\n"
+            f"The load lasted {setup.plan.seconds / 60:.0f} minutes and had the seed {setup.plan.seed}.\n"
             "The [README](README.md#make-bench-live) describes the method and its limits."
         ),
         _verdict(recording),
         (
-            f"A missed target is bold. In a p95, a failed run counts as {TIMEOUT_SECONDS:.0f} s. "
-            '"Never" means not during the burst for a scale-out, and not before the end of the load for a scale-in.'
+            f"A missed target is bold. In a p95, a failed run counts as {TIMEOUT_SECONDS:.0f} s.\n"
+            'For a scale-out, "never" means not during the burst. For a scale-in, it means not before the load ends.'
         ),
         *(_table(agent, {arm.scaler: own for arm, own in results.items() if arm.agent == agent}) for agent in AGENTS),
         f"## Timeline\n\n![Open runs, pods, latency and CPU use over time]({PLOT})",

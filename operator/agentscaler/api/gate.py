@@ -87,10 +87,6 @@ class GateCache(Model):
     Effective default: Deterministic."""
 
 
-def _call_limit_has_providers(gate: Gate) -> bool:
-    return gate.max_concurrent_calls is None or gate.providers is not None
-
-
 _INBOUND_FIELDS = (
     "port",
     "portVariable",
@@ -125,20 +121,8 @@ class Gate(Model):
             lambda gate: gate.written_providers is None or gate.written_line is None,
             ".line",
         ),
-        Rule(
-            "!has(self.maxConcurrentCalls) || has(self.providers) || has(self.line)",
-            "maxConcurrentCalls requires providers, because the gate can only limit calls that it proxies: list the "
-            "model providers in gate.providers",
-            _call_limit_has_providers,
-            ".maxConcurrentCalls",
-        ),
-        Rule(
-            "!has(self.cache) || has(self.providers) || has(self.line)",
-            "cache requires providers, because the gate can only cache calls that it proxies: list the model "
-            "providers in gate.providers",
-            lambda gate: gate.cache is None or gate.providers is not None,
-            ".cache",
-        ),
+        _needs_providers("maxConcurrentCalls", "max_concurrent_calls"),
+        _needs_providers("cache", "cache"),
         _needs_providers("callTimeoutSeconds", "call_timeout_seconds"),
         _needs_providers("maxHoldSeconds", "max_hold_seconds"),
         _needs_providers("maxRunWaitSeconds", "max_run_wait_seconds"),

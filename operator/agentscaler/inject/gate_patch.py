@@ -53,7 +53,7 @@ def _update(pod: Body, record: AgentDeploymentRecord, image: str) -> None:
         if lacks_egress(args, record.spec.gate):
             raise GateError(
                 f"spec.gate limits provider calls, but the gate in Deployment {record.target_name} has no egress "
-                "proxy. First remove the gate by applying your own manifest again, and then add it anew."
+                "proxy. Apply your own manifest to remove the gate, and then add the gate again."
             )
         args = with_limit_args(args, record.spec.gate)
     if set(args) != set(sidecar.get("args") or ()):

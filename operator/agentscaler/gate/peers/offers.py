@@ -96,11 +96,11 @@ class Offers:
 
         def answered(status: int | None) -> None:
             health.unanswered.remove(sent_at)
-            if status is None:  # an impatient client says nothing about the peer
-                status = 504 if time.monotonic() - sent_at > self._longest_run() else 499
-            if (succeeded := is_success(status)) is not None and health.record(
-                succeeded=succeeded, now=time.monotonic()
-            ):
+            now = time.monotonic()
+            if status is None and now - sent_at <= self._longest_run():
+                return  # an impatient client says nothing about the peer
+            succeeded = status is not None and is_success(status)
+            if succeeded is not None and health.record(succeeded=succeeded, now=now):
                 self._metrics.ejections.inc()
                 log.warning("Runs fail in the pod at %s, so it gets no offers for a while.", peer.address)
 

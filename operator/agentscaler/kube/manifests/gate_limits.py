@@ -24,6 +24,7 @@ def with_limit_args(args: Sequence[str], gate: Gate) -> list[str]:
         "--max-run-wait-seconds": gate.max_run_wait_seconds,
     }
     given = {flag: value for flag, value in limits.items() if value is not None}
-    replaced = limits.keys() - ({"--queue-size"} - given.keys())  # users set it by hand before the field existed
-    kept = [each for each in args if each.partition("=")[0] not in replaced]
+    if gate.queue_size is None:
+        del limits["--queue-size"]
+    kept = [each for each in args if each.partition("=")[0] not in limits]
     return [*kept, *(f"{flag}={value}" for flag, value in given.items())]
