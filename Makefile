@@ -31,7 +31,8 @@ help: ## Show this list
 
 setup: $(READY) ## Create the virtual environment from the lock file
 
-INSTALL_LOCK = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r requirements.lock
+# A lock file is complete. Without --no-deps, pip before 23.3 ignores the pin of a package that is required with an extra.
+INSTALL_LOCK = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements.lock
 
 # An existing environment gets the packages that it lacks. If that fails, it is created again.
 $(READY):
@@ -90,7 +91,7 @@ generate: setup ## Write the CRD, the reference pages, the tuning.json schema, t
 
 $(DOCS_READY):
 	$(PYTHON) -m venv --clear $(DOCS_VENV)
-	$(DOCS_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r requirements-docs.lock
+	$(DOCS_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements-docs.lock
 	@touch $@
 
 docs: $(DOCS_READY) ## Build the documentation site in build/site; any warning fails the build
