@@ -3,8 +3,8 @@ RUN python3 -m venv /opt/agent
 ENV PATH=/opt/agent/bin:$PATH PYTHONUNBUFFERED=1
 WORKDIR /agent
 COPY *.lock ./
-RUN pip install --quiet --no-cache-dir --require-hashes -r requirements.lock && \
-    pip install --quiet --no-cache-dir --require-hashes --no-deps -r framework.lock
+RUN pip install --quiet --no-cache-dir --no-deps --require-hashes -r requirements.lock && \
+    pip install --quiet --no-cache-dir --no-deps --require-hashes -r framework.lock
 COPY agent.py .
 USER 65532:65532
 EXPOSE 8000

@@ -5,7 +5,7 @@ FROM ${BASE}
 RUN python3 -m venv /opt/agent
 ENV PATH=/opt/agent/bin:$PATH PYTHONUNBUFFERED=1
 COPY e2e/agents/fastapi/requirements.lock /
-RUN pip install --quiet --disable-pip-version-check --no-cache-dir --require-hashes --only-binary :all: -r /requirements.lock
+RUN pip install --quiet --disable-pip-version-check --no-cache-dir --no-deps --require-hashes --only-binary :all: -r /requirements.lock
 WORKDIR /agent
 COPY e2e/agents/fastapi/agent.py .
 USER 65532:65532
