@@ -110,8 +110,8 @@ bench-gate: linux setup ## Measure the gate's overhead against a direct connecti
 bench-control: setup ## Compare scaling quality with other autoscalers on recorded loads (JSON=file saves the results, FULL=1 runs all variants)
 	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full)
 
-bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 23 minutes on an idle machine; BASELINE=ref adds another commit)
-	$(BIN)/python -m benchmarks.live $(if $(BASELINE),--baseline $(BASELINE))
+bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 23 minutes on an idle machine; BASELINE=ref runs another commit, OUTAGE=1 a provider outage)
+	$(BIN)/python -m benchmarks.live $(if $(OUTAGE),--outage) $(if $(BASELINE),--baseline $(BASELINE))
 
 COMPILE = $(VENV)-lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras --no-annotate --no-header \
   --no-emit-index-url --no-emit-trusted-host --no-emit-find-links

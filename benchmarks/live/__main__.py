@@ -23,8 +23,10 @@ CLUSTER = "agentscaler-live"
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.live", description=__doc__)
-    parser.add_argument("--baseline", metavar="REF", help="also run Agentscaler as of this Git reference")
-    parser.add_argument("--short", action="store_true", help="test the benchmark with a load of 4 minutes")
+    parser.add_argument("--baseline", metavar="REF", help="run this Git reference instead of the work tree")
+    load = parser.add_mutually_exclusive_group()
+    load.add_argument("--short", action="store_true", help="test the benchmark with a load of 4 minutes")
+    load.add_argument("--outage", action="store_true", help="run a provider outage of 60 s instead of the bursts")
     instead = parser.add_mutually_exclusive_group()
     instead.add_argument("--build-only", action="store_true", help="build the images, so that a run starts sooner")
     instead.add_argument("--report", type=Path, metavar="DIRECTORY", help="write the report from saved raw data")
@@ -43,7 +45,7 @@ def main() -> int:
     directory = images.ROOT / "build/live" / time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     directory.mkdir(parents=True)
     print(f"The raw data goes to {directory}.", flush=True)
-    _measure(plan.SHORT if args.short else plan.FULL, baseline, directory)
+    _measure(plan.SHORT if args.short else plan.OUTAGE if args.outage else plan.FULL, baseline, directory)
     return _report(directory)
 
 
@@ -78,16 +80,17 @@ def _measure(load: plan.Plan, baseline: str | None, directory: Path) -> None:
 
 
 def _report(directory: Path) -> int:
-    """Write the report beside the raw data. Only a valid run of the full plan replaces the one in benchmarks/."""
+    """Write the report beside the raw data. Only a valid run of a published plan replaces the one in benchmarks/."""
     recording = Recording.read(directory)
     text, timeline = report.markdown(recording), plot.svg(recording)
     is_valid = not validity.problems(recording)
-    is_published = is_valid and recording.setup.plan == plan.FULL
+    is_published = is_valid and recording.setup.plan in (plan.FULL, plan.OUTAGE)
     print(text)
     for place in (directory, images.ROOT / "benchmarks") if is_published else (directory,):
-        (place / "live.md").write_text(text)
-        (place / report.PLOT).write_text(timeline)
-        print(f"Wrote {place / 'live.md'}.")
+        page = place / f"{recording.setup.page}.md"
+        page.write_text(text)
+        page.with_suffix(".svg").write_text(timeline)
+        print(f"Wrote {page}.")
     return 0 if is_valid else 1
 
 

@@ -34,6 +34,7 @@ class Figures:
     delayed: int
     one_pod_seconds: float
     """Time from the end of the last burst until the arm stays at one pod. Infinite if it ends with more."""
+    p95_seconds: float
 
 
 def figures(plan: Plan, runs: Sequence[Run], samples: Sequence[Sample]) -> Figures:
@@ -46,7 +47,8 @@ def figures(plan: Plan, runs: Sequence[Run], samples: Sequence[Sample]) -> Figur
         runs=len(runs),
         failed=sum(bool(run.error) for run in runs),
         delayed=sum(not run.error and run.seconds - run.unqueued_seconds > DELAY_SECONDS for run in runs),
-        one_pod_seconds=_one_pod_seconds(planned, plan.bursts[-1].end),
+        one_pod_seconds=_one_pod_seconds(planned, max((span.end for span in plan.bursts), default=0.0)),
+        p95_seconds=p95_seconds(runs),
     )
 
 

@@ -31,7 +31,7 @@ def deploy(cluster: KindCluster, built: Built, arms: Sequence[Arm]) -> None:
     with stage("apply KEDA and restart Prometheus"):
         keda.install(cluster, built.keda_images)
         cluster.configure_prometheus(PROMETHEUS.read_text())
-    _install_operators(cluster, built)
+    _install_operator(cluster, built)
     with stage("create the arms"):
         cluster.apply([*manifests.provider(), *(each for arm in arms for each in manifests.of_arm(arm))])
     keda.wait_ready(cluster)
@@ -41,17 +41,15 @@ def deploy(cluster: KindCluster, built: Built, arms: Sequence[Arm]) -> None:
             wait_until(partial(_is_ready, cluster, arm), READY_SECONDS, f"the arm {arm.name}", every_seconds=1)
 
 
-def _install_operators(cluster: KindCluster, built: Built) -> None:
-    """Install each operator with the chart's defaults, limited to the namespace of its arms."""
-    install = partial(operator.install, cluster, fast=False, wait=False)
-    install(namespace=operator_namespace(Scaler.CURRENT), over={"namespaces": [Scaler.CURRENT.value]})
+def _install_operator(cluster: KindCluster, built: Built) -> None:
+    """Install the operator with the chart's defaults, limited to the namespace of its arms."""
+    scaler = Scaler.BASELINE if built.baseline else Scaler.CURRENT
+    install = partial(operator.install, cluster, namespace=operator_namespace(scaler), fast=False, wait=False)
+    values = {"namespaces": [scaler.value]}
     if built.baseline:
-        values = {
-            "namespaces": [Scaler.BASELINE.value],
-            "crds": {"install": False},
-            "image": {"tag": built.baseline.image.rpartition(":")[2]},
-        }
-        install(namespace=operator_namespace(Scaler.BASELINE), chart=built.baseline.chart, over=values)
+        install(chart=built.baseline.chart, over={**values, "image": {"tag": built.baseline.image.rpartition(":")[2]}})
+    else:
+        install(over=values)
     cluster.kubectl("wait", "--for=condition=Established", "crd/agentdeployments.agentscaler.dev")
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from benchmarks.live.arms import Arm, Scaler
+from benchmarks.live.arms import KEDA_RETRIES, Arm, Scaler
 from benchmarks.live.plan import Plan
 from e2e.kind.cluster import PROMETHEUS_URL
 from e2e.kind.images import ROOT, VERSION
@@ -23,9 +23,10 @@ IMAGE = f"agentscaler.dev/live-benchmark:{VERSION}"
 LOAD_NAMESPACE = "load"
 MAX_REPLICAS = 10
 """Agentscaler's default, which KEDA gets too."""
-# Six arms with ten pods each must fit on a node with 2 cores, of which the other pods request 1.5.
+# All arms with ten pods each must fit on a node with 2 cores, of which the other pods request 1.5.
 POD_CPU = "5m"
 AGENT_MEMORY = "128Mi"
+SERVER_OPTIONS = ("--host=0.0.0.0", "--port=8000", "--no-access-log")
 
 
 def of_arm(arm: Arm) -> list[Object]:
@@ -35,12 +36,14 @@ def of_arm(arm: Arm) -> list[Object]:
     resource["metadata"]["name"] = service["metadata"]["name"] = name
     container = resource["spec"]["template"]["spec"]["containers"][0]
     container["image"] = IMAGE
+    container["command"] = ["uvicorn", f"benchmarks.live.pods.{arm.agent.module}:app", *SERVER_OPTIONS]
     container["env"] = [
         {"name": "OPENAI_BASE_URL", "value": f"http://provider.{LOAD_NAMESPACE}/v1"},
         {"name": "THREADS", "value": str(arm.agent.threads)},
     ]
     container["resources"]["requests"] = {"memory": AGENT_MEMORY}
     if arm.scaler is Scaler.KEDA:
+        container["env"].append({"name": "MAX_RETRIES", "value": str(KEDA_RETRIES)})
         service["spec"]["selector"] = {"app": name}
         return in_namespace(arm.scaler.value, _deployment(name, resource["spec"]["template"]), _scaled(arm), service)
     service["spec"]["selector"] = {"agentscaler.dev/name": name}

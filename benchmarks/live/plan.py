@@ -22,6 +22,7 @@ class Phase:
     seconds: float
     first_per_second: float
     last_per_second: float
+    provider_status: int = 200
 
 
 @dataclass(frozen=True)
@@ -62,6 +63,10 @@ class Plan:
     @property
     def bursts(self) -> list[Span]:
         return [span for phase, span in self.spans() if phase.name == "burst"]
+
+    @property
+    def has_outage(self) -> bool:
+        return any(phase.provider_status != 200 for phase in self.phases)
 
     def spans(self) -> list[tuple[Phase, Span]]:
         spans, start = [], 0.0
@@ -111,6 +116,15 @@ FULL = Plan(
         _constant("steady", 360, BASE),
         _constant("burst", 120, BURST),
         _constant("quiet", 360 - MAX_RUN_SECONDS, QUIET),
+        _constant("idle", MAX_RUN_SECONDS, 0),
+    )
+)
+OUTAGE = Plan(
+    (
+        _constant("steady", 60, BASE),
+        Phase("outage", 30, BASE, BASE, provider_status=429),
+        Phase("outage", 30, BASE, BASE, provider_status=503),
+        _constant("steady", 60, BASE),
         _constant("idle", MAX_RUN_SECONDS, 0),
     )
 )

@@ -8,7 +8,7 @@ from functools import partial
 
 from benchmarks.live import validity
 from benchmarks.live.analysis import p95_seconds
-from benchmarks.live.arms import AGENTS, Arm, Scaler
+from benchmarks.live.arms import Arm, Scaler
 from benchmarks.live.plan import Plan, Span
 from benchmarks.live.recording import Recording
 
@@ -57,8 +57,8 @@ def _panel(plan: Plan, column: int, row: int, title: str, lines: Sequence[tuple[
 
     yield f'<g transform="translate({LEFT + column * (WIDTH + GAP)} {TOP + row * (HEIGHT + GAP)})">'
     yield f'<text y="-8">{title}</text>'
-    for burst in plan.bursts:
-        yield f'<rect x="{x(burst.start)}" width="{x(burst.end - burst.start)}" height="{HEIGHT}" fill="#f1f3f4"/>'
+    for span in (span for phase, span in plan.spans() if phase.name in ("burst", "outage")):
+        yield f'<rect x="{x(span.start)}" width="{x(span.end - span.start)}" height="{HEIGHT}" fill="#f1f3f4"/>'
     for value in range(0, top + 1, step):
         yield f'<path d="M0 {y(value)}H{WIDTH}" stroke="#dadce0"/>'
         yield f'<text x="-6" y="{y(value)}" dy="4" text-anchor="end">{value}</text>'
@@ -73,17 +73,19 @@ def _panel(plan: Plan, column: int, row: int, title: str, lines: Sequence[tuple[
 def svg(recording: Recording) -> str:
     setup = recording.setup
     panel = partial(_panel, setup.plan)
-    width, height = LEFT + len(AGENTS) * (WIDTH + GAP) - 30, TOP + (len(PANELS) + 1) * (HEIGHT + GAP) - 20
+    agents = dict.fromkeys(arm.agent for arm in setup.arms)
+    shaded = "The outage is shaded." if setup.plan.has_outage else "The bursts are shaded."
+    width, height = LEFT + 2 * (WIDTH + GAP) - 30, TOP + (len(PANELS) + 1) * (HEIGHT + GAP) - 20
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}">',
         "<style>text { font: 12px sans-serif }</style>",
         f'<rect width="{width}" height="{height}" fill="#fff"/>',
-        f'<text x="{LEFT + WIDTH + GAP}" y="20">The horizontal axis is in minutes. The bursts are shaded.</text>',
+        f'<text x="{LEFT + WIDTH + GAP}" y="20">The horizontal axis is in minutes. {shaded}</text>',
     ]
     for index, scaler in enumerate(dict.fromkeys(arm.scaler for arm in setup.arms)):
         parts.append(f'<circle cx="{LEFT + 5 + 110 * index}" cy="16" r="5" fill="{COLORS[scaler]}"/>')
         parts.append(f'<text x="{LEFT + 15 + 110 * index}" y="20">{scaler.label}</text>')
-    for column, agent in enumerate(AGENTS):
+    for column, agent in enumerate(agents):
         parts.append(f'<text x="{LEFT + column * (WIDTH + GAP)}" y="46" style="font-weight: bold">{agent.title}</text>')
         arms = [arm for arm in reversed(setup.arms) if arm.agent == agent]
         for row, (title, points) in enumerate(PANELS.items()):

@@ -28,7 +28,12 @@ class Setup:
 
     @property
     def arms(self) -> list[Arm]:
-        return arms(baseline=self.baseline is not None)
+        return arms(baseline=self.baseline is not None, outage=self.plan.has_outage)
+
+    @property
+    def page(self) -> str:
+        """The name of the report and of its plot, without an extension."""
+        return "live" + "-outage" * self.plan.has_outage + "-baseline" * (self.baseline is not None)
 
     def write(self, directory: Path) -> None:
         (directory / SETUP).write_text(json.dumps(asdict(self), indent=1))

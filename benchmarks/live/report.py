@@ -8,14 +8,15 @@ from dataclasses import dataclass
 
 from benchmarks.live import validity
 from benchmarks.live.analysis import DELAY_SECONDS, Figures, figures
-from benchmarks.live.arms import AGENTS, ASYNC, THREADS, Agent, Scaler
+from benchmarks.live.arms import ASYNC, KEDA_RETRIES, SDK, THREADS, Agent, Scaler
 from benchmarks.live.plan import TIMEOUT_SECONDS
 from benchmarks.live.recording import Recording
 
-PLOT = "live.svg"
 P95_TARGETS = {THREADS: (1.25, 1.0), ASYNC: (1.05, 1.05)}
 """The highest acceptable ratio to KEDA in the first and in the second burst."""
 POD_MINUTES_TARGETS = {THREADS: 0.75, ASYNC: 1.0}
+LOST_RUNS_TARGET = 0.25
+NEVER = '\nFor a scale-out, "never" means not during the burst. For a scale-in, it means not before the load ends.'
 
 
 @dataclass(frozen=True)
@@ -69,6 +70,13 @@ def _burst_rows(agent: Agent, index: int) -> Iterator[Row]:
 
 
 def _rows(agent: Agent) -> list[Row]:
+    if agent == SDK:
+        return [
+            Row("Failed runs", lambda f: f.failed, relation="ratio", target=LOST_RUNS_TARGET),
+            Row("p95", lambda f: f.p95_seconds, "{:.1f} s", "ratio"),
+            Row("Pod-minutes", lambda f: f.pod_minutes, "{:.1f}", "ratio"),
+            Row("Most pods", lambda f: f.peak_pods),
+        ]
     return [
         *_burst_rows(agent, 0),
         *_burst_rows(agent, 1),
@@ -89,10 +97,13 @@ def _table(agent: Agent, results: Mapping[Scaler, Figures]) -> str:
         cells = [cell for own in others.values() for cell in (row.cell(own), row.comparison(own, keda))]
         lines.append([row.title, row.cell(keda), *cells, row.target_cell()])
     unqueued = " and ".join(f"{burst.unqueued_p95_seconds:.1f} s" for burst in keda.bursts)
+    note = f"Without any wait, p95 in the bursts would be {unqueued}."
+    if agent == SDK:
+        note = f"Its agent retries each call {KEDA_RETRIES} times, and the agent behind the gate twice."
     return (
         f"## {agent.title}\n\n"
         f"Each arm got {keda.runs} runs. KEDA's target is {agent.keda_target} in-flight requests per pod. "
-        f"Without any wait, p95 in the bursts would be {unqueued}.\n\n"
+        f"{note}\n\n"
     ) + "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
@@ -109,21 +120,25 @@ def _verdict(recording: Recording) -> str:
 def markdown(recording: Recording) -> str:
     setup = recording.setup
     results = {arm: figures(setup.plan, recording.runs_of(arm), recording.samples_of(arm)) for arm in setup.arms}
-    baseline = f" The baseline is Agentscaler at commit {setup.baseline}." if setup.baseline else ""
+    command = "make bench-live" + " OUTAGE=1" * setup.plan.has_outage
+    if setup.baseline:
+        command += f" BASELINE={setup.baseline}"
+    agents = dict.fromkeys(arm.agent for arm in setup.arms)
     sections = [
-        "# Agentscaler beside KEDA on a real cluster",
+        "# Agentscaler beside KEDA " + ("in a provider outage" if setup.plan.has_outage else "on a real cluster"),
         (
-            f"`make bench-live` wrote this page on {setup.date}, on {setup.machine}.\nIt ran commit {setup.commit} "
-            f"beside KEDA {setup.keda_version} on Kubernetes {setup.kubernetes_version}.{baseline}\n"
+            f"`{command}` wrote this page on {setup.date}, on {setup.machine}.\n"
+            f"It ran commit {setup.baseline or setup.commit} "
+            f"beside KEDA {setup.keda_version} on Kubernetes {setup.kubernetes_version}.\n"
             f"The load lasted {setup.plan.seconds / 60:.0f} minutes and had the seed {setup.plan.seed}.\n"
             "The [README](README.md#make-bench-live) describes the method and its limits."
         ),
         _verdict(recording),
         (
-            f"A missed target is bold. In a p95, a failed run counts as {TIMEOUT_SECONDS:.0f} s.\n"
-            'For a scale-out, "never" means not during the burst. For a scale-in, it means not before the load ends.'
+            f"A missed target is bold. In a p95, a failed run counts as {TIMEOUT_SECONDS:.0f} s."
+            + NEVER * bool(setup.plan.bursts)
         ),
-        *(_table(agent, {arm.scaler: own for arm, own in results.items() if arm.agent == agent}) for agent in AGENTS),
-        f"## Timeline\n\n![Open runs, pods, latency and CPU use over time]({PLOT})",
+        *(_table(agent, {arm.scaler: own for arm, own in results.items() if arm.agent == agent}) for agent in agents),
+        f"## Timeline\n\n![Open runs, pods, latency and CPU use over time]({setup.page}.svg)",
     ]
     return "\n\n".join(sections) + "\n"

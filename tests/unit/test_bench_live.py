@@ -132,17 +132,34 @@ def test_an_invalid_run_is_reported_with_its_reason(change, message):
 
 
 def test_the_report_marks_only_missed_targets():
-    data = healthy(replace(SETUP, baseline="bbbb"))
+    data = healthy()
     runs = changed(data.runs, OURS, 0, 200, seconds=12)
     pods = changed(data.samples, KEDA, 60, 201, replicas=4, pods=4)
     pods = changed(pods, OURS, 70, 160, replicas=2, pods=2)
     text = report.markdown(replace(data, runs=runs, samples=pods))
     assert "The run is valid." in text
-    assert row(text, "First burst: p95") == ["10.0 s", "12.0 s", "1.20 x", "10.0 s", "1.00 x", "at most 1.25 x"]
+    assert row(text, "First burst: p95") == ["10.0 s", "12.0 s", "1.20 x", "at most 1.25 x"]
     assert row(text, "Second burst: p95")[2] == "**1.20 x**"
-    assert row(text, "First burst: first scale-out") == ["20 s", "30 s", "**+10 s**", "never", "**worse**", "no later"]
+    assert row(text, "First burst: first scale-out") == ["20 s", "30 s", "**+10 s**", "no later"]
     assert row(text, "Pod-minutes")[:3] == ["10.3", "4.8", "0.47 x"]
     assert row(text, "Back at one pod after the second burst")[:3] == ["never", "0 s", "better"]
+
+
+def test_a_baseline_takes_the_place_of_the_work_tree_and_has_its_own_page():
+    setup = replace(SETUP, baseline="bbbb")
+    assert {arm.scaler for arm in setup.arms} == {Scaler.KEDA, Scaler.BASELINE}
+    text = report.markdown(healthy(setup))
+    assert "It ran commit bbbb" in text
+    assert "(live-baseline.svg)" in text
+
+
+@pytest.mark.parametrize(("lost", "ratio"), [(1, "0.25 x"), (2, "**0.50 x**")])
+def test_the_outage_is_judged_by_the_lost_runs(lost, ratio):
+    setup = replace(SETUP, plan=plan.OUTAGE)
+    keda, ours = setup.arms
+    runs = [run(70, error="502", arm=keda)] * 4 + [run(70, error="502", arm=ours)] * lost
+    text = report.markdown(Recording(setup, tuple(runs), (), ()))
+    assert row(text, "Failed runs") == ["4", str(lost), ratio, "at most 0.25 x"]
 
 
 def test_the_plot_has_a_line_for_each_arm_in_each_panel_and_one_for_the_cpu():

@@ -41,6 +41,13 @@ async def _send(session: aiohttp.ClientSession, arm: str, seed: int, number: int
     print(json.dumps({"arm": arm, "number": number, **rounded, "pod": pod, "error": error}), flush=True)
 
 
+async def _direct_provider(plan: Plan, start: float) -> None:
+    for phase, span in plan.spans():
+        await asyncio.sleep(start + span.start - time.time())
+        async with aiohttp.request("PUT", "http://provider/status", json=phase.provider_status, raise_for_status=True):
+            pass
+
+
 async def generate(plan: Plan, shares: Mapping[str, tuple[int, float]]) -> None:
     start = time.time() + LEAD_SECONDS
     print(start, flush=True)
@@ -52,6 +59,7 @@ async def generate(plan: Plan, shares: Mapping[str, tuple[int, float]]) -> None:
         for session in sessions.values():
             await stack.enter_async_context(session)
         tasks = await stack.enter_async_context(asyncio.TaskGroup())
+        tasks.create_task(_direct_provider(plan, start))
         sends = sorted(
             (due + delay, (position + number // stride) % len(shares), arm, number, due)  # no arm is always first
             for position, (arm, (stride, delay)) in enumerate(shares.items())

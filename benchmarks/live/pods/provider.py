@@ -13,6 +13,8 @@ from aiohttp import web
 from benchmarks.live import plan
 
 FIRST_TOKEN_SHARE = 0.3
+STATUS = web.AppKey("status", list[int])
+"""The history of the status that the load generator has set. The last one applies."""
 
 
 def _event(**fields: Any) -> bytes:
@@ -31,8 +33,22 @@ def _last_delta(step: plan.Step, position: int) -> bytes:
     return _delta({"tool_calls": [call]}, "tool_calls")
 
 
+def _failure(status: int) -> web.Response:
+    if status == 429:
+        error = {"message": "Rate limit reached", "type": "requests", "code": "rate_limit_exceeded"}
+        return web.json_response({"error": error}, status=status, headers={"Retry-After": "2"})
+    return web.json_response({"error": {"message": "Service unavailable", "type": "server_error"}}, status=status)
+
+
+async def set_status(request: web.Request) -> web.Response:
+    request.app[STATUS].append(await request.json())
+    return web.Response()
+
+
 async def chat(request: web.Request) -> web.StreamResponse:
     began = time.monotonic()
+    if (status := request.app[STATUS][-1]) != 200:
+        return _failure(status)
     messages = (await request.json())["messages"]
     seed, number = map(int, messages[0]["content"].split())
     position = sum(message["role"] == "tool" for message in messages)
@@ -51,7 +67,8 @@ async def chat(request: web.Request) -> web.StreamResponse:
 
 def application() -> web.Application:
     app = web.Application()
-    app.add_routes([web.post("/v1/chat/completions", chat)])
+    app[STATUS] = [200]
+    app.add_routes([web.post("/v1/chat/completions", chat), web.put("/status", set_status)])
     return app
 
 
