@@ -6,7 +6,7 @@ import asyncio
 import json
 import os
 
-import openai
+import openai  # type: ignore[import-not-found]
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
