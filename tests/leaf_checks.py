@@ -24,6 +24,7 @@ from agentscaler.kube.read.live_state_parser import pod_facts
 from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.kube.watch.cache import View
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
+from agentscaler.policy.resolve import resolve
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query import external
 from agentscaler.signals.query.plan import plan
@@ -113,7 +114,7 @@ def case_of(
     one: AgentDeploymentRecord, live: LiveState, now: float = 0.0, observation: Observation | None = None
 ) -> Inputs:
     """Return the inputs of a pass without a decision."""
-    return Inputs(one, live, observation or Observation(now), now)
+    return Inputs(one, live, observation or Observation(now), now, resolve(one.spec))
 
 
 @dataclass(frozen=True)

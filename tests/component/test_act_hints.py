@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.controller import decide
+from agentscaler.controller.decide import decisions
 from agentscaler.core.decide import decide as core_decide
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from agentscaler.kube.manifests.owned_objects import TOUCHED
@@ -24,7 +24,7 @@ Hints = dict[str, int | None]
 def hints(monkeypatch: pytest.MonkeyPatch) -> Hints:
     """The hints of every decision, which the test can change."""
     chosen: Hints = {"horizon_seconds": 40, "preferred_runs": 1}
-    monkeypatch.setattr(decide, "decide", lambda *inputs: replace(core_decide(*inputs), **chosen))
+    monkeypatch.setattr(decisions, "decide", lambda *inputs: replace(core_decide(*inputs), **chosen))
     return chosen
 
 

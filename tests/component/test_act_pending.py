@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.controller import decide
+from agentscaler.controller.decide import decisions
 from agentscaler.core.decide import decide as core_decide
 from agentscaler.core.model.decision import Decision
 from agentscaler.kube.client.paths import PODS
@@ -32,7 +32,7 @@ async def test_pending_pods_go_first_and_wait_for_nothing(stage: Stage, monkeypa
         return replace(decision, settings=replace(decision.settings, replicas=1, workers=500))
 
     # No pod reports its runs or the new workers. Either would hold the removal of a ready pod.
-    monkeypatch.setattr(decide, "decide", fewer_pods_with_more_workers)
+    monkeypatch.setattr(decisions, "decide", fewer_pods_with_more_workers)
     await stage.tick()
     assert stage.deployment()["spec"]["replicas"] == 1
     wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod")

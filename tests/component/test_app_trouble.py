@@ -40,16 +40,16 @@ app()
 """
 """A program with a guard that raises for one policy."""
 FAULTY_RESTORE = f"""
-from agentscaler.controller import decide
+from agentscaler.controller.decide import decisions
 
-restore_state = decide.restore_state
+restore_state = decisions.restore_state
 
 def break_down(tracked, *rest):
     if tracked.policy.interval_seconds == {FAULTY_INTERVAL_SECONDS}:
         raise ZeroDivisionError("a bug")
     return restore_state(tracked, *rest)
 
-decide.restore_state = break_down
+decisions.restore_state = break_down
 from agentscaler.cli import app
 app()
 """

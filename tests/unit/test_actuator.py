@@ -1,13 +1,18 @@
-"""Status during a write that fails repeatedly."""
+"""One reconcile pass: what its stages may read, and status during a write that fails repeatedly."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
+import agentscaler
+from agentscaler.controller.decide import decisions
 from agentscaler.controller.loop import Loop
-from agentscaler.controller.tracked_object import TrackedObject
+from agentscaler.controller.observe.observer import Reading
+from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.kube.client.api import Listing
 from agentscaler.kube.client.errors import Unavailable
 from agentscaler.kube.client.paths import access
@@ -41,12 +46,13 @@ class Api:
         return self.stored
 
 
-async def test_failing_scale_in_is_reported_after_a_minute_without_flapping() -> None:
+async def test_failing_scale_in_is_reported_after_a_minute_without_flapping(monkeypatch) -> None:
     reference = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "one"}
     api, store = Api(body(template=None, scaleTargetRef=reference)), Store()
     store.put(api.stored)
+    collector = Mock(pods_in_flight=AsyncMock(return_value={}))
     loop = Loop(
-        store=store, targets=Mock(namespaces=()), collector=Mock(), api=api, records=Records(), telemetry=Telemetry()
+        store=store, targets=Mock(namespaces=()), collector=collector, api=api, records=Records(), telemetry=Telemetry()
     )
     tracked = TrackedObject(*store.snapshot())
     for tick in range(20):
@@ -55,9 +61,17 @@ async def test_failing_scale_in_is_reported_after_a_minute_without_flapping() ->
         assert made.decision is not None
         fewer = replace(made.decision, settings=replace(made.decision.settings, replicas=2))
         made = replace(made, record=record, decision=fewer, target=TARGET)
-        await loop._reporter.report(tracked, *await loop._apply(tracked, made))
+        monkeypatch.setattr(decisions, "propose", Mock(return_value=made))
+        await loop._reconcile(WorkItem(tracked, is_decision_due=True), Reading(made.live, made.observation), made.now)
         if tick == 15:
             api.reasons.clear()
     assert set(api.reasons) <= {"WriteFailed"}
     (ready,) = (each for each in api.stored["status"]["conditions"] if each["type"] == "Ready")
     assert ready["reason"] == "WriteFailed"
+
+
+def test_only_the_resolve_stage_and_the_sweep_for_deleted_objects_read_the_unresolved_spec():
+    root = Path(agentscaler.__file__).parent
+    files = [*root.glob("controller/**/*.py"), *root.glob("status/*.py")]
+    readers = {file.name for file in files if re.search(r"record\.spec\b", file.read_text())}
+    assert readers == {"resolve.py", "leftover_marks.py"}

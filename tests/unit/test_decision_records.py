@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
-from agentscaler.controller.decide import with_decision
+from agentscaler.controller.decide.decisions import propose
 from agentscaler.controller.report.reporter import record_of
 from agentscaler.controller.tracked_object import WorkItem
 from agentscaler.core.constraints.causes import Cause
@@ -134,7 +134,7 @@ def test_no_value_of_the_template_reaches_a_record() -> None:
     spec["template"]["spec"]["containers"][0]["env"] = [{"name": "KEY", "value": "hunter2"}]
     one = tracked(spec)
     one.state = ControllerState()
-    made = with_decision(WorkItem(one, True), Inputs(one.record, LiveState(), observe(), START, one.resolved))
+    made = propose(WorkItem(one, True), Inputs(one.record, LiveState(), observe(), START, one.resolved))
     assert made.decision is not None
     assert "hunter2" not in repr(record_of(made))
 

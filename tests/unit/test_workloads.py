@@ -8,7 +8,7 @@ from math import inf
 
 import pytest
 
-from agentscaler.controller.apply.pod_loads import loads_of, removal_of
+from agentscaler.controller.decide.pod_loads import loads_of, removal_of
 from agentscaler.controller.observe.pod_names import REMEMBERED_SECONDS, PodNames
 from agentscaler.core.model.target import PodLoad
 from agentscaler.kube.client.paths import Resource

@@ -4,12 +4,12 @@ Watch events arrive through two subscriptions: `Store` reports changed AgentDepl
 to their workloads, pods and ConfigMaps. An event or the object's own interval makes it due (`scheduler`).
 
 Every few seconds, a reconcile pass (`Loop.tick`) takes all due objects through five stages. It resolves and observes
-them together, and then runs `Loop._reconcile` for each. Each stage is one module or package, and stages do not import
-each other.
+them together, and then runs `Loop._reconcile` for each. Each stage is one module or package. Stages neither import
+nor call each other, and all of them after the first use the resolved spec.
 
 1. `resolve` fills in the defaults of the spec.
 2. `observe` reads the cluster and Prometheus, for all due objects at once.
-3. `decide` calls the pure core.
+3. `decide` calls the pure core, and later tells it what was applied.
 4. `apply` writes the settings, the Deployment and the replica count.
 5. `report` writes status and events, and keeps decision records and metrics.
 
@@ -22,12 +22,12 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from typing import Final
 
-from agentscaler.controller import decide, resolve
+from agentscaler.controller import resolve
 from agentscaler.controller.apply.actuator import Actuator
 from agentscaler.controller.apply.leftover_marks import LeftoverMarks
+from agentscaler.controller.decide import decisions
 from agentscaler.controller.observe.observer import Observer, Reading
 from agentscaler.controller.report.reporter import Reporter
 from agentscaler.controller.scheduler import Scheduler
@@ -37,7 +37,6 @@ from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import Store
 from agentscaler.signals.collector import Collector
-from agentscaler.status.facts import Inputs, Outcome
 from agentscaler.stored.decision_records import Records
 from agentscaler.telemetry.metrics import Telemetry
 
@@ -76,7 +75,7 @@ class Loop:
         owns: Callable[[str], bool] = lambda _: True,
     ) -> None:
         self._scheduler = Scheduler(store, owns, self._forget, tick_seconds)
-        self._observer = Observer(targets, collector, telemetry)
+        self._observer = Observer(api, targets, collector, telemetry)
         self._actuator = Actuator(api, gate_image)
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
@@ -123,7 +122,7 @@ class Loop:
                 continue
             if tracked.state is None:
                 with self._isolated(item):
-                    decide.restore_state(tracked, reading.live, history.get(item.uid, ()))
+                    decisions.restore_state(tracked, reading.live, history.get(item.uid, ()))
             tracked.task = task = asyncio.create_task(self._in_turn(item, reading, now))
             task.add_done_callback(self._tasks.discard)
             tasks.append(task)
@@ -138,37 +137,35 @@ class Loop:
             sweep.add_done_callback(self._tasks.discard)
 
     async def _reconcile(self, item: WorkItem, reading: Reading, now: float) -> None:
-        """Take one object from what was read to its status."""
-        tracked = item.tracked
-        inputs = self._observer.inputs(item, reading, now)
+        """Take one object from what was read to its status. Each step uses only the results of earlier steps."""
+        tracked, progress = item.tracked, item.tracked.progress
+        observer, actuator, reporter = self._observer, self._actuator, self._reporter
+
+        inputs = observer.inputs(item, reading, now)
         if inputs is None:
             self._scheduler.retry(item, now)  # The cache does not show the operator's last write yet.
             return
-
-        inputs = decide.with_decision(item, inputs)
+        inputs = decisions.propose(item, inputs)
         self._scheduler.decided(item, inputs)
+        outcome = await actuator.configure(inputs, progress)
 
-        inputs, outcome = await self._apply(tracked, inputs)
+        # Removing a pod cannot be undone. So a scale-in is checked against the single pods, and recorded first.
+        inputs = await observer.inspect_pods(tracked, inputs, outcome)
+        inputs = decisions.confirm(inputs, outcome)
+        outcome = await actuator.prepare_scaling(inputs, outcome, progress)
+        if outcome.scales_in:
+            problem = await reporter.announce_scale_in(tracked, inputs, decisions.announce(inputs, outcome))
+            outcome = outcome if problem is None else actuator.cancel_scaling(outcome, problem)
 
-        outcome = await self._reporter.report(tracked, inputs, outcome)
+        outcome = await actuator.scale(inputs, outcome, progress)
+        outcome = await actuator.refresh(inputs, outcome, progress)
+        outcome = await actuator.protect(inputs, outcome)
 
-        decide.keep_state(tracked, inputs, outcome)
-        self._observer.note_writes(item, outcome)
+        outcome = decisions.commit(inputs, outcome)
+        outcome = await reporter.report(tracked, inputs, outcome)
+        decisions.keep_state(tracked, inputs, outcome)
+        observer.note_writes(item, outcome)
         self._scheduler.reschedule(item, inputs, outcome)
-
-    async def _apply(self, tracked: TrackedObject, inputs: Inputs) -> tuple[Inputs, Outcome]:
-        """Apply the decision. Only the steps that depend on the runs of each pod need other stages."""
-        progress, runs_by_pod = tracked.progress, partial(self._observer.runs_by_pod, tracked, inputs.now)
-        outcome = await self._actuator.configure(inputs, progress)
-        outcome = await self._actuator.prepare_scaling(inputs, outcome, progress, runs_by_pod)
-        if outcome.hold is not None or outcome.removal is not None:
-            inputs = decide.with_hold(inputs, outcome.hold, outcome.removal)
-            outcome = await self._actuator.prepare_revised_scaling(inputs, outcome, progress, runs_by_pod)
-        if outcome.scales_in and (problem := await self._reporter.announce_scale_in(tracked, inputs, outcome)):
-            outcome = self._actuator.cancel_scaling(inputs, outcome, problem)
-        outcome = await self._actuator.scale(inputs, outcome, progress)
-        outcome = await self._actuator.refresh(inputs, outcome, progress)
-        return inputs, await self._actuator.protect(inputs, outcome, runs_by_pod, partial(decide.at_risk, inputs))
 
     def ownership_changed(self) -> None:
         """Apply a change of `owns`: drop released objects, abandon their writes, and start a pass for acquired ones."""

@@ -60,7 +60,7 @@ def progress(inputs: Inputs, delivered: Delivered) -> Condition:
         case DeliveryState.NOT_MOUNTED:
             return _not_mounted(inputs)
         case DeliveryState.NO_VARIABLE:
-            advice = variable_advice(inputs.record, inputs.live.container, workers_variable(inputs.record.spec))
+            advice = variable_advice(inputs.record, inputs.live.container, workers_variable(inputs.spec))
             return _delivered(False, Reason.NOT_MOUNTED, f"The pods do not receive their worker count. {advice}")
         case DeliveryState.WAITING:
             return _waiting(inputs, overdue=delivered.overdue)
@@ -72,7 +72,7 @@ def obstacle(inputs: Inputs) -> Condition | None:
     """Return the Delivered condition if the user must remove an obstacle. It takes precedence over `progress`."""
     record, live = inputs.record, inputs.live
     args = live.workload.template.gate_args if live.workload is not None else ()
-    wants_cache = record.spec is not None and record.spec.gate is not None and record.spec.gate.cache is not None
+    wants_cache = inputs.gate is not None and inputs.gate.cache is not None
     if record.adopts and wants_cache and args and "--cache" not in args:
         message = (
             f"The gate of {record.target} has no cache, and the operator never edits adopted "
@@ -122,7 +122,7 @@ def _waiting(inputs: Inputs, *, overdue: bool) -> Condition:
     """Return the condition for settings that are written but not confirmed, with a remedy if no pod ever reports."""
     record, message = inputs.record, "Waiting for all ready pods to report the current settings."
     silent = inputs.observation.value(SignalName.APPLIED_GENERATION) is None
-    gated = record.spec is not None and record.spec.gate is not None
+    gated = inputs.gate is not None
     if inputs.live.workload is None:
         message = "There are no pods yet."
     elif overdue and silent and inputs.live.ready_replicas and not (gated or record.status.get("appliedGeneration")):

@@ -185,7 +185,7 @@ def _unseen(inputs: Inputs, count: str) -> int | None:
 
 
 def _before(inputs: Inputs) -> list[Mapping[str, Any]]:
-    spec = inputs.record.spec
+    spec = inputs.spec
     return without_obsolete(inputs.stored_conditions, spec.gate) if spec is not None else inputs.stored_conditions
 
 

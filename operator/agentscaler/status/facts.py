@@ -8,19 +8,21 @@ from enum import Enum, auto
 from typing import Any
 
 from agentscaler.api.conditions import Reason
+from agentscaler.api.gate import Gate
+from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation
-from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
-from agentscaler.core.model.target import Removal, Target
+from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.manifests.gate_peers import with_peer_args
 from agentscaler.kube.manifests.owned_objects import settings_name
-from agentscaler.kube.read.live_state import LiveState
+from agentscaler.kube.read.live_state import LiveState, PodFacts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.choices import workers_variable
 from agentscaler.policy.resolve import Resolved
@@ -35,6 +37,22 @@ class Evidence(Enum):
     REFUTED = auto()
 
 
+@dataclass(frozen=True, slots=True)
+class Inspection:
+    """The single pods of a workload, which only a scale-in and disruption protection need."""
+
+    pods: tuple[PodFacts, ...] = ()
+    """Read from the API server, because the cache may lack a pod that has just become ready."""
+    runs: Mapping[str, float] = field(default_factory=dict)
+    """The in-flight runs by pod name; infinite for a pod to be removed last. Pods without data are absent."""
+    problem: Problem | None = None
+    """Why the pods could not be read."""
+
+
+_NOT_INSPECTED = Inspection()
+_NO_STATE = ControllerState()
+
+
 @dataclass(frozen=True)
 class Inputs:
     """One object in one reconcile pass. The observe stage builds it, and the decide stage adds the decision."""
@@ -45,7 +63,7 @@ class Inputs:
     now: float
     resolved: Resolved | None = None
     """None while the spec is invalid."""
-    previous_state: ControllerState = field(default_factory=ControllerState)
+    previous_state: ControllerState = _NO_STATE
     """The controller state before this pass."""
     blocker: Problem | None = None
     """The problem that prevents a decision and all writes except status."""
@@ -56,6 +74,35 @@ class Inputs:
     """Whether `decision` was made in this pass."""
     target: Target | None = None
     """The target that `decide` was given; None unless `decision` was made in this pass."""
+    inspection: Inspection = _NOT_INSPECTED
+    hold: Cause | None = None
+    """Why the proposed scale-in may not remove pods yet."""
+    at_risk: Mapping[str, bool] = field(default_factory=dict)
+    """Whether an eviction would interrupt a run, by pod name. Pods without data are absent."""
+
+    @property
+    def spec(self) -> AgentDeploymentSpec | None:
+        """The spec with all defaults; None while it is invalid."""
+        return self.resolved.spec if self.resolved is not None else None
+
+    @property
+    def gate(self) -> Gate | None:
+        """The settings of the gate, if the pods have one."""
+        return self.resolved.spec.gate if self.resolved is not None else None
+
+    @property
+    def is_user_requested(self) -> bool:
+        """Whether the user requested the decided replica count, as opposed to the autoscaler."""
+        policy, decision = self.policy, self.decision
+        if policy is None or decision is None or policy.replicas.mode is not Mode.AUTO:
+            return True
+        maximum = policy.replicas.max
+        return bool(decision.ordered) or ((self.live_replicas or 0) > maximum == decision.settings.replicas)
+
+    @property
+    def needs_pod_runs(self) -> bool:
+        """Whether a scale-in depends on the runs of each pod. For a queue, the core has checked the totals instead."""
+        return not (self.is_user_requested or (self.decision is not None and self.decision.from_queue))
 
     @property
     def policy(self) -> Policy | None:
@@ -75,19 +122,17 @@ class Inputs:
     @property
     def shares_queue(self) -> bool:
         """Whether the spec asks the gates to share their queue."""
-        spec = self.record.spec
-        return spec is not None and spec.gate is not None and bool(spec.gate.share_queue)
+        return self.gate is not None and bool(self.gate.share_queue)
 
     @property
     def max_concurrent_calls(self) -> int | None:
         """The service's limit on concurrent model provider calls, if it has one."""
-        spec = self.record.spec
-        return spec.gate.max_concurrent_calls if spec is not None and spec.gate is not None else None
+        return self.gate.max_concurrent_calls if self.gate is not None else None
 
     @property
     def lacks_workers_variable(self) -> bool:
         """Whether an adopted Deployment does not take `tuning.workers.variable` from the settings ConfigMap."""
-        variable, workload = workers_variable(self.record.spec), self.live.workload
+        variable, workload = workers_variable(self.spec), self.live.workload
         if not variable or not self.record.adopts or workload is None:
             return False
         return (self.live.container, variable, settings_name(self.record)) not in workload.template.workers_variables
@@ -95,8 +140,7 @@ class Inputs:
     @property
     def lacks_gate(self) -> bool:
         """Whether an adopted Deployment lacks the gate that its AgentDeployment specifies."""
-        record, workload = self.record, self.live.workload
-        wanted = record.adopts and record.spec is not None and record.spec.gate is not None
+        workload, wanted = self.live.workload, self.record.adopts and self.gate is not None
         return wanted and workload is not None and workload.template.is_known and not workload.template.gate_image
 
     @property
@@ -215,13 +259,11 @@ class Outcome:
     """What the apply stage did, and the resulting state."""
 
     delivered: Delivered
-    state: ControllerState
-    """Controller state for the next `decide`: the decision's, corrected for what could not be applied."""
+    state: ControllerState = _NO_STATE
+    """The controller state to store. The decide stage sets it once the writes are known."""
     problem: Problem | None = None
     hold: Cause | None = None
     """Why pods are not removed."""
-    removal: Removal | None = None
-    """The pods that a prepared scale-in would remove, until the core has decided whether they can be."""
     missed: bool = False
     """A write was skipped because its object changed after it was read: reconcile again immediately."""
     replicas: int | None = None
@@ -242,6 +284,22 @@ class Outcome:
     def scales_in(self) -> bool:
         """Whether the prepared replica count removes some pods, but not all."""
         return 0 < (self.scale_to or 0) < (self.replicas or 0)
+
+    def due_replicas(self, inputs: Inputs) -> int | None:
+        """Return the replica count to write in this pass, or None.
+
+        After a failed write, a count that the user requests is still applied, and so is scale-out. Scale-in waits.
+        """
+        if inputs.decision is None or not inputs.is_new_decision or inputs.hold is not None:
+            return None
+        wanted, live = inputs.decision.settings.replicas, inputs.live_replicas
+        if live is None or wanted == live:
+            return None
+        return wanted if self.problem is None or inputs.is_user_requested or not 0 < wanted < live else None
+
+    def is_scale_in_due(self, inputs: Inputs) -> bool:
+        """Return whether the due replica count removes some pods, but not all."""
+        return 0 < (self.due_replicas(inputs) or 0) < (inputs.live_replicas or 0)
 
     def is_unapplied(self, inputs: Inputs) -> bool:
         """Return whether a problem prevented the decision, or the creation of the Deployment until the user acts."""

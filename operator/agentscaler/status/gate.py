@@ -95,7 +95,7 @@ def conditions(inputs: Inputs) -> Iterator[Condition]:
     if inputs.live.mesh is not None:
         yield DRAIN_AT_RISK[inputs.live.mesh]
         yield from mesh_advice(inputs.decision.conditions if inputs.decision is not None else ())
-    if inputs.record.spec is None or inputs.record.spec.gate is None:
+    if inputs.gate is None:
         return
     args = inputs.live.workload.template.gate_args if inputs.live.workload is not None else ()
     if has_inbound(args):

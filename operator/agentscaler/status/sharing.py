@@ -26,7 +26,7 @@ def conditions(inputs: Inputs, peers: Peers) -> tuple[Condition, ...]:
 
 def with_sharing_advice(uneven: Condition, inputs: Inputs) -> Condition:
     """Add the remedy that depends on `spec.gate` to an UnevenLoad condition."""
-    if not uneven.status or inputs.record.spec is None:
+    if not uneven.status or inputs.spec is None:
         return uneven
     if inputs.shares_queue:
         advice = "The shared queue does not move requests that belong to a session. Also check QueueShared."
@@ -89,7 +89,7 @@ def _failing(reason: Reason, cause: str) -> Condition:
 
 def _sessions_at_risk(inputs: Inputs) -> Condition | None:
     """Return the condition, which appears with the first session that is at risk and then stays."""
-    spec, stored = inputs.record.spec, _stored(inputs, _AT_RISK, Reason.NO_SESSIONS)
+    spec, stored = inputs.spec, _stored(inputs, _AT_RISK, Reason.NO_SESSIONS)
     if spec is None or spec.gate is None:
         return None
     names = (SignalName.SESSIONS, SignalName.SESSION_RATE)

@@ -16,24 +16,21 @@ from __future__ import annotations
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.apply.calls_per_pod import calls_of_a_pod
 from agentscaler.controller.apply.deployment_writer import DeploymentWriter
-from agentscaler.controller.apply.disruption_protection import Assess, Protector
+from agentscaler.controller.apply.disruption_protection import Protector
 from agentscaler.controller.apply.hints import HintDelivery
 from agentscaler.controller.apply.peer_health import track_peers
 from agentscaler.controller.apply.peer_service import PeerService
-from agentscaler.controller.apply.scale import RunsByPod, Scaled, Scaler, is_user_requested
-from agentscaler.controller.apply.scale_in_holds import waits_for_workers
+from agentscaler.controller.apply.scale import Scaler
 from agentscaler.controller.apply.settings_delivery import SettingsDelivery, unchecked
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
 from agentscaler.controller.apply.workers_variable import restart_for_workers
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, Problem, problem_of
 from agentscaler.kube.manifests.owned_objects import settings_name
-from agentscaler.kube.read.workload import Workload
 from agentscaler.status.facts import Event, Inputs, Outcome
 
 
@@ -54,63 +51,46 @@ class Actuator:
     async def configure(self, inputs: Inputs, progress: WriteProgress) -> Outcome:
         """Write the settings and the Deployment, as far as that is allowed and still needed."""
         if inputs.decision is None:
-            outcome = Outcome(unchecked(inputs), inputs.previous_state, inputs.blocker, replicas=inputs.live_replicas)
+            outcome = Outcome(unchecked(inputs), problem=inputs.blocker, replicas=inputs.live_replicas)
         else:
             outcome = await self._configure(inputs, inputs.decision, progress)
         if inputs.lacks_gate or inputs.lacks_peer_args:
             return replace(outcome, gate_image=self._gate_image)
         return outcome
 
-    async def prepare_scaling(
-        self, inputs: Inputs, outcome: Outcome, progress: WriteProgress, runs_by_pod: RunsByPod
-    ) -> Outcome:
-        """Set `scale_to` if the replica count is to change, or `hold` or `removal` if the core must decide again."""
-        decision, facts = inputs.decision, inputs.live.workload
-        if decision is None or facts is None:
+    async def prepare_scaling(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+        """Set `scale_to` if the replica count is to change, after choosing the pods of a scale-in."""
+        decision, facts, wanted = inputs.decision, inputs.live.workload, outcome.due_replicas(inputs)
+        if decision is None:
             return outcome
-        wanted = decision.settings.replicas
-        if not inputs.is_new_decision or wanted == facts.replicas:
+        if inputs.is_new_decision:
+            progress.wanted, progress.hold = decision.settings, inputs.hold
+        if progress.hold is not None:
+            outcome = replace(outcome, hold=progress.hold)
+        if facts is None or wanted is None:
             return await self._clear_deletion_costs(inputs, outcome, progress)
-        if outcome.problem is not None and not _scales_despite_problem(inputs, facts, wanted):
-            outcome = await self._clear_deletion_costs(inputs, outcome, progress)
-            return _not_scaled(inputs, outcome, Scaled(facts.replicas, problem=outcome.problem))
-        if 0 < wanted < facts.replicas:
-            if waits_for_workers(inputs, outcome.delivered):
-                return _not_scaled(inputs, outcome, Scaled(facts.replicas, hold=Cause.WAITING_FOR_REPORT))
-            if stays := await self._scaler.choose(inputs, facts, wanted, progress, runs_by_pod):
-                return replace(outcome, removal=stays.removal) if stays.removal else _not_scaled(inputs, outcome, stays)
+        if 0 < wanted < facts.replicas and (problem := await self._scaler.choose(inputs, facts, wanted, progress)):
+            return self.cancel_scaling(outcome, problem)
         return replace(outcome, scale_to=wanted)
 
-    async def prepare_revised_scaling(
-        self, inputs: Inputs, outcome: Outcome, progress: WriteProgress, runs_by_pod: RunsByPod
-    ) -> Outcome:
-        """Prepare the decision that has replaced a held scale-in. The user's bounds may still remove pods."""
-        decision = inputs.decision
-        assert decision is not None
-        progress.wanted = decision.settings
-        hold = (outcome.hold or _removal_hold(decision)) if decision.settings.replicas == outcome.replicas else None
-        revised = replace(outcome, state=decision.state, hold=hold, removal=None)
-        return await self.prepare_scaling(inputs, revised, progress, runs_by_pod)
-
     @staticmethod
-    def cancel_scaling(inputs: Inputs, outcome: Outcome, problem: Problem) -> Outcome:
-        """Give up the prepared replica count because of a problem. The next pass decides on it again."""
-        return _not_scaled(inputs, outcome, Scaled(outcome.replicas or 0, problem=problem))
+    def cancel_scaling(outcome: Outcome, problem: Problem) -> Outcome:
+        """Give up the prepared replica count because of a problem."""
+        return replace(outcome, scale_to=None, problem=outcome.problem or problem)
 
     async def scale(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
-        """Write the prepared replica count, if there is one, and complete the outcome."""
+        """Write the prepared replica count, if there is one, and add the event for a changed setting."""
         decision, facts, wanted = inputs.decision, inputs.live.workload, outcome.scale_to
-        if decision is None or outcome.is_unapplied(inputs):
+        if decision is None or not inputs.is_new_decision or outcome.is_unapplied(inputs):
             return outcome
-        if not inputs.is_new_decision:
-            return replace(outcome, hold=progress.hold)
         if facts is not None and wanted is not None:
-            scaled = await self._scaler.scale(inputs, facts, wanted, progress)
-            if scaled.replicas == wanted:
+            written = await self._scaler.scale(inputs, facts, wanted, progress)
+            if isinstance(written, Problem):
+                outcome = self.cancel_scaling(outcome, written)
+            elif written:
                 outcome = replace(outcome, replicas=wanted, scale_to=None, writes=(*outcome.writes, "scale"))
             else:
-                outcome = _not_scaled(inputs, outcome, scaled)
-        progress.hold = outcome.hold
+                outcome = replace(outcome, scale_to=None, missed=True)
         # Initial values are not a change.
         started = inputs.previous_state.settings is not None and decision.reason is not Reason.INITIAL
         if outcome.moved(decision) and outcome.problem is None and started:
@@ -126,24 +106,20 @@ class Actuator:
             return replace(outcome, writes=(*outcome.writes, "hints"))
         return outcome
 
-    async def protect(self, inputs: Inputs, outcome: Outcome, runs_by_pod: RunsByPod, assess: Assess) -> Outcome:
+    async def protect(self, inputs: Inputs, outcome: Outcome) -> Outcome:
         """Update the disruption marks. They also expire while the object is blocked."""
-        written, events = await self._protector.update(inputs, runs_by_pod, assess)
+        written, events = await self._protector.update(inputs)
         if not written:
             return outcome
         return replace(outcome, writes=(*outcome.writes, "protection"), events=(*outcome.events, *events))
 
     async def _configure(self, inputs: Inputs, decision: Decision, progress: WriteProgress) -> Outcome:
         wrote_service = not inputs.live.unread and await self._peer_service.ensure(inputs, progress.peers)
-        if inputs.is_new_decision:
-            progress.wanted = decision.settings
-        wanted = progress.wanted or decision.settings
+        wanted = decision.settings if inputs.is_new_decision else progress.wanted or decision.settings
         wanted = replace(wanted, calls=calls_of_a_pod(inputs, wanted.replicas))
         delivered = await self._delivery.write(inputs, wanted, progress)
         outcome = Outcome(
             delivered,
-            # The state of an earlier decision may have been corrected since.
-            decision.state if inputs.is_new_decision else inputs.previous_state,
             problem=delivered.problem,
             missed=delivered.missed,
             replicas=inputs.live_replicas,
@@ -157,8 +133,6 @@ class Actuator:
             outcome = await self._build(inputs, wanted, outcome, progress)
         elif outcome.problem is None:
             outcome = await restart_for_workers(self._api, inputs, outcome, progress)
-        if outcome.is_unapplied(inputs):
-            return replace(outcome, state=inputs.previous_state)  # the first decision is still to come
         return outcome
 
     async def _build(self, inputs: Inputs, wanted: Settings, outcome: Outcome, progress: WriteProgress) -> Outcome:
@@ -193,42 +167,5 @@ class Actuator:
         return replace(outcome, writes=(*outcome.writes, "deletion-cost")) if cleared else outcome
 
 
-def _removal_hold(decision: Decision) -> Cause | None:
-    """Return the constraint on the order of removal that binds the decision, if there is one."""
-    causes = {cause.label: cause for cause in (Cause.BUSY_ORDINAL, Cause.PREVIOUS_ORDINAL, Cause.BUSY_POD)}
-    return next((causes[each.limit] for each in decision.kept if each.limit in causes), None)
-
-
 def _with(outcome: Outcome, event: Event) -> Outcome:
     return replace(outcome, events=(*outcome.events, event))
-
-
-def _scales_despite_problem(inputs: Inputs, facts: Workload, wanted: int) -> bool:
-    """Return whether to scale although another write failed.
-
-    A count that the user requests is applied, and so is scale-out. Automatic scale-in waits.
-    """
-    return is_user_requested(inputs, facts, wanted) or wanted == 0 or wanted > facts.replicas
-
-
-def _not_scaled(inputs: Inputs, outcome: Outcome, scaled: Scaled) -> Outcome:
-    """Remove the unapplied replica change from the controller state, so that the next pass decides on it again."""
-    before, decision = inputs.previous_state, inputs.decision
-    assert decision is not None
-    state = replace(
-        decision.state,
-        settings=replace(decision.settings, replicas=scaled.replicas),
-        changes=before.changes,
-        manual_replicas=before.manual_replicas,
-        open_order=before.open_order,
-        cut_tokens=before.cut_tokens,
-    )
-    return replace(
-        outcome,
-        state=state,
-        scale_to=None,
-        problem=outcome.problem or scaled.problem,
-        hold=scaled.hold,
-        missed=outcome.missed or (scaled.problem is None and scaled.hold is None),
-        replicas=scaled.replicas,
-    )

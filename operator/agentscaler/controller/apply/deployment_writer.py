@@ -86,7 +86,7 @@ class DeploymentWriter:
             return DeploymentResult(progress.refused)
         progress.refused = None
         try:
-            if inputs.record.spec is not None and inputs.record.spec.gate is not None:
+            if inputs.gate is not None:
                 await self._check_version()
             if facts is None:
                 body = deployment(

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.api.disruption import DisruptionProtection
-from agentscaler.controller.apply.pod_loads import loads_of
-from agentscaler.controller.apply.scale import RunsByPod
-from agentscaler.core.model.target import PodLoad
 from agentscaler.kube.client.api import APPLY, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound
 from agentscaler.kube.client.paths import CONFIG_MAPS, PODS
@@ -23,9 +20,6 @@ from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.status.facts import Event, Inputs
-
-Assess = Callable[[Sequence[PodLoad]], Mapping[str, bool]]
-"""Returns, by pod name, whether an eviction would interrupt a run. Pods that it cannot assess are absent."""
 
 log = logging.getLogger(__name__)
 
@@ -44,14 +38,13 @@ class Protector:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
-    async def update(self, inputs: Inputs, runs_by_pod: RunsByPod, assess: Assess) -> tuple[bool, tuple[Event, ...]]:
+    async def update(self, inputs: Inputs) -> tuple[bool, tuple[Event, ...]]:
         """Return whether a pod was written, and the events to emit. Never raises a `KubeError`."""
-        spec, live = inputs.record.spec, inputs.live
+        spec, live = inputs.spec, inputs.live
         if spec is None or spec.disruption_protection is None or live.workload is None or not live.pods:
             return False, ()
         owner, protection = inputs.record.name, spec.disruption_protection
-        runs = await runs_by_pod() if inputs.is_new_decision else {}  # Without a new decision, marks only expire.
-        at_risk = assess(loads_of(runs, runs)) if runs else {}
+        at_risk = inputs.at_risk  # It is empty without a new decision, so that marks only expire.
         if not changes(live.pods, at_risk, owner, protection, inputs.now):
             return False, ()
         try:

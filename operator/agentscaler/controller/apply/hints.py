@@ -24,7 +24,7 @@ from agentscaler.stored.settings_file import NO_HINTS, Hints
 
 def hints_of(inputs: Inputs) -> Hints:
     """Return the hints that the file should contain."""
-    spec, policy, decision, facts = inputs.record.spec, inputs.policy, inputs.decision, inputs.live.configmap
+    spec, policy, decision, facts = inputs.spec, inputs.policy, inputs.decision, inputs.live.configmap
     if spec is None or policy is None or decision is None or Mode.AUTO not in policy.modes.values():
         return settings_file.hints_of(facts.tuning if facts is not None else None)  # A dry run changes nothing.
     if spec.gate is not None:  # The gate reloads the file in every delivery mode.

@@ -59,7 +59,7 @@ def native(inputs: Inputs, settings: Settings, last_good: str | None, last_tunin
         last_good: The last written file, used as the base while the user's file is invalid or missing.
         last_tuning: The `tuning.json` that was written with it.
     """
-    adapter, spec = _adapter(inputs), inputs.record.spec
+    adapter, spec = _adapter(inputs), inputs.spec
     if adapter is None or spec is None:
         return NativeFile()
     restart, base = choices.delivery(spec).restart, inputs.live.base

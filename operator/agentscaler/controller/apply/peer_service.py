@@ -84,7 +84,7 @@ class PeerService:
 def _wanted(inputs: Inputs) -> Body | None:
     """Return the Service that the spec asks for, or None."""
     record, facts = inputs.record, inputs.live.workload
-    if record.spec is None or record.spec.gate is None or not record.spec.gate.share_queue:
+    if not inputs.shares_queue:
         return None
     selector: Mapping[str, str] = {NAME_LABEL: record.name}
     owner = owner_of(record)

@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import replace
 
-from agentscaler.controller.apply.pod_loads import removal_of
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.model.policy import Mode
-from agentscaler.core.model.target import Removal
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, Problem, problem_of
 from agentscaler.kube.client.paths import PODS
@@ -26,22 +22,6 @@ _OURS = range(3 * OUR_COST, OUR_COST + 1)
 """The operator's deletion costs, below the small values that users set. An even lower cost is a user's again."""
 _ATTEMPTS = 3
 
-RunsByPod = Callable[[], Awaitable[Mapping[str, float]]]
-"""Queries the in-flight runs by pod name; infinite for a pod to be removed last. Pods without data are absent."""
-
-
-@dataclass(frozen=True, slots=True)
-class Scaled:
-    """The result of a request to scale."""
-
-    replicas: int
-    """The workload's replica count afterwards."""
-    written: bool = False
-    problem: Problem | None = None
-    hold: Cause | None = None
-    removal: Removal | None = None
-    """The pods that the workload's controller would remove. The core must decide again with them."""
-
 
 class Scaler:
     """Scales one workload."""
@@ -49,33 +29,24 @@ class Scaler:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
-    async def choose(
-        self, inputs: Inputs, facts: Workload, wanted: int, progress: WriteProgress, runs_by_pod: RunsByPod
-    ) -> Scaled | None:
-        """Mark the pods to remove. Return why none may be removed, or None. Never raises a `KubeError`.
-
-        Automatic scale-in needs the in-flight runs of every ready pod. A user's request (a count, a bound or zero) is
-        always applied, idlest pods first as far as that is known.
-        """
+    async def choose(self, inputs: Inputs, facts: Workload, wanted: int, progress: WriteProgress) -> Problem | None:
+        """Mark the pods that a scale-in is to remove, where that is possible. Return the problem if it fails."""
+        if inputs.inspection.problem is not None or facts.removal_order is not RemovalOrder.DELETION_COST:
+            return inputs.inspection.problem
         try:
-            if facts.removal_order is not RemovalOrder.DELETION_COST:
-                return await self._inspect(inputs, facts, wanted, runs_by_pod)
-            hold = await self._mark(inputs, facts, wanted, progress, runs_by_pod)
+            await self._mark(inputs, wanted, progress)
         except KubeError as error:
-            return Scaled(facts.replicas, problem=problem_of(error))
-        return None if hold is None else Scaled(facts.replicas, hold=hold)
+            return problem_of(error)
+        return None
 
-    async def scale(self, inputs: Inputs, facts: Workload, wanted: int, progress: WriteProgress) -> Scaled:
-        """Scale to `wanted` replicas. Call `choose` before a scale-in. Never raises a `KubeError`."""
+    async def scale(self, inputs: Inputs, facts: Workload, wanted: int, progress: WriteProgress) -> bool | Problem:
+        """Write the replica count. Return False if another writer has changed it, or the problem of a failure."""
         try:
-            written = await self._write(facts, wanted, progress, inputs.now)
-            return Scaled(wanted, written=True) if written else Scaled(facts.replicas)
+            return await self._write(facts, wanted, progress, inputs.now)
         except KubeError as error:
             if isinstance(error, Forbidden) and not facts.ref.is_deployment:
-                return Scaled(
-                    facts.replicas, problem=replace(problem_of(error), message=forbidden_kind(facts.ref, error))
-                )
-            return Scaled(facts.replicas, problem=problem_of(error))
+                return replace(problem_of(error), message=forbidden_kind(facts.ref, error))
+            return problem_of(error)
 
     async def clear(self, inputs: Inputs, facts: Workload, progress: WriteProgress) -> bool:
         """Remove the operator's deletion costs after a scale-in, and return whether anything was written."""
@@ -91,30 +62,16 @@ class Scaler:
         progress.marked -= marked
         return bool(stay)
 
-    async def _inspect(self, inputs: Inputs, facts: Workload, wanted: int, runs_by_pod: RunsByPod) -> Scaled | None:
-        """Find the pods that the workload's controller would remove, unless the scale-in does not depend on them."""
-        is_checked = inputs.target is not None and inputs.target.removal is not None
-        from_queue = inputs.decision is not None and inputs.decision.from_queue
-        if is_checked or from_queue or is_user_requested(inputs, facts, wanted):
-            return None
-        removal = removal_of(facts, await pods_of(self._api, facts), await runs_by_pod(), wanted)
-        return Scaled(facts.replicas, hold=Cause.UNKNOWN_POD_RUNS if removal is None else None, removal=removal)
-
-    async def _mark(
-        self, inputs: Inputs, facts: Workload, wanted: int, progress: WriteProgress, runs_by_pod: RunsByPod
-    ) -> Cause | None:
-        """Give the idlest pods the lowest deletion costs, or return a hold if they cannot be identified."""
-        pods = [pod for pod in await pods_of(self._api, facts) if not pod.terminating]
-        ready = [pod for pod in pods if pod.ready]
+    async def _mark(self, inputs: Inputs, wanted: int, progress: WriteProgress) -> None:
+        """Give the idlest pods the lowest deletion costs."""
+        ready, busy = (
+            [pod for pod in inputs.inspection.pods if pod.ready and not pod.terminating],
+            inputs.inspection.runs,
+        )
         # Kubernetes removes pods that are not ready first, whatever their cost.
-        leaving = len(ready) - max(0, wanted)
+        leaving = len(ready) - wanted
         if leaving <= 0:
-            return None
-        busy = await runs_by_pod()
-        unknown = [pod for pod in ready if pod.name not in busy]
-        from_queue = inputs.decision is not None and inputs.decision.from_queue  # the core has checked the totals
-        if unknown and not from_queue and not is_user_requested(inputs, facts, wanted):
-            return Cause.UNKNOWN_POD_RUNS
+            return
         # A pod that the user ranks below our range goes first and keeps its cost: 32 bits leave no room below it.
         leaving = max(0, leaving - sum(_goes_first(pod) for pod in ready))
         # Unknown pods go last: they may be the busiest.
@@ -127,7 +84,6 @@ class Scaler:
         stale = [(pod, None) for pod in ranked[leaving:] if _is_ours(pod)]
         progress.marked |= {pod.name for pod, _ in chosen}
         await self._set_costs(inputs, [*chosen, *stale])
-        return None
 
     async def _set_costs(self, inputs: Inputs, costs: Iterable[tuple[PodFacts, int | None]]) -> None:
         changes = [(pod, cost) for pod, cost in costs if pod.deletion_cost != cost]
@@ -174,11 +130,3 @@ def _is_ours(pod: PodFacts) -> bool:
 
 def _goes_first(pod: PodFacts) -> bool:
     return pod.deletion_cost is not None and pod.deletion_cost < _OURS.start
-
-
-def is_user_requested(inputs: Inputs, facts: Workload, wanted: int) -> bool:
-    """Return whether the user requested this count, as opposed to the autoscaler."""
-    policy, decision = inputs.policy, inputs.decision
-    if policy is None or decision is None or policy.replicas.mode is not Mode.AUTO:
-        return True
-    return bool(decision.ordered) or (facts.replicas > policy.replicas.max and wanted == policy.replicas.max)

@@ -56,7 +56,7 @@ class SettingsDelivery:
 
     async def write(self, inputs: Inputs, wanted: Settings, progress: WriteProgress) -> Delivered:
         """Update the ConfigMap to `wanted`, as far as that is allowed now. Never raises a `KubeError`."""
-        facts, spec = inputs.live.configmap, inputs.record.spec
+        facts, spec = inputs.live.configmap, inputs.spec
         if spec is not None and not takes_settings(spec):
             return Delivered(DeliveryState.NOT_ACCEPTED)
         if facts is not None and not progress.tuning:
@@ -120,7 +120,7 @@ class SettingsDelivery:
 
     def _restart_pending(self, inputs: Inputs) -> bool:
         """Return whether settings delivered by restart must wait for the minimum restart interval."""
-        spec, workload = inputs.record.spec, inputs.live.workload
+        spec, workload = inputs.spec, inputs.live.workload
         if spec is None or workload is None:
             return False
         choice = delivery_choice(spec)
@@ -249,7 +249,7 @@ class SettingsDelivery:
         generation = _generation(progress.tuning) or None
         if generation is None:
             return Delivered(DeliveryState.NOT_WRITTEN)
-        spec = inputs.record.spec
+        spec = inputs.spec
         choice = delivery_choice(spec) if spec is not None else None
         applied = inputs.observation.value(SignalName.APPLIED_GENERATION)
         base = Delivered(DeliveryState.REPORTED, generation, progress.tuning, None if applied is None else int(applied))
@@ -286,7 +286,7 @@ class SettingsDelivery:
 
 def _state_without_report(inputs: Inputs) -> DeliveryState | None:
     """Return why no pod will report the settings, or None if a report is expected."""
-    workload, spec = inputs.live.workload, inputs.record.spec
+    workload, spec = inputs.live.workload, inputs.spec
     if inputs.lacks_workers_variable:
         return DeliveryState.NO_VARIABLE
     if workload is not None and workload.replicas == 0:
@@ -304,7 +304,7 @@ def _has_no_use_for_settings(inputs: Inputs) -> bool:
     Workers are not tuned through the file, the user asks for no cache or breaker, and the pods have shown no sign of
     reading settings.
     """
-    spec, policy, status = inputs.record.spec, inputs.policy, inputs.record.status
+    spec, policy, status = inputs.spec, inputs.policy, inputs.record.status
     if spec is None or policy is None:
         return False
     if policy.workers.mode is not Mode.OFF and policy.replicas.queue is None and not workers_variable(spec):
@@ -323,7 +323,7 @@ def _has_no_use_for_settings(inputs: Inputs) -> bool:
 
 def _variable_data(inputs: Inputs, settings: Settings) -> dict[str, str]:
     """Return the key from which an adopted Deployment takes the worker count. It stays if the field is removed."""
-    needed = inputs.record.adopts and workers_variable(inputs.record.spec) and settings.workers is not None
+    needed = inputs.record.adopts and workers_variable(inputs.spec) and settings.workers is not None
     return {WORKERS_KEY: str(settings.workers)} if needed else {}
 
 
@@ -332,7 +332,7 @@ def _generation(text: str | None) -> int:
 
 
 def _by_restart(inputs: Inputs) -> bool:
-    return inputs.record.spec is not None and delivery_choice(inputs.record.spec).restart
+    return inputs.spec is not None and delivery_choice(inputs.spec).restart
 
 
 def _holds(text: str | None, settings: Settings) -> bool:

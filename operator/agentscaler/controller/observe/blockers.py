@@ -10,7 +10,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 
 def find(record: AgentDeploymentRecord, live: LiveState) -> Problem | None:
     """Return the first problem that blocks the object, or None."""
-    if record.spec is None:
+    if record.invalid:
         return Problem(Reason.INVALID_SPEC, record.invalid, stalled=True)
     if live.conflict is not None and live.conflict.reason is Reason.TARGET_SHARED:
         return Problem(Reason.TARGET_SHARED, live.conflict.message, stalled=True)

@@ -15,11 +15,16 @@ from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.core.model import values
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.state import ControllerState
-from agentscaler.kube.read.live_state import LiveState
+from agentscaler.kube.client.api import KubeApi
+from agentscaler.kube.client.errors import KubeError, Problem, problem_of
+from agentscaler.kube.read.live_state import LiveState, PodFacts
+from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.read.targets import Targets
+from agentscaler.kube.read.workload import RemovalOrder, Workload
 from agentscaler.signals.collector import Collector, PendingDepartures
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
-from agentscaler.status.facts import Inputs, Outcome
+from agentscaler.signals.query.request import SignalRequest
+from agentscaler.status.facts import Inputs, Inspection, Outcome
 from agentscaler.telemetry.metrics import Telemetry
 
 _NO_STATE = ControllerState()
@@ -36,7 +41,8 @@ class Reading:
 class Observer:
     """The observe stage."""
 
-    def __init__(self, targets: Targets, collector: Collector, telemetry: Telemetry) -> None:
+    def __init__(self, api: KubeApi, targets: Targets, collector: Collector, telemetry: Telemetry) -> None:
+        self._api = api
         self._targets = targets
         self._collector = collector
         self._telemetry = telemetry
@@ -89,24 +95,28 @@ class Observer:
         )
         if item.has_failed:
             return inputs
-        if record.spec is None or record.spec.gate is None:
+        if inputs.gate is None:
             self._gates.pop(record.uid, None)
             return inputs
         gates = self._gates.get(record.uid)
         if gates is None or gates.generation != record.generation:
             gates = self._gates[record.uid] = GateHistory(record.generation)
         if item.is_decision_due:
-            gates.record(record.spec.gate, inputs.observation)
+            gates.record(inputs.gate, inputs.observation)
         return values.replace(inputs, observation=with_gate_problems(inputs), gate_evidence=gates.evidence())
 
-    async def runs_by_pod(self, tracked: TrackedObject, now: float) -> Mapping[str, float]:
-        """Query the in-flight runs of each pod, which only a scale-in and disruption protection need."""
-        request = tracked.request
-        if request is None:
-            return {}
-        return await self._collector.pods_in_flight(
-            request.server, request.preset, request.namespace, request.workload, now, request.overrides, request.pods
-        )
+    async def inspect_pods(self, tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> Inputs:
+        """Add the single pods and their runs, if a due scale-in or disruption protection needs them."""
+        workload, spec = inputs.live.workload, inputs.spec
+        if workload is None or spec is None or not inputs.is_new_decision:
+            return inputs
+        chooses = workload.removal_order is RemovalOrder.DELETION_COST
+        scales_in = outcome.is_scale_in_due(inputs) and (chooses or inputs.needs_pod_runs)
+        if not scales_in and (spec.disruption_protection is None or not inputs.live.pods):
+            return inputs
+        pods, problem = await self._pods_of(workload) if scales_in else ((), None)
+        runs = await self._runs_by_pod(tracked.request, inputs.now) if tracked.request is not None else {}
+        return values.replace(inputs, inspection=Inspection(pods, runs, problem))
 
     def note_writes(self, item: WorkItem, outcome: Outcome) -> None:
         """Record the operator's own replica write, so that the next read does not take it for a foreign one."""
@@ -119,6 +129,17 @@ class Observer:
         self._departures.pop(uid, None)
         self._gates.pop(uid, None)
         self._pod_names.pop(uid, None)
+
+    async def _pods_of(self, workload: Workload) -> tuple[tuple[PodFacts, ...], Problem | None]:
+        try:
+            return await pods_of(self._api, workload), None
+        except KubeError as error:
+            return (), problem_of(error)
+
+    async def _runs_by_pod(self, request: SignalRequest, now: float) -> Mapping[str, float]:
+        return await self._collector.pods_in_flight(
+            request.server, request.preset, request.namespace, request.workload, now, request.overrides, request.pods
+        )
 
     def _depends_on_live_state(self, item: WorkItem) -> bool:
         """Return whether the signal request must wait for the container's name, or for the names of the pods."""

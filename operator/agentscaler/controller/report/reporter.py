@@ -35,12 +35,9 @@ class Reporter:
         An unrecorded scale-in could let a rate policy remove too many pods after a restart. One that is recorded but
         not applied only causes a delay.
         """
-        # The user's request stays open, so that a successor applies it if this process is killed before it scales.
-        previous = inputs.previous_state
-        state = replace(outcome.state, manual_replicas=previous.manual_replicas, open_order=previous.open_order)
         # An ongoing problem stays in status until this scale-in has succeeded.
         problem = outcome.problem or tracked.progress.transient_problem
-        announced = replace(outcome, state=state, replicas=outcome.scale_to, problem=problem)
+        announced = replace(outcome, problem=problem)
         return await self._write(tracked, inputs, announced, (), must=True)
 
     async def report(self, tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> Outcome:

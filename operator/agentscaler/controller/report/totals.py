@@ -36,7 +36,7 @@ class Totals:
         if inputs.decision is not None and inputs.decision.from_queue:  # its pods are not expected to export any
             signals = {name: signals[name] for name in DEMAND_SIGNALS if name in signals}
         share = _Share(
-            is_valid=inputs.record.spec is not None,
+            is_valid=inputs.spec is not None,
             conflict=str(conflict.reason) if conflict is not None else "",
             signals=tuple(signals),
             healths=tuple([signal.health for signal in signals.values()]),

@@ -1,49 +1,52 @@
-"""Stage 3, decide: the only caller of the core. It also keeps the controller state between decisions. No I/O."""
+"""Proposes a decision, confirms it against the single pods, and commits what was applied to the controller state."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from agentscaler.controller.decide import scale_in
+from agentscaler.controller.decide.pod_loads import loads_of
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.controller.write_progress import recovered_tuning
+from agentscaler.core import commit as core
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.disruption import pods_at_risk
 from agentscaler.core.learn import build_context, restore
 from agentscaler.core.model import values
 from agentscaler.core.model.observation import Observation
-from agentscaler.core.model.policy import Mode, Policy
+from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName, without
 from agentscaler.core.model.state import ControllerState
-from agentscaler.core.model.target import PodLoad, Removal, Target
+from agentscaler.core.model.target import Target
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.live_state_parser import grace_seconds, limits
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy import choices
+from agentscaler.policy.resolve import Resolved
 from agentscaler.status.facts import Inputs, Outcome
 from agentscaler.stored import settings_file, stored_memory
 
 
 def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observation, ...]) -> None:
     """Restore the controller state of an object from its status, its live settings and its history in Prometheus."""
-    record, policy = tracked.record, tracked.policy
-    if policy is None or not live.known:
+    record, resolved = tracked.record, tracked.resolved
+    if resolved is None or not live.known:
         return
     tracked.progress.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
     state = stored_memory.stored(record.status)
     text = recovered_tuning(record, live.configmap) if live.configmap is not None else None
     settings = settings_file.settings_of(text) if text else None
-    target = _target(record, policy, live, state)
+    target = _target(record, resolved, live, state)
     if settings is not None:
         # Use the last requested replica count. A different live count means that someone else has changed it.
         requested = state.settings.replicas if state.settings is not None else target.replicas
         settings = replace(settings, replicas=requested, calls=None)
-    tracked.state = restore(policy, target, history, state, applied=settings)
+    tracked.state = restore(resolved.policy, target, history, state, applied=settings)
 
 
-def with_decision(item: WorkItem, inputs: Inputs) -> Inputs:
+def propose(item: WorkItem, inputs: Inputs) -> Inputs:
     """Add a new decision if one is due, the previous one if not, and none if the object is blocked."""
     tracked = item.tracked
     resolved, state = tracked.resolved, tracked.state
@@ -52,21 +55,24 @@ def with_decision(item: WorkItem, inputs: Inputs) -> Inputs:
     state = _without(state, resolved.absent)
     if not item.is_decision_due and tracked.decision is not None:
         return values.replace(inputs, previous_state=state, decision=tracked.decision)
-    target = _target(inputs.record, resolved.policy, inputs.live, state)
+    target = _target(inputs.record, resolved, inputs.live, state)
     decision = decide(resolved.policy, target, inputs.observation, state, inputs.now)
     return values.replace(inputs, previous_state=state, target=target, decision=decision, is_new_decision=True)
 
 
-def with_hold(inputs: Inputs, hold: Cause | None, removal: Removal | None = None) -> Inputs:
-    """Replace a scale-in that the apply stage has held with the decision that the core makes when it knows why.
+def confirm(inputs: Inputs, outcome: Outcome) -> Inputs:
+    """Return the inputs with the final decision, and with the pods that an eviction would interrupt.
 
+    If the pods cannot be removed yet, or the workload's controller chooses them, the core decides again with that fact.
     Records, events and `explain` then show what happens, with a named cause.
-
-    Args:
-        inputs: The inputs with the first decision.
-        hold: The precondition that has failed, if any.
-        removal: The pods that would be removed, if the workload's controller chooses them.
     """
+    if inputs.spec is not None and inputs.spec.disruption_protection is not None:
+        inputs = values.replace(inputs, at_risk=_at_risk(inputs))
+    if not outcome.is_scale_in_due(inputs):
+        return inputs
+    hold, removal = scale_in.check(inputs, outcome.delivered)
+    if hold is None and removal is None:
+        return inputs
     assert inputs.policy is not None
     assert inputs.target is not None
     target = replace(
@@ -76,23 +82,44 @@ def with_hold(inputs: Inputs, hold: Cause | None, removal: Removal | None = None
         removal=removal,
     )
     decision = decide(inputs.policy, target, inputs.observation, inputs.previous_state, inputs.now)
-    return values.replace(inputs, target=target, decision=decision)
+    inputs = values.replace(inputs, target=target, decision=decision)
+    if outcome.is_scale_in_due(inputs):  # The user's bounds, or pods that have not started, may still allow one.
+        hold, _ = scale_in.check(inputs, outcome.delivered)
+    else:
+        hold = (hold or scale_in.removal_hold(decision)) if decision.settings.replicas == inputs.live_replicas else None
+    return values.replace(inputs, hold=hold)
 
 
-def at_risk(inputs: Inputs, loads: Sequence[PodLoad]) -> dict[str, bool]:
-    """Return, by pod name, whether an eviction would interrupt a run. It is empty if the load is unknown."""
-    if inputs.policy is None or inputs.target is None:
-        return {}
-    ctx = build_context(inputs.policy, inputs.target, inputs.observation, inputs.previous_state, inputs.now)
-    risky = pods_at_risk(ctx, loads)
-    return {} if ctx.is_load_unknown else {pod.name: pod.name in risky for pod in loads}
+def announce(inputs: Inputs, outcome: Outcome) -> Outcome:
+    """Return the outcome that status shows before a prepared scale-in is written."""
+    assert inputs.decision is not None
+    return values.replace(
+        outcome, state=core.announce(inputs.previous_state, inputs.decision), replicas=outcome.scale_to
+    )
+
+
+def commit(inputs: Inputs, outcome: Outcome) -> Outcome:
+    """Return the outcome with the controller state that follows from what was applied."""
+    decision, state = inputs.decision, inputs.previous_state
+    if decision is not None and inputs.is_new_decision and not outcome.is_unapplied(inputs):
+        state = core.commit(state, decision, outcome.applied(decision).replicas)
+    return values.replace(outcome, state=state)
 
 
 def keep_state(tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> None:
-    """Keep the state for the next decision, corrected for what could not be applied."""
+    """Keep the committed state for the next decision."""
     if inputs.is_new_decision:
         tracked.state, tracked.decision = outcome.state, inputs.decision
     tracked.is_unapplied = outcome.is_unapplied(inputs)
+
+
+def _at_risk(inputs: Inputs) -> dict[str, bool]:
+    runs = inputs.inspection.runs
+    if inputs.policy is None or inputs.target is None or not runs:
+        return {}
+    ctx = build_context(inputs.policy, inputs.target, inputs.observation, inputs.previous_state, inputs.now)
+    risky = pods_at_risk(ctx, loads_of(runs, runs))
+    return {} if ctx.is_load_unknown else {name: name in risky for name in runs}
 
 
 def _without(state: ControllerState, absent: frozenset[SettingName]) -> ControllerState:
@@ -105,21 +132,20 @@ def _without(state: ControllerState, absent: frozenset[SettingName]) -> Controll
     return state if settings == state.settings else values.replace(state, settings=settings)
 
 
-def _target(record: AgentDeploymentRecord, policy: Policy, live: LiveState, state: ControllerState) -> Target:
+def _target(record: AgentDeploymentRecord, resolved: Resolved, live: LiveState, state: ControllerState) -> Target:
     """Return the live target or, if the Deployment does not exist, the target as it will be created."""
-    assert record.spec is not None
-    delivery, has_variable = choices.delivery(record.spec), bool(choices.workers_variable(record.spec))
+    delivery, has_variable = choices.delivery(resolved.spec), bool(choices.workers_variable(resolved.spec))
     target = live.target(restart_delivery=delivery.restart or has_variable)
     if live.workload is not None:
         if has_variable and (last := live.workload.restarted_at) is not None:
             return replace(target, restart_due_at=last + delivery.min_restart_interval_seconds)
         return target
-    bounds = policy.replicas
+    bounds = resolved.policy.replicas
     replicas = state.settings.replicas if state.settings is not None else bounds.manual
     if bounds.mode is Mode.AUTO and replicas > 0:
         replicas = min(max(replicas, bounds.min), bounds.max)
     pod: dict[str, Any] = (record.spec_raw.get("template") or {}).get("spec") or {}
-    agent = choices.container(record.spec)
+    agent = resolved.spec.container
     stated = limits(next((each for each in pod.get("containers") or () if each.get("name") == agent), {}), pod)
     return replace(
         target,

@@ -1,0 +1,37 @@
+"""The state after a decision, given how much of it was applied.
+
+`decide` returns the state for the case that its replica count is applied. The shell reports any other case here, so
+that it need not know which parts of the state a replica change affects.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.values import replace
+
+
+def commit(before: ControllerState, decision: Decision, replicas: int) -> ControllerState:
+    """Return the state for the next decision.
+
+    Args:
+        before: The state that `decide` was given.
+        decision: Its result.
+        replicas: The workload's replica count afterwards. If it is not the decided one, the change is decided again.
+    """
+    if replicas == decision.settings.replicas:
+        return decision.state
+    return replace(
+        announce(before, decision),
+        settings=replace(decision.settings, replicas=replicas),
+        changes=before.changes,
+        cut_tokens=before.cut_tokens,
+    )
+
+
+def announce(before: ControllerState, decision: Decision) -> ControllerState:
+    """Return the state to store before a replica change, which is safe whether or not the change follows.
+
+    The change counts against the rate policies. The user's request stays open, so that a successor still applies it.
+    """
+    return replace(decision.state, manual_replicas=before.manual_replicas, open_order=before.open_order)
