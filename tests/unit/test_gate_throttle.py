@@ -89,6 +89,13 @@ def test_a_client_with_retries_can_fall_back_while_no_call_gets_through():
     assert limit.result() == (0, 0, False), "the queued runs may use another key"
 
 
+def test_the_attempts_of_a_blocked_call_last_half_a_minute_but_a_limited_call_is_retried_soon():
+    blocked = Limit()
+    blocked.fails()
+    assert 30 <= sum(blocked.throttle.pause_seconds(CHAT, n) for n in range(1, BLOCKED_ATTEMPTS + 1)) <= BLOCKED_SECONDS
+    assert [rate_limited().throttle.pause_seconds(CHAT, n) for n in (1, 2, 5000)] == [0.5, 1, 1]
+
+
 def test_the_flex_tier_is_never_held():
     limit = Limit()
     limit.succeeds(OTHERS["tier"])

@@ -24,9 +24,10 @@ from agentscaler_runtime.target import Operation, Target
 
 PROMPT_SECONDS: Final = 2.0
 """The longest hold of a call whose client may want to fall back."""
-BLOCKED_SECONDS, BLOCKED_ATTEMPTS = 10.0, 8
+BLOCKED_SECONDS, BLOCKED_ATTEMPTS = 40.0, 8
 """While no call gets through, the longest hold of a repeated call, and its most attempts including the client's own.
-The client may fall back after its retries."""
+A client that repeats a call prefers to wait, but it may still fall back after its retries."""
+_FIRST_PAUSE_SECONDS, _LIMITED_PAUSE_SECONDS, _BLOCKED_PAUSE_SECONDS = 0.5, 1.0, 8.0
 STUCK_ATTEMPTS: Final = 3
 """Throttled attempts of one call from which new runs wait. Fewer happen by chance, and SDKs survive them."""
 _CURRENT_SECONDS, _RECENT_SECONDS, _KNOWN_SECONDS = 15.0, 60.0, 600.0
@@ -128,6 +129,11 @@ class Throttle:
             return 0.0
         has_worked = self._clock() - record.worked_at < _KNOWN_SECONDS
         return BLOCKED_SECONDS if patience is Patience.REPEATED and has_worked else PROMPT_SECONDS
+
+    def pause_seconds(self, kind: Kind, attempts: int) -> float:
+        """Return the shortest pause before the next attempt. It keeps doubling only while no call gets through."""
+        longest = _LIMITED_PAUSE_SECONDS if self._recovers(self._record(kind)) else _BLOCKED_PAUSE_SECONDS
+        return min(_FIRST_PAUSE_SECONDS * 2.0 ** min(attempts - 1, BLOCKED_ATTEMPTS), longest)
 
     @contextmanager
     def holding(self, kind: Kind, attempts: int) -> Iterator[None]:

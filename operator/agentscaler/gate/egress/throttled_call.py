@@ -13,7 +13,6 @@ from agentscaler.gate.egress.call_timeout import CallTimeout
 from agentscaler.gate.egress.throttle import Kind, Patience, Throttle
 from agentscaler_runtime.upstream import retry_after_seconds
 
-_PAUSE_SECONDS: Final = (0.5, 1.0)
 _JITTER: Final = 0.5
 
 
@@ -44,8 +43,8 @@ class ThrottledCall:
         if attempts > 1 and not self._attempts and self._patience is Patience.UNKNOWN:
             self._patience = Patience.REPEATED
         self._attempts = attempts
-        # Without jitter, the calls that were throttled together would come back together.
-        pause = max(retry_after_seconds(headers), _PAUSE_SECONDS[attempts > 1]) * random.uniform(1, 1 + _JITTER)  # noqa: S311
+        pause = max(retry_after_seconds(headers), self._throttle.pause_seconds(self._kind, attempts))
+        pause *= random.uniform(1, 1 + _JITTER)  # noqa: S311 (calls that were throttled together must not return together)
         hold = self._throttle.hold_seconds(self._kind, attempts, self._patience)
         fits = time.monotonic() + pause <= min(self._arrived_at + hold, self._timeout.release_at)
         return pause if fits and headers.get("x-should-retry") != "false" else None
