@@ -74,6 +74,14 @@ async def test_a_repeated_call_is_held_and_new_runs_wait_for_it(stage):
     assert (await metrics(stage.session, stage.gate))[BREAKER] == 0
 
 
+async def test_an_unusable_retry_after_causes_no_storm_and_a_long_one_no_wait(stage):
+    for delay in ("0", "-43", "nan", "soon", "Wed, 21 Oct 2015 07:28:00 GMT", "86400"):
+        stage.provider.seen.clear()
+        stage.provider.answers = [status(429, Retry_After=delay)] * 100
+        assert await call(stage, prompt=delay) == 429
+        assert len(stage.provider.seen) <= (1 if delay == "86400" else 3)
+
+
 async def test_a_limit_on_one_tier_passes_through(stage):
     assert await call(stage, service_tier="flex") == 200
     stage.respond(a=status(429))

@@ -1,0 +1,25 @@
+# The gate uses private names of aiohttp, so its version is bounded. This job shows early what the next one breaks.
+name: Newest aiohttp
+
+on:
+  schedule:
+    - cron: "17 5 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make setup
+      - run: .venv/bin/python -m pip install --upgrade aiohttp
+      - run: .venv/bin/python -m pytest --numprocesses 4 tests/unit/test_gate*.py tests/component/test_gate*.py
