@@ -24,7 +24,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-protocols test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-gate bench-control bench-live clean
+.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-gate bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -60,6 +60,8 @@ test: tools ## Run unit, property and component tests (FULL=1 adds those that co
 test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)
 	$(BIN)/python -m pytest --verbose e2e/protocols
 
+test-queues: tools ## Test queue workers with Redis, redis_exporter, Celery and BullMQ (needs redis-server; about 4 minutes)
+	$(BIN)/python -m pytest --verbose e2e/queues
 test-gitops: tools ## Test the health checks for Argo CD and Flux (compiles Flux's libraries once)
 	$(BIN)/python -m pytest --verbose e2e/gitops
 

@@ -49,7 +49,8 @@ spec:
             periodSeconds: 2
         - name: exporter
           image: oliver006/redis_exporter:v1.99.0
-          command: [/redis_exporter, "--check-single-keys=celery,unacked"]
+          # The queue, the lists of its priorities, and the running tasks.
+          command: [/redis_exporter, "--check-single-keys=celery,celery%06%163,celery%06%166,celery%06%169,unacked"]
           ports:
             - {name: http, containerPort: 9121}
 ---

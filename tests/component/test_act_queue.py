@@ -56,7 +56,8 @@ async def test_external_demand_alone_is_ready_idles_and_wakes(plain: Stage) -> N
     jobs(plain, 0, 0)
     await plain.until(lambda: ready(plain) == ("True", "Idle"), "the idle state")
     jobs(plain, Health.EMPTY, 0)
-    await plain.until(lambda: ready(plain) == ("False", "SignalsEmpty"), "that no message can wake the service")
+    await plain.until(lambda: ready(plain) == ("False", "SignalsEmpty"), "that the queue is unknown")
+    assert plain.deployment()["spec"]["replicas"] == 1
     jobs(plain, 9, 0)
     plain.apply(tuning=tuning, replicas=0)
     await plain.until(lambda: ready(plain) == ("True", "ScaledToZero"), "the stopped state")

@@ -354,3 +354,52 @@ def test_no_job_is_lost_and_the_service_returns_to_zero(
         if not (broker.waiting or broker.pods):
             break
     assert (broker.lost, broker.waiting, broker.pods) == (0, [], [])
+
+
+def idle(policy):
+    loop = Loop(policy, Target(1, 1))
+    assert run(loop, seen(0)).settings.replicas == 0
+    return loop
+
+
+@pytest.mark.parametrize("health", [Health.EMPTY, Health.ERROR, Health.INVALID])
+@pytest.mark.parametrize("running", [False, True])
+def test_idle_service_starts_one_pod_while_its_queue_is_unknown(health, running):
+    loop, unknown = idle(worker(minimum=0)), seen(0, health) if running else seen(health)
+    woken = loop.tick(unknown)
+    assert (woken.settings.replicas, woken.reason) == (1, Reason.HOLDING_UNKNOWN)
+    assert state(woken, ConditionType.METRICS_AVAILABLE)[0] is False
+    assert run(loop, unknown, 200).settings.replicas == 1
+    assert run(loop, seen(0)).settings.replicas == 0
+
+
+def test_idle_service_outwaits_one_failed_query_but_not_a_lasting_lower_bound():
+    loop, partial = idle(worker(minimum=0)), seen(Signal(0.0, Health.PARTIAL))
+    assert run(loop, partial, 9).settings.replicas == 0
+    assert run(loop, partial, 12).settings.replicas == 1
+
+
+def test_fallback_applies_from_zero():
+    policy = worker(minimum=0)
+    loop = idle(replace(policy, replicas=replace(policy.replicas, fallback=Fallback(failure_threshold=2, replicas=3))))
+    assert [loop.tick(seen(Health.EMPTY)).settings.replicas for _ in range(2)] == [1, 3]
+
+
+def test_unknown_queue_is_reported_although_the_pods_report_their_own_load():
+    loop = Loop(worker(), Target(1, 1))
+    decision = run(loop, seen(Health.EMPTY, in_flight=1, request_rate_60=1))
+    assert state(decision, ConditionType.METRICS_AVAILABLE) == (False, Reason.SIGNALS_EMPTY)
+
+
+@pytest.mark.parametrize(
+    ("policy", "by_keda", "replicas"), [(worker(), False, 5), (POLICY, True, 1), (POLICY, False, 0)]
+)
+def test_a_workload_adopted_at_zero_starts_unless_only_a_user_can_have_stopped_it(policy, by_keda, replicas):
+    loop = Loop(policy, Target(0, 0, adopted=True, sized_by_keda=by_keda))
+    assert loop.tick(seen(20)).settings.replicas == replicas
+
+
+@pytest.mark.parametrize(("counts_reserved", "replicas"), [(True, 1), (False, 10)])
+def test_tasks_with_a_countdown_keep_one_pod_and_add_none(counts_reserved, replicas):
+    loop = idle(worker(minimum=0, counts_reserved=counts_reserved))
+    assert run(loop, seen(0, 40), 200).settings.replicas == replicas

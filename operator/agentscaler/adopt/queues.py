@@ -5,6 +5,7 @@ Notes name a trigger's options but never repeat their values, which can contain 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -13,6 +14,7 @@ from urllib.parse import unquote
 from agentscaler.adopt.draft import Body, UnsupportedError
 
 _OWN_TEMPLATE: Final = "Define a demand template for it, and set tuning.replicas.externalDemand."
+_BULL_LIST: Final = re.compile(r"(?P<prefix>\{?bull\}?):(?P<queue>.+):wait")
 _CONNECTION: Final = (
     *("address", "host", "port", "username", "password", "sentinel", "endpoint", "bootstrapServers", "protocol"),
     *("aws", "identityOwner", "apiKey", "sasl", "tls", "enableTLS", "unsafeSsl", "timeout", "version"),
@@ -52,6 +54,11 @@ class Options:
             raise UnsupportedError(f"Its metadata has no {name}. Add it as a literal value, and convert again.")
         return value
 
+    def expect(self, name: str, value: str) -> None:
+        """Count an option as read if it has the value that the conversion implies."""
+        if self._metadata.get(name, "").lower() == value:
+            self._read.add(name)
+
     def unread(self) -> list[str]:
         """Return the options that affect scaling and were not read."""
         return sorted(name for name in self._metadata.keys() - self._read if not name.startswith(_CONNECTION))
@@ -68,7 +75,14 @@ def _demand(waiting: str, running: str | None, target: str, **parameters: str) -
 
 def _redis_list(options: Options) -> Queue:
     key, database = options.require("listName"), options.get("databaseIndex")
-    return Queue(_demand("redis-list", None, options.get("listLength", "5"), key=key, db=database), "redis_exporter")
+    target = options.get("listLength", "5")
+    if bull := _BULL_LIST.fullmatch(key):  # The list alone lacks prioritized and delayed jobs.
+        prefix = bull["prefix"] if bull["prefix"] != "bull" else ""
+        demand = _demand("bullmq-waiting", "bullmq-running", target, queue=bull["queue"], keyPrefix=prefix, db=database)
+        keys = "List the queue's keys wait, prioritized, delayed and active in its --check-single-keys."
+        return Queue(demand, "redis_exporter", keys)
+    demand = _demand("redis-list", None, target, key=key, db=database)
+    return Queue(demand, "redis_exporter", "List the key in its --check-single-keys.")
 
 
 def _redis_stream(options: Options) -> Queue:
@@ -100,6 +114,9 @@ def _rabbitmq(options: Options) -> Queue:
 
 def _sqs(options: Options) -> Queue:
     name = options.require("queueURL").rstrip("/").rpartition("/")[2]
+    if not re.fullmatch(r"[\w-]{1,80}(\.fifo)?", name, re.ASCII):
+        raise UnsupportedError("Its queueURL does not end in a queue name. Replace the placeholder, and convert again.")
+    options.expect("scaleOnInFlight", "true")
     demand = _demand("sqs-waiting", "sqs-running", options.get("queueLength", "5"), queue=name)
     return Queue(demand, "YACE or cloudwatch_exporter")
 
@@ -111,13 +128,14 @@ def _kafka(options: Options) -> Queue:
     return Queue(
         _demand("kafka-lag", None, options.get("lagThreshold", "10"), group=group, topic=topic),
         "kafka_exporter",
-        "KEDA starts at most one pod per partition. Set max to the number of partitions.",
+        "Each partition with lag adds at most one pod.",
     )
 
 
 def _temporal(options: Options) -> Queue:
-    label = str.maketrans("-.", "__")  # as the Temporal server writes these names in its metrics
-    queue, namespace = options.require("taskQueue").translate(label), options.get("namespace").translate(label)
+    names = options.require("taskQueue"), options.get("namespace")
+    # The server writes the names like this in its metrics.
+    queue, namespace = (re.sub(r"[^a-zA-Z0-9]", "_", each) for each in names)
     target = options.get("targetQueueSize", "5")
     demand = _demand("temporal-backlog", None, target, taskQueue=queue, temporalNamespace=namespace)
     return Queue(demand, "the Temporal server")

@@ -7,126 +7,132 @@ Each template therefore takes the maximum over targets, and adds up only the par
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Final
 
-EXPORTER: Final = "EXPORTER"
-"""Stands for the matchers that select the exporter: its namespace, its job if one is given, and the server's own."""
+from agentscaler.api.conditions import Reason
+from agentscaler.catalog import redis_demand
+from agentscaler.catalog.demand_template import TARGET, DemandTemplate
+from agentscaler.catalog.doubts import Doubt, outdated, unreported, vanished
 
 
-@dataclass(frozen=True, slots=True)
-class DemandTemplate:
-    """PromQL with placeholders. The administrator's templates have only the text."""
-
-    promql: str
-    defaults: Mapping[str, str] = field(default_factory=dict)
-    """The values of the parameters that are optional."""
-    about: str = ""
-    """What the template counts, and how to configure the exporter. Markdown."""
+def _usual_doubts(exporter: str, what: str, remedy: str, *selectors: str) -> tuple[Doubt, ...]:
+    missing = unreported(what, remedy, " or ".join(selectors))
+    return vanished(exporter, *selectors), outdated(exporter, *selectors), missing
 
 
-_REDIS_DOWN: Final = "(up{EXPORTER} == 0 and on (job, instance) last_over_time(redis_up{EXPORTER}[1h]))"
-_OR_EMPTY: Final = f"\nor (0 * (min(redis_up{{EXPORTER}}) == 1) unless on () {_REDIS_DOWN})"
-"""Redis deletes a list or hash with its last element. With key patterns or Redis Cluster, the exporter then omits the
-key. That counts as zero only while every exporter can be scraped and reaches its Redis, because any may have it."""
-_DB: Final = {"db": "0"}
+def _rabbitmq(metric: str, about: str) -> DemandTemplate:
+    selectors = [
+        f'rabbitmq_{kind}queue_{metric}{{EXPORTER, vhost="${{vhost}}", queue="${{queue}}"}}'
+        for kind in ("", "detailed_")
+    ]
+    remedy = "Scrape /metrics/per-object or /metrics/detailed?family=queue_coarse_metrics, or correct the parameters."
+    doubts = _usual_doubts("RabbitMQ", "the queue ${queue} in the vhost ${vhost}", remedy, *selectors)
+    return DemandTemplate("\nor ".join(f"max({each})" for each in selectors), {"vhost": "/"}, about, doubts)
 
 
-def _redis_stream(metric: str) -> str:
-    return f'max({metric}{{EXPORTER, db="db${{db}}", stream="${{stream}}", group="${{group}}"}})'
+def _sqs(metric: str, about: str) -> DemandTemplate:
+    def selectors(statistics: str) -> list[str]:
+        name = f"aws_sqs_approximate_number_of_messages_{metric}_({statistics})"
+        labels = ("dimension_QueueName", "dimension_queue_name", "queue_name")
+        return [f'{{__name__=~"{name}", EXPORTER, {label}="${{queue}}"}}' for label in labels]
+
+    # The Sum adds up all samples of its period, so it is the last choice.
+    preferred = (*selectors("maximum|average"), *selectors("sum"))
+    promql = "\nor ".join(f"max(last_over_time({each}[20m]))" for each in preferred)
+    every = selectors("maximum|average|sum")
+    late = Doubt(
+        f"({' or '.join(f'last_over_time({each}[20m])' for each in every)}) unless ({' or '.join(every)})",
+        Reason.SIGNALS_STALE,
+        "The samples of the queue ${queue} are outdated. Check that the exporter runs. For cloudwatch_exporter, set "
+        "set_timestamp: false and lower delay_seconds.",
+    )
+    remedy = "Export its statistic Maximum, or correct the parameter. CloudWatch has no data for an inactive queue."
+    return DemandTemplate(promql, {}, about, (late, unreported("the queue ${queue}", remedy, " or ".join(every))))
 
 
-def _rabbitmq(*metrics: str) -> str:
-    return "\nor ".join(f'max({metric}{{EXPORTER, vhost="${{vhost}}", queue="${{queue}}"}})' for metric in metrics)
+def _kafka() -> DemandTemplate:
+    def of_topic(metric: str, *matchers: str) -> str:
+        return f"""kafka_{metric}{{{", ".join(("EXPORTER", 'topic="${topic}"', *matchers))}}}"""
 
-
-def _sqs(metric: str) -> str:
-    return "\nor ".join(
-        f'max({metric}_{statistic}{{EXPORTER, {label}="${{queue}}"}})'
-        for statistic in ("maximum", "average")
-        for label in ("dimension_QueueName", "queue_name")
+    selector = of_topic("consumergroup_lag", 'consumergroup="${group}"')
+    lag = f"max by (partition) ({selector})"
+    newest, oldest = (
+        f"max by (partition) ({of_topic(f'topic_partition_{end}_offset')})" for end in ("current", "oldest")
+    )
+    # The exporter reports -1 for a partition in which the group has committed nothing.
+    partitions = f"({lag} >= 0)\nor (({newest}\n- {oldest})\nand {lag})"
+    incomplete = Doubt(
+        f"(count({partitions}) or vector(0)) < (max({of_topic('topic_partitions')}) or count({newest}) or vector(1e9))",
+        Reason.SIGNALS_PARTIAL,
+        "kafka_exporter does not report the lag of every partition of the topic ${topic}. Check its log and the "
+        "partitions' leaders, and keep its --offset.show-all enabled.",
+    )
+    remedy = "Correct the parameters. The lag is unknown until the group's first commit, and after its offsets expire."
+    return DemandTemplate(
+        f"sum(clamp_max({partitions}, {TARGET}))",
+        about="The lag of a consumer group, from kafka_exporter. Only one pod can read a partition, so each counts "
+        "with at most `targetPerReplica` messages. One without a committed offset counts with its messages. "
+        "If workers commit after each job, the lag includes running jobs: name the template as `runningTemplate` too.",
+        doubts=(
+            *_usual_doubts("kafka_exporter", "the group ${group} on the topic ${topic}", remedy, selector),
+            incomplete,
+        ),
     )
 
 
-def _by_partition(metric: str, *matchers: str) -> str:
-    return f"""max by (partition) ({metric}{{{", ".join(("EXPORTER", 'topic="${topic}"', *matchers))}}})"""
+def _n8n(state: str, about: str) -> DemandTemplate:
+    selector = f"n8n_scaling_mode_queue_jobs_{state}{{EXPORTER}}"
+    remedy = "Set N8N_METRICS and N8N_METRICS_INCLUDE_QUEUE_METRICS to true on the main instance, and scrape it."
+    several_mains = Doubt(
+        f"n8n_instance_role_leader{{EXPORTER}} == 0 and on (job, instance) {selector}",
+        Reason.SIGNALS_INVALID,
+        "n8n does not count its queue if it has several main instances. Use the templates bullmq-waiting and "
+        "bullmq-running, with the queue jobs.",
+    )
+    doubts = (*_usual_doubts("n8n", "the queue of n8n", remedy, selector), several_mains)
+    return DemandTemplate(f"max({selector})", {}, about, doubts)
 
 
-_KAFKA_LAG: Final = _by_partition("kafka_consumergroup_lag", 'consumergroup="${group}"')
+_BACKLOG: Final = (
+    'approximate_backlog_count{EXPORTER, exported_namespace="${temporalNamespace}", taskqueue="${taskQueue}"}'
+)
+_SANITIZED: Final = (
+    "The server replaces every character except letters and digits with _: write the parameters that way."
+)
 
 BUILT_IN: Final[Mapping[str, DemandTemplate]] = {
-    "redis-list": DemandTemplate(
-        'max(redis_key_size{EXPORTER, db="db${db}", key="${key}"})' + _OR_EMPTY,
-        _DB,
-        "The length of a Redis list, from redis_exporter. List the key in its `--check-single-keys`.",
-    ),
-    "redis-stream-waiting": DemandTemplate(
-        _redis_stream("redis_stream_group_lag"),
-        _DB,
-        "Entries of a Redis stream that a consumer group has not read, from redis_exporter. List the stream in its "
-        "`--check-single-streams`. Requires Redis 7 and an existing group.",
-    ),
-    "redis-stream-running": DemandTemplate(
-        _redis_stream("redis_stream_group_messages_pending"),
-        _DB,
-        "Entries that the consumer group has read and not acknowledged.",
-    ),
-    "rabbitmq-waiting": DemandTemplate(
-        _rabbitmq("rabbitmq_queue_messages_ready", "rabbitmq_detailed_queue_messages_ready"),
-        {"vhost": "/"},
+    **redis_demand.TEMPLATES,
+    "rabbitmq-waiting": _rabbitmq(
+        "messages_ready",
         "Ready messages, from RabbitMQ's Prometheus plugin. Scrape `/metrics/per-object` or "
         "`/metrics/detailed?family=queue_coarse_metrics`, because `/metrics` has no queue label.",
     ),
-    "rabbitmq-running": DemandTemplate(
-        _rabbitmq("rabbitmq_queue_messages_unacked", "rabbitmq_detailed_queue_messages_unacked"),
-        {"vhost": "/"},
+    "rabbitmq-running": _rabbitmq(
+        "messages_unacked",
         "Messages that were delivered and not acknowledged. Workers must acknowledge a message after its job.",
     ),
-    "sqs-waiting": DemandTemplate(
-        _sqs("aws_sqs_approximate_number_of_messages_visible"),
-        about="Visible messages, from YACE or cloudwatch_exporter. Export the statistic Maximum or Average of "
-        "`ApproximateNumberOfMessagesVisible`. CloudWatch is minutes late, and has no data for an inactive queue.",
+    "sqs-waiting": _sqs(
+        "visible",
+        "Visible messages, from YACE or cloudwatch_exporter. Export the statistic Maximum or Average of "
+        "`ApproximateNumberOfMessagesVisible`. Sum works too, but is too high for a period above one minute. "
+        "CloudWatch is minutes late, and has no data for an inactive queue.",
     ),
-    "sqs-running": DemandTemplate(
-        _sqs("aws_sqs_approximate_number_of_messages_not_visible"),
-        about="Messages that were received and not deleted. Export `ApproximateNumberOfMessagesNotVisible` too.",
+    "sqs-running": _sqs(
+        "not_visible",
+        "Messages that were received and not deleted. Export `ApproximateNumberOfMessagesNotVisible` too.",
     ),
-    "kafka-lag": DemandTemplate(
-        # The exporter reports -1 for a partition in which the group has committed nothing.
-        f"sum(({_KAFKA_LAG} >= 0)\n"
-        f"or (({_by_partition('kafka_topic_partition_current_offset')}\n"
-        f"- {_by_partition('kafka_topic_partition_oldest_offset')})\n"
-        f"and {_KAFKA_LAG}))",
-        about="The lag of a consumer group, from kafka_exporter. A partition without a committed offset counts with "
-        "all of its messages. The lag is unknown until the group's first commit. If workers commit after each job, the "
-        "lag includes running jobs: name the template as `runningTemplate` too.",
-    ),
-    "celery-waiting": DemandTemplate(
-        # Kombu keeps each priority above 0 in its own list, whose name has this suffix.
-        r'sum(max by (key) (redis_key_size{EXPORTER, db="db${db}", key=~"${queue}(\\x06\\x16[0-9]+)?"}))' + _OR_EMPTY,
-        {**_DB, "queue": "celery"},
-        "Tasks in a Celery queue on Redis, from redis_exporter. List the queue in its `--check-single-keys`. With task "
-        "priorities, use `--check-keys` with the pattern `QUEUE*`.",
-    ),
-    "celery-running": DemandTemplate(
-        'max(redis_key_size{EXPORTER, db="db${db}", key="unacked"})' + _OR_EMPTY,
-        _DB,
-        "Tasks that Celery workers have taken and not acknowledged, for all queues of the database. List `unacked` in "
-        "`--check-single-keys`. Running tasks are included only with `task_acks_late`.",
-    ),
-    "n8n-waiting": DemandTemplate(
-        "max(n8n_scaling_mode_queue_jobs_waiting{EXPORTER})",
-        about="Queued executions, from the main instance of n8n. Set `N8N_METRICS` and "
+    "kafka-lag": _kafka(),
+    "n8n-waiting": _n8n(
+        "waiting",
+        "Queued executions, from the only main instance of n8n. Set `N8N_METRICS` and "
         "`N8N_METRICS_INCLUDE_QUEUE_METRICS` to `true` there.",
     ),
-    "n8n-running": DemandTemplate(
-        "max(n8n_scaling_mode_queue_jobs_active{EXPORTER})", about="Executions that the workers of n8n are running."
-    ),
+    "n8n-running": _n8n("active", "Executions that the workers of n8n are running."),
     "temporal-backlog": DemandTemplate(
-        "sum(max without (instance, job, pod, endpoint, service) (approximate_backlog_count{EXPORTER, "
-        'exported_namespace="${temporalNamespace}", taskqueue="${taskQueue}"}))',
+        f"sum(max without (instance, job, pod, endpoint, service) ({_BACKLOG}))",
         {"temporalNamespace": "default"},
         "Workflow and activity tasks in a task queue, from the matching service of a self-hosted Temporal server. "
-        "The server replaces `-` and `.` in both names with `_`: write the parameters that way.",
+        + _SANITIZED.replace("_", "`_`"),
+        _usual_doubts("the Temporal server", "the task queue ${taskQueue}", _SANITIZED, _BACKLOG),
     ),
 }

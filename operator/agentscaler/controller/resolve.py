@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from math import inf
 from typing import Final
 
 from agentscaler.controller.tracked_object import TrackedObject
@@ -64,6 +65,8 @@ def _request(record: AgentDeploymentRecord, policy: Policy, known_container: str
         latency_target_seconds=latency.target_seconds if latency is not None else None,
         overrides=overrides_of(record.spec.signals),
         external_template=template,
+        external_target=policy.replicas.external_target or inf,
+        has_min_zero=policy.replicas.min == 0,
         running_template="" if running == template else running,
         external_parameters=tuple(sorted((external.parameters or {}).items())) if external is not None else (),
         gated=record.spec.gate is not None,

@@ -96,7 +96,8 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
     passing = partial is not None and ctx.now - partial <= state.startup.seconds + RATE_SECONDS
     complete = not in_part and not ctx.is_load_unknown
     known = (state.known_since or ctx.now) if complete or passing else None
-    blind = state.blind_observations + 1 if ctx.is_load_unknown and ctx.target.replicas else 0
+    is_expected = ctx.target.replicas or ctx.policy.replicas.queue  # A queue has metrics even without pods.
+    blind = state.blind_observations + 1 if ctx.is_load_unknown and is_expected else 0
     recalled = None if known is None else state.recalled_since
     return replace(state, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
 

@@ -9,6 +9,7 @@ from pydantic.alias_generators import to_snake
 
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.api.tuning import Replicas, Tuning, Workers
+from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.core.model.policy import JobPolicy, PodMetrics, Policy, QueuePolicy, RunningJobs
 from agentscaler.core.model.settings import SettingName
 from agentscaler.frameworks.preset import Preset
@@ -42,8 +43,12 @@ def completed(policy: Policy, spec: AgentDeploymentSpec, preset: Preset) -> Poli
     if external is not None:
         sources = {None: RunningJobs.UNKNOWN, external.template: RunningJobs.INCLUDED}
         running = sources.get(external.running_template, RunningJobs.SEPARATE)
+        built_in = BUILT_IN.get(external.running_template or "")
         queue = QueuePolicy(
-            running, _pod_metrics(spec, preset, named=bool(overrides.keys() & _LOAD)), policy.replicas.min == 0
+            running,
+            _pod_metrics(spec, preset, named=bool(overrides.keys() & _LOAD)),
+            idles=policy.replicas.min == 0,
+            counts_reserved=built_in is not None and built_in.includes_reserved,
         )
     settings = (SettingName.CACHE, SettingName.CIRCUIT_BREAKER) if is_plain and preset.adapter is None else ()
     return replace(

@@ -22,7 +22,8 @@ def ready_without_pods(inputs: Inputs, outcome: Outcome, metrics: Condition | No
         return None
     is_failing = any(pod.stuck or pod.was_ready for pod in live.pods if not pod.terminating)
     if is_waking(outcome.replicas or 0, outcome.state, inputs.now) and not is_failing:
-        return Condition(kind, True, Reason.WAKING, "The first pod is starting.")
+        waking = Condition(kind, True, Reason.WAKING, "The first pod is starting.")
+        return waking if metrics.status else replace(metrics, type=kind)
     if outcome.replicas:
         return None
     active = next(each for each in decision.conditions if each.type is ConditionType.SCALING_ACTIVE)

@@ -128,12 +128,17 @@ def saturation(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def unknown(ctx: DecisionContext) -> Iterator[Limit]:
-    """Forbid reductions while data is missing, before a full metrics window has passed, and during a rollout."""
+    """Forbid reductions while data is missing, before a full metrics window has passed, and during a rollout.
+
+    A service without pods starts one if its queue is unknown.
+    """
     policy, fallback = ctx.policy, ctx.policy.replicas.fallback
     if ctx.knowledge not in {Knowledge.KNOWN, Knowledge.EXTERNAL}:
         yield from _no_reduction(ctx, Cause.UNKNOWN_DEMAND)
     if policy.replicas.external_target is not None and not queue.is_known(policy, ctx.observation):
         yield Limit(Cause.UNKNOWN_BACKLOG, min=ctx.current.replicas)
+    if not ctx.current.replicas and queue.is_blind(ctx):
+        yield Limit(Cause.UNKNOWN_QUEUE, min=1)
     if ctx.target.remembered:
         yield from _no_reduction(ctx, Cause.UNKNOWN_TARGET)
     if ctx.known_for_seconds < policy.window_seconds:

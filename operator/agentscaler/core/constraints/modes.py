@@ -27,16 +27,18 @@ def requested_replicas(policy: Policy, state: ControllerState) -> int | None:
 def track_replica_requests(ctx: DecisionContext) -> ControllerState:
     """Record `spec.replicas`, and whether the Deployment was scaled to zero by hand.
 
-    Zero counts as manual if the last decision kept pods and no schedule allows zero, or if a Deployment is adopted at
-    zero. A zero that the operator wrote does not count, even if that decision never reached status.
+    Zero counts as manual if the last decision kept pods and no schedule allows zero. A zero that the operator or KEDA
+    wrote does not count. A workload that is adopted at zero stays there, unless it has a queue: zero is then the
+    normal state that any autoscaler leaves behind.
     """
     state = ctx.state
     policy = ctx.policy.replicas
     target = ctx.target
     requested = requested_replicas(ctx.policy, ctx.state)
     last = state.settings if state.decided_at else None  # without a decision, they come from an earlier object
-    manual = (last.replicas > 0 if last else target.adopted) and policy.min > 0 and not target.sized_by_us
-    stopped = ctx.current.replicas == 0 and (state.stopped or (manual and not target.conflict))
+    had_pods = last.replicas > 0 if last else target.adopted and policy.queue is None
+    manual = had_pods and policy.min > 0 and not target.sized_by_us and not target.conflict
+    stopped = ctx.current.replicas == 0 and (state.stopped or manual) and not target.sized_by_keda
     state = replace(state, stopped=stopped)
     if requested is not None:
         state = replace(state, needs=(Sample(ctx.now, float(requested)),))

@@ -3,11 +3,14 @@
     demand = waiting jobs + running jobs
 
 The backlog alone is not enough, because it is empty whenever the workers keep up, even if all of them are busy.
+
+Invariant: a service is without pods only while its queue is known to be empty.
 """
 
 from __future__ import annotations
 
 from itertools import accumulate
+from math import inf
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.estimators import background
@@ -62,6 +65,14 @@ def is_partial(ctx: DecisionContext) -> bool:
     return ctx.knowledge is Knowledge.EXTERNAL and not is_known(ctx.policy, ctx.observation)
 
 
+def is_blind(ctx: DecisionContext) -> bool:
+    """Return whether a new job could go unnoticed. A lower bound is tolerated briefly, as after one failed query."""
+    policy, observation = ctx.policy, ctx.observation
+    if policy.replicas.queue is None or is_known(policy, observation):
+        return False
+    return not has_lower_bound(policy, observation) or ctx.state.known_since is None
+
+
 def _signals(policy: Policy) -> tuple[SignalName, ...]:
     separate = _source_of_running(policy) is RunningJobs.SEPARATE
     return (SignalName.EXTERNAL_DEMAND, *((SignalName.EXTERNAL_RUNNING,) if separate else ()))
@@ -76,8 +87,18 @@ def demand(ctx: DecisionContext) -> float | None:
     if source is RunningJobs.INCLUDED:
         return max(waiting, seen)
     if source is RunningJobs.SEPARATE:
-        return waiting + max(ctx.observation.at_least(SignalName.EXTERNAL_RUNNING) or 0.0, seen)
+        running = ctx.observation.at_least(SignalName.EXTERNAL_RUNNING) or 0.0
+        return waiting + max(min(running, _most_running(ctx)), seen)
     return waiting + max((ctx.observation.at_least(SignalName.IN_FLIGHT) or 0.0) if ctx.has_only_gauge else 0.0, seen)
+
+
+def _most_running(ctx: DecisionContext) -> float:
+    """Return how many of the reported running jobs count. Reserved ones keep pods, but new pods could not take them."""
+    replicas = ctx.policy.replicas
+    if replicas.queue is None or not replicas.queue.counts_reserved:
+        return inf
+    # Pods that are starting hold no jobs. Counting them would add the same waiting jobs on top in every decision.
+    return (replicas.external_target or 1.0) * max(min(ctx.target.ready_replicas, ctx.target.replicas), 1)
 
 
 def running_jobs(ctx: DecisionContext) -> float | None:
@@ -119,18 +140,22 @@ def explain_demand(ctx: DecisionContext) -> str:
 
 
 def metrics_available(ctx: DecisionContext) -> Condition | None:
-    """Return the MetricsAvailable condition if the queue is the only source of demand, else None."""
+    """Return the MetricsAvailable condition if the queue is unknown or the only source of demand, else None."""
     kind = ConditionType.METRICS_AVAILABLE
-    if ctx.is_load_unknown and is_only_source(ctx.policy, ctx.target, ctx.observation, ctx.state):
-        # That the pods export other metrics than their framework's is no problem here.
-        problems = (each for each in ctx.observation.problems if each[0] != Reason.WRONG_FRAMEWORK)
-        reason, why = next(problems, (Reason.SIGNALS_EMPTY, "A query of externalDemand returned no usable value."))
+    if is_blind(ctx):
+        # The problems of the pods' own metrics say nothing about the queue.
+        details = {ctx.observation.signal(name).detail for name in _signals(ctx.policy)}
+        problems = [each for each in ctx.observation.problems if each[1] in details]
+        if has_lower_bound(ctx.policy, ctx.observation):
+            why = "Prometheus has returned incomplete data for externalDemand for a while, so capacity is not reduced."
+            problems.append((Reason.SIGNALS_PARTIAL, why))
+        problems += [each for each in ctx.observation.problems if each[0] != Reason.WRONG_FRAMEWORK]
+        reason, why = next(
+            iter(problems), (Reason.SIGNALS_EMPTY, "A query of externalDemand returned no usable value.")
+        )
         return Condition(kind, False, Reason(reason), why)
     if ctx.knowledge is not Knowledge.EXTERNAL:
         return None
-    if ctx.state.known_since is None:
-        why = "Prometheus has returned incomplete data for externalDemand for a while, so capacity is not reduced."
-        return Condition(kind, False, Reason.SIGNALS_PARTIAL, why)
     why = "The queue's metrics are available. No pod exports its own load, so scaling follows the queue."
     return Condition(kind, True, Reason.SIGNALS_FRESH, why)
 

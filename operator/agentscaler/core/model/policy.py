@@ -136,6 +136,8 @@ class QueuePolicy:
     pod_metrics: PodMetrics = PodMetrics.OPTIONAL
     idles: bool = False
     """The regular minimum is zero. `ReplicaPolicy.min` does not show that while a schedule replaces it."""
+    counts_reserved: bool = False
+    """The running jobs include those that a worker only holds, such as tasks with a countdown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 _OURS: Final = Selector.parse(",".join(f"{key}={value}" for key, value in MANAGED_BY.items()))
 _NAMED: Final = Selector.parse(NAME_LABEL)
-_LOOKUP_SECONDS: Final = 3.0
+_LOOKUP_SECONDS: Final = 5.0
 """Time limit for API discovery, and for reading scales. Every object of the pass waits for them."""
 
 

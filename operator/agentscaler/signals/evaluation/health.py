@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from math import isfinite, isnan
+from math import inf, isfinite, isnan
 from typing import Final
 
 from agentscaler.api.conditions import Reason
@@ -169,6 +169,7 @@ def observe(
         (_REASONS[signals[name].health][0], _NO_DEMAND.format(field_name))
         for name, field_name in _DEMAND_FIELDS.items()
         if name in signals and signals[name].health in {Health.EMPTY, Health.INVALID}
+        if all(signals[name].detail != message for _, message in problems)
     ]
     up, known = view.rows[0].get(SignalName.TARGETS_UP), view.rows[0].get(SignalName.TARGETS)
     if known and up == 0:
@@ -236,6 +237,12 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
     if reading.error is not None:
         return Signal(None, Health.ERROR, None, str(reading.error))
     value = view.rows[reading.scope].get(reading.row)
+    if reading.doubts and (index := view.rows[0].get(reading.doubt_row)) is not None:
+        reason, message = reading.doubts[int(index)]
+        problems.insert(0, (reason, message))  # It matters more than any problem of the pods' own metrics.
+        if value is not None and 0 < value < inf:
+            return Signal(value, Health.PARTIAL, None, message)
+        return Signal(None, Health.EMPTY, None, message)
     if value is None or not isfinite(value):
         return _without_value(view, reading, value)
     health, detail, observed_at = _source_state(view, reading)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any, Final
 
+from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import OF_CONTAINERS, OF_GATES
 from agentscaler.catalog.signals import CATALOGUE, QUEUE_SIGNALS, carried_by
 from agentscaler.core.model.observation import SignalName as S
@@ -72,6 +73,9 @@ class Reading:
     partial: str = ""
     elsewhere: bool = False
     """Other pods report this signal, so a missing series does not make it unknown."""
+    doubts: tuple[tuple[Reason, str], ...] = ()
+    doubt_row: str = ""
+    """If this row exists, the value may be too low. It is the index of the reason and the message in `doubts`."""
     simple: bool = False
     """If the preset's series are fresh, the value needs no further checks."""
 
@@ -213,10 +217,21 @@ def _plain(place: _Place, *, gated: bool) -> list[Reading]:
 
 
 def _external(plan: Plan, request: SignalRequest) -> list[Reading]:
-    """Return the readings of the external demand. Their age is unknown, because a template can be any expression."""
-    templates = request.demand_templates
-    error = external.refusal(plan.dialect.server, plan.demand_templates, request) if templates else None
-    return [Reading(name, external.row(template), 0, sources=(), error=error) for name, template in templates.items()]
+    """Return the readings of the external demand. Only a template's own doubts check the age of its samples."""
+    server, templates = plan.dialect.server, request.demand_templates
+    error = external.refusal(server, plan.demand_templates, request) if templates else None
+    return [
+        Reading(
+            name,
+            external.row(template),
+            0,
+            sources=(),
+            error=error,
+            doubts=() if error else external.doubts(server, request, template),
+            doubt_row=external.doubt_row(template),
+        )
+        for name, template in templates.items()
+    ]
 
 
 def _rate_over(place: _Place, window: int) -> tuple[Place, ...]:

@@ -111,6 +111,7 @@ class Tick:
                 request.external_template,
                 request.running_template,
                 request.external_parameters,
+                request.has_min_zero,
             )
             readings = shared.get(terms)
             if readings is None:

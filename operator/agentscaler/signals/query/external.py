@@ -7,9 +7,13 @@ change the structure of the query.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from string import Template
 from typing import Final
 
-from agentscaler.catalog.demand import BUILT_IN, EXPORTER, DemandTemplate
+from agentscaler.api.conditions import Reason
+from agentscaler.catalog.demand import BUILT_IN
+from agentscaler.catalog.demand_template import EXPORTER, TARGET, DemandTemplate
+from agentscaler.catalog.doubts import Doubt
 from agentscaler.core.model.observation import SignalName
 from agentscaler.signals.client.capabilities import ALL, LONG_BYTES, Capabilities
 from agentscaler.signals.client.errors import InvalidDemand, QueryError, TooManyQueries
@@ -26,6 +30,8 @@ RESERVED: Final = frozenset({NAMESPACE, NAME})
 JOB: Final = "job"
 EXPORTER_NAMESPACE: Final = "exporterNamespace"
 """This and `JOB` are optional parameters of every built-in template."""
+MAX_QUERY_BYTES: Final = 1_000_000
+"""A longer query is split on every server."""
 
 
 def render(promql: str, values: Mapping[str, str], exporter: str = EXPORTER) -> str:
@@ -91,22 +97,62 @@ def expression(server: Server, request: SignalRequest, name: str = "") -> str:
     Raises:
         InvalidDemand: A template of the object does not exist, or the parameters do not match.
     """
-    name, specified = name or request.external_template, dict(request.external_parameters)
+    name = name or request.external_template
     templates = {each: _find(server, each) for each in request.demand_templates.values()}
-    _check_parameters(templates, specified)
-    template = templates[name]
-    exporter = _exporter(server, request.namespace, specified) if template is BUILT_IN.get(name) else EXPORTER
-    values = {**template.defaults, **specified, NAMESPACE: request.namespace, NAME: request.workload}
+    _check_parameters(templates, dict(request.external_parameters))
+    promql = _render(server, request, name, templates[name].promql)
     # Aggregations drop the metric name, so it is copied to a label: different metrics must still be added up.
-    series = f'label_replace({render(template.promql, values, exporter)},"metric_name","$1","__name__","(.+)")'
-    total = f"sum({Dialect(server).without_replicas(series)})"
-    named = f'label_replace({total},"{server.namespace_label}",{quote(request.namespace)},"","")'
+    series = f'label_replace({promql},"metric_name","$1","__name__","(.+)")'
+    return _of_object(server, request, f"sum({Dialect(server).without_replicas(series)})")
+
+
+def doubts(server: Server, request: SignalRequest, name: str) -> tuple[tuple[Reason, str], ...]:
+    """Return the reason and the message of each doubt about a valid template. Its `doubt_row` has an index of these."""
+    values = _values(_find(server, name), request)
+    return tuple((each.reason, Template(each.message).substitute(values)) for each in _doubts(server, request, name))
+
+
+def _doubts(server: Server, request: SignalRequest, name: str) -> list[Doubt]:
+    return [each for each in _find(server, name).doubts if request.has_min_zero or not each.only_with_min_zero]
+
+
+def _first_doubt(server: Server, request: SignalRequest, name: str) -> str:
+    """Build the expression for the index of the first doubt that holds, or return "" if the template has none."""
+    checks = enumerate(_render(server, request, name, each.promql) for each in _doubts(server, request, name))
+    first = " or ".join(f"0 * count({check}) + {index}" for index, check in checks)
+    return first and _of_object(server, request, first)
+
+
+def _values(template: DemandTemplate, request: SignalRequest) -> dict[str, str]:
+    return {
+        **template.defaults,
+        **dict(request.external_parameters),
+        NAMESPACE: request.namespace,
+        NAME: request.workload,
+    }
+
+
+def _render(server: Server, request: SignalRequest, name: str, promql: str) -> str:
+    template = _find(server, name)
+    if template is not BUILT_IN.get(name):
+        return render(promql, _values(template, request))
+    exporter = _exporter(server, request.namespace, dict(request.external_parameters))
+    return render(promql.replace(TARGET, f"{request.external_target:f}"), _values(template, request), exporter)
+
+
+def _of_object(server: Server, request: SignalRequest, number: str) -> str:
+    named = f'label_replace({number},"{server.namespace_label}",{quote(request.namespace)},"","")'
     return f'label_replace({named},"{OBJECT}",{quote(request.workload)},"","")'
 
 
 def row(template: str) -> str:
     """Return the row name of a template. Each template has its own, so that it fails independently."""
     return f"{SignalName.EXTERNAL_DEMAND.value}:{template}"
+
+
+def doubt_row(template: str) -> str:
+    """Return the name of the row that shows a doubt. It is in the same query as the template's own row."""
+    return f"{row(template)}:doubt"
 
 
 def queries(
@@ -130,6 +176,8 @@ def queries(
                 text = tagged(row(name), expression(server, request, name))
             except QueryError:
                 continue  # The object's own signal reports the error.
+            if doubt := _first_doubt(server, request, name):
+                text = union([text, tagged(doubt_row(name), doubt)])
             found.setdefault(name, {})[request.namespace, request.workload] = text
     return [
         Query(0, frozenset({row(template)}), union(part), name=f"{row(template)}{number or ''}")
@@ -143,7 +191,7 @@ def _parts(texts: Iterable[str], capabilities: Capabilities) -> Iterator[list[st
     length = 0
     for text in texts:
         size = len(text.encode()) + len(union(["", ""]))
-        if part and not capabilities.long_queries and length + size > LONG_BYTES:
+        if part and length + size > (MAX_QUERY_BYTES if capabilities.long_queries else LONG_BYTES):
             yield part
             part, length = [], 0
         part.append(text)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from math import inf
 from typing import Final
 
 from agentscaler.api.signals import OVERRIDABLE, Signals
@@ -52,6 +53,10 @@ class SignalRequest:
     external_template: str = ""
     """The name of a demand template of the server. Empty if there is no external demand."""
     external_parameters: tuple[tuple[str, str], ...] = ()
+    external_target: float = inf
+    """The jobs per pod."""
+    has_min_zero: bool = False
+    """Whether the service has no pods while its queue is empty."""
     running_template: str = ""
     """The demand template of the running jobs, if they are counted separately. It has the same parameters."""
     gated: bool = False

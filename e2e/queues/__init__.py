@@ -1,0 +1,1 @@
+"""Queue workers with a real Redis, redis_exporter, Celery and BullMQ."""

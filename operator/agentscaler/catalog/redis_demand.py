@@ -1,0 +1,140 @@
+"""The demand templates for queues in Redis, from redis_exporter."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from agentscaler.api.conditions import Reason
+from agentscaler.catalog.demand_template import DemandTemplate
+from agentscaler.catalog.doubts import RECALL, Doubt, outdated, unreported, vanished
+
+_NAME: Final = "redis_exporter"
+_DB: Final = {"db": "0"}
+_BULLMQ: Final = {**_DB, "keyPrefix": "bull"}
+
+
+def _size(pattern: str, metric: str = '__name__=~"redis_key_size|redis_keys_count"') -> str:
+    """Select the sizes of keys. With Redis Cluster, only `--count-keys` reports that a key does not exist."""
+    return f'{{{metric}, EXPORTER, db="db${{db}}", key=~"{pattern}"}}'
+
+
+def _total(pattern: str) -> str:
+    return f"sum(max by (key) ({_size(pattern)}))"
+
+
+def _down(selector: str) -> Doubt:
+    message = (
+        "A redis_exporter that has reported the queue cannot be scraped, or cannot reach its Redis. Check both. If it "
+        "does not watch the broker, name the right one in the parameter job."
+    )
+    failing = "up{EXPORTER} == 0 or redis_up{EXPORTER} == 0"
+    return Doubt(
+        f"last_over_time({selector}[{RECALL}]) and on (job, instance) ({failing})", Reason.TARGETS_DOWN, message
+    )
+
+
+def _key_doubts(pattern: str, *required: str) -> tuple[Doubt, ...]:
+    """Return the doubts about the keys that match a pattern. The exporter must report the required ones when empty."""
+    sizes, counts = (_size(pattern, f'__name__="{each}"') for each in ("redis_key_size", "redis_keys_count"))
+    flag = ",".join(f"db${{db}}={key}" for key in required)
+    remedy = (
+        f"Add {flag} to --check-single-keys of redis_exporter, or correct the parameters. With Redis Cluster, also add "
+        "it to --count-keys."
+    )
+    what = "the key " + required[0] if len(required) == 1 else "one of the queue's keys"
+    dropped = Doubt(
+        # A key that a pattern finds disappears when it is empty, so it never has the size zero.
+        f"min_over_time({sizes}[{RECALL}]) == 0 unless on (job, key) {sizes}",
+        Reason.SIGNALS_PARTIAL,
+        "redis_exporter has stopped reporting one of the queue's keys. Check its log and its --check-single-keys.",
+    )
+    return (
+        _down(_size(pattern)),
+        vanished(_NAME, _size(pattern)),
+        outdated(_NAME, sizes, counts),
+        unreported(what, remedy, *map(_size, required)),
+        dropped,
+    )
+
+
+def _key(key: str, defaults: Mapping[str, str], about: str) -> DemandTemplate:
+    return DemandTemplate(_total(key), defaults, about, _key_doubts(key, key))
+
+
+def _stream(metric: str, about: str, *doubts: Doubt) -> DemandTemplate:
+    selector = _of_group(metric)
+    remedy = "Add db${db}=${stream} to --check-single-streams of redis_exporter, and create the group."
+    missing = unreported("the group ${group} of the stream ${stream}", remedy, selector)
+    usual = (_down(selector), vanished(_NAME, selector), outdated(_NAME, selector), missing)
+    return DemandTemplate(f"max({selector})", _DB, about, (*usual, *doubts))
+
+
+def _of_group(metric: str) -> str:
+    return f'redis_stream_group_{metric}{{EXPORTER, db="db${{db}}", stream="${{stream}}", group="${{group}}"}}'
+
+
+_UNKNOWN_LAG: Final = Doubt(
+    # The exporter writes 0 if Redis has no lag to give.
+    'max(redis_stream_last_entry_id{EXPORTER, db="db${db}", stream="${stream}"})'
+    f" > max({_of_group('last_delivered_id')}) and max({_of_group('lag')}) == 0",
+    Reason.SIGNALS_INVALID,
+    "The stream has unread entries, but Redis does not know their number. That happens before Redis 7, and after XDEL "
+    "of an unread entry until the group has read past it. Avoid XDEL on unread entries.",
+)
+_PART_OF_BULLMQ: Final = Doubt(
+    f"{_size('${key}')} and on (key) {_size('bull:.+:wait')}",
+    Reason.SIGNALS_PARTIAL,
+    "The list ${key} lacks BullMQ's prioritized and delayed jobs, so they would not start a pod. Use the templates "
+    "bullmq-waiting and bullmq-running.",
+    only_with_min_zero=True,
+)
+_LIST: Final = _key("${key}", _DB, "The length of a Redis list. List the key in `--check-single-keys`.")
+# Kombu keeps each priority above 0 in a list of its own.
+_CELERY_LISTS: Final = r"${keyPrefix}${queue}((\\x06\\x16|${separator})[0-9]+)?"
+_BULLMQ_KEY: Final = "${keyPrefix}:${queue}:"
+
+TEMPLATES: Final[Mapping[str, DemandTemplate]] = {
+    "redis-list": replace(_LIST, doubts=(*_LIST.doubts, _PART_OF_BULLMQ)),
+    "redis-stream-waiting": _stream(
+        "lag",
+        "Entries of a Redis stream that a consumer group has not read. List the stream in `--check-single-streams`. "
+        "Requires Redis 7 and an existing group.",
+        _UNKNOWN_LAG,
+    ),
+    "redis-stream-running": _stream(
+        "messages_pending", "Entries that the consumer group has read and not acknowledged."
+    ),
+    "celery-waiting": DemandTemplate(
+        _total(_CELERY_LISTS),
+        {**_DB, "queue": "celery", "keyPrefix": "", "separator": ":"},
+        "Tasks in a Celery queue on Redis, with all priorities. List the queue and the list of each priority in "
+        "`--check-single-keys`. `keyPrefix` is Celery's `global_keyprefix`, and `separator` is its `sep`. The default "
+        "`sep` always matches.",
+        _key_doubts(_CELERY_LISTS, "${keyPrefix}${queue}"),
+    ),
+    "celery-running": replace(
+        _key(
+            "${keyPrefix}unacked",
+            {**_DB, "keyPrefix": ""},
+            "Tasks that Celery workers have taken and not acknowledged, for all queues of the database. List `unacked` "
+            "in `--check-single-keys`. Running tasks are included only with `task_acks_late`. Prefetched tasks and "
+            "those with a countdown are included too, so this count keeps pods but adds none beyond the first.",
+        ),
+        includes_reserved=True,
+    ),
+    "bullmq-waiting": DemandTemplate(
+        # Only a worker moves a delayed job to the queue when it is due.
+        f"{_total(_BULLMQ_KEY + '(wait|prioritized)')} > 0\nor clamp_max({_total(_BULLMQ_KEY + 'delayed')}, 1)",
+        _BULLMQ,
+        "Waiting and prioritized jobs of a BullMQ or Bull queue. List the keys `bull:QUEUE:wait`, `prioritized` and "
+        "`delayed` in `--check-single-keys`. Delayed and repeatable jobs keep one pod, because a worker must run when "
+        "they become due.",
+        _key_doubts(
+            _BULLMQ_KEY + "(wait|prioritized|delayed)",
+            *(_BULLMQ_KEY + key for key in ("wait", "prioritized", "delayed")),
+        ),
+    ),
+    "bullmq-running": _key(_BULLMQ_KEY + "active", _BULLMQ, "Active jobs. List the key `bull:QUEUE:active` too."),
+}
