@@ -182,7 +182,9 @@ def test_agent_deployment_file_for_another_workload_is_rejected(tmp_path: Path) 
 def test_gate_of_a_queue_worker_leaves_services_alone() -> None:
     result = run(CHART + agent_deployment("gate: {providers: [openai], inbound: false}"), *WEB, "--image=gate:1")
     assert result.stdout.startswith(CONFIG + SERVICE + POLICY)
-    assert ("--no-inbound" in result.stdout, result.stderr) == (True, "")
+    assert "--no-inbound" in result.stdout
+    assert result.stderr.startswith("Warning: NetworkPolicy web: no rule admits Prometheus")
+    assert result.stderr.count("Warning") == 1
 
 
 def test_queue_worker_gets_its_worker_count_and_time_for_its_longest_job() -> None:

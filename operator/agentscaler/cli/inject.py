@@ -69,8 +69,9 @@ def inject(
 ) -> None:
     """Add the gate to manifests from standard input, and remove the workload's replicas field.
 
-    The command needs no cluster, and works as a Helm post-renderer. Services and NetworkPolicies that refer to the
-    agent's port by number are changed to reach the gate. All other documents are printed unchanged.
+    The command needs no cluster, and works as a Helm post-renderer. Services, NetworkPolicies and Istio
+    AuthorizationPolicies that refer to the agent's port by number are changed to cover the gate's port. A warning names
+    other policies that mention the port. Policies outside the input are yours to change.
     """
     try:
         options = workloads.Options(deployment or (), namespace, _adopting(agent_deployment), image, grace_seconds)

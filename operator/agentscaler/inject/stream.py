@@ -62,7 +62,8 @@ class Stream:
         for part in _MARKER.split(text):
             values = _parse(part, line) if of_interest.search(part) else []
             # A copy through JSON shares nothing, so an edit does not spread along YAML aliases.
-            self._documents.append(_Document(part, values, json.loads(json.dumps(values))))
+            as_json = json.dumps(values)
+            self._documents.append(_Document(part, json.loads(as_json), json.loads(as_json)))
             line += part.count("\n")
 
     def objects(self) -> list[Body]:

@@ -12,8 +12,10 @@ from agentscaler.api.crd import KIND
 from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.api.target import DEFAULT_KIND
+from agentscaler.inject import suitability
+from agentscaler.inject.ports import names_of, served_port, tcp_ports
 from agentscaler.inject.stream import InjectError, Stream
-from agentscaler.inject.traffic import is_for_metrics, names_of, route_to_gate, served_port
+from agentscaler.inject.traffic import POLICY_KINDS, route_to_gate
 from agentscaler.kube.manifests.gate_egress import assumed_url_warning, assumed_variables
 from agentscaler.kube.manifests.gate_peers import sidecar_of
 from agentscaler.kube.manifests.gate_sidecar import GateError
@@ -28,7 +30,7 @@ GRACE_SECONDS: Final = 600
 
 _KUBERNETES_GRACE_SECONDS: Final = 30
 _AUTOSCALERS: Final = ("HorizontalPodAutoscaler", "ScaledObject")
-_KINDS: Final = (*WORKLOADS, *_AUTOSCALERS, KIND, "Service", "NetworkPolicy")
+_KINDS: Final = (*WORKLOADS, *_AUTOSCALERS, KIND, "Service", "DaemonSet", *POLICY_KINDS, *suitability.KINDS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +65,8 @@ def inject(text: str, options: Options) -> tuple[Stream, list[str]]:
             raise InjectError(f"{title(workload)}: {error}") from error
         except (AttributeError, KeyError, TypeError) as error:  # manifests have no schema until they are applied
             raise InjectError(
-                f"{title(workload)} or one of its Services has a missing field or a value of the wrong type ({error}): "
-                "find it with `kubectl apply --dry-run=server`"
+                f"{title(workload)} or an object that refers to its port has a missing field or a value of the wrong "
+                f"type ({error}): find it with `kubectl apply --dry-run=server`"
             ) from error
     return stream, list(dict.fromkeys(warnings))
 
@@ -189,8 +191,8 @@ def _equip(owner: Body, record: AgentDeploymentRecord, objects: Sequence[Body], 
         return
     if gate.port is None and gate.inbound is not False and (port := served_port(owner, agent, objects)) is not None:
         gate = gate.model_copy(update={"port": port})
-    if not record.spec_raw:  # no AgentDeployment was given
-        _check_serves_requests(owner, agent, gate.port)
+    if gate.inbound is not False:
+        yield from _check_suitability(owner, agent, gate.port, objects, record)
     image = gate.image or options.image or at(dict(record.status), "gate", "image")
     if not image:
         yield f"The gate's image is {DEFAULT_IMAGE}. If your cluster cannot pull it, pass the operator's with --image."
@@ -217,13 +219,23 @@ def _pass_worker_count(owner: Body, agent: Body, record: AgentDeploymentRecord) 
         agent["env"] = [{"name": name, "valueFrom": source}, *others]
 
 
-def _check_serves_requests(owner: Body, agent: Body, port: int | None) -> None:
-    """Reject the default gate for a queue worker, which would keep taking jobs while the gate delays its SIGTERM."""
-    ports = agent.get("ports") or ()
-    if all(map(is_for_metrics, ports)) and (ports or port is None):
+def _check_suitability(
+    owner: Body, agent: Body, port: int | None, objects: Sequence[Body], record: AgentDeploymentRecord
+) -> Iterator[str]:
+    """Refuse a port that needs HTTP/2, and the default gate for a queue worker. An explicit gate gets a warning."""
+    port = port or next((each["containerPort"] for each in tcp_ports(agent)), None)
+    if port is not None:
+        suitability.check_protocol(owner, agent, port, objects)
+    sign = suitability.worker_sign(owner, agent, port, objects)
+    if sign and not record.spec_raw:  # no AgentDeployment was given
         raise InjectError(
-            f"container {agent['name']} of {title(owner)} declares no port for requests: pass its AgentDeployment with "
-            "--agent-deployment, and set spec.gate.port there, or omit spec.gate if it is a queue worker"
+            f"container {agent['name']} of {title(owner)} {sign}: pass its AgentDeployment with --agent-deployment, "
+            "and set spec.gate.port there, or omit spec.gate if it is a queue worker"
+        )
+    if sign and port is not None and at(dict(record.spec_raw), "gate", "port") is None:
+        yield (
+            f"Container {agent['name']} of {title(owner)} {sign}. A queue worker would keep taking jobs while the "
+            "gate delays its SIGTERM: set spec.gate.inbound to false, or omit spec.gate. Otherwise set spec.gate.port."
         )
 
 

@@ -38,7 +38,7 @@ AGENT_PORT: Final = 18_080
 """The agent's port when `portVariable` is set."""
 
 _PROBES: Final = ("startupProbe", "livenessProbe", "readinessProbe")
-_HTTP2: Final = re.compile(r"(grpc|h2c|http2)(-(?!web$).*)?")
+HTTP2: Final = re.compile(r"(grpc|h2c|http2)(-(?!web$).*)?")
 """Port names that service meshes and Ingresses treat as HTTP/2. gRPC-Web works over HTTP/1.1."""
 _TLS: Final = re.compile(r"https(-.*)?")
 _NO_INBOUND_FLAG: Final = "--no-inbound"
@@ -287,7 +287,11 @@ def _check_protocol(agent: Body, port: int) -> None:
 def _speaks_http2(agent: Body, port: int) -> bool:
     """Return whether the template indicates HTTP/2. A Service's `appProtocol` is not visible here."""
     probed = {((agent.get(probe) or {}).get("grpc") or {}).get("port") for probe in _PROBES}
-    return port in probed or any(_HTTP2.fullmatch(name) for name in _names(agent, port))
+    commands = (
+        " ".join(map(str, ((agent.get(probe) or {}).get("exec") or {}).get("command") or ())) for probe in _PROBES
+    )
+    has_client = any(re.search(rf"grpc.health.probe.*:{port}\b", each) for each in commands)
+    return port in probed or has_client or any(HTTP2.fullmatch(name) for name in _names(agent, port))
 
 
 def _speaks_tls(agent: Body, port: int) -> bool:
