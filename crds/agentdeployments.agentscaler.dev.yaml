@@ -546,6 +546,10 @@ spec:
                     description: 'The longest time for which a pod stays protected, in seconds. After it, the pod is protected
                       again only when its long runs have ended, so that a pod that is always busy cannot keep its node forever.
                       Effective default: 3600.'
+                  podDisruptionBudget:
+                    type: boolean
+                    description: 'Set to true to protect the same pods from `kubectl drain` and node upgrades too, with a
+                      PodDisruptionBudget. Pods that another budget selects are left out. Effective default: false.'
               objectives:
                 description: Service level objectives (SLOs). The operator aims to meet them at the lowest cost.
                 type: object

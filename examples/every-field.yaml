@@ -33,7 +33,9 @@ spec:
   replicas: 2
 
   statefulness: none        # inMemory: pods hold state, so the operator does not scale in on its own
-  disruptionProtection: {maxSeconds: 3600}    # keep node autoscalers from evicting pods with long runs
+  disruptionProtection:                       # keep node autoscalers from evicting pods with long runs
+    maxSeconds: 3600
+    podDisruptionBudget: true                 # and node drains
 
   objectives:
     queueWait: {quantile: "0.99", targetMilliseconds: 5000}    # time before a run starts

@@ -43,6 +43,7 @@ def generate() -> str:
 def _rows(*, object_metrics: bool) -> Iterator[tuple[str, ...]]:
     telemetry = Telemetry(object_metrics=object_metrics)
     # Custom collectors reveal their label names only in samples, so give each of them something to report.
+    telemetry.follow_election({"request": 0})
     telemetry.follow_requests({("get", "pods"): 1}, {})
     telemetry.record_settings("namespace", "name", Settings(1, 1, Cache(1, 1), Breaker(1, 1, 1, 1, 1), 1))
     telemetry.record_problems("namespace", "name", frozenset({ObjectProblem(ProblemKind.THROTTLED, "")}))

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import secrets
+import shutil
+import signal
 import sys
 from pathlib import Path
 from typing import Any
@@ -182,6 +184,22 @@ class ControlPlane(Startable, Administrator):
         for process in (self.controller_manager, self.scheduler):
             process.kill()
             process.start()
+
+    def back_up(self) -> None:
+        """Copy the data of etcd, for `restore`."""
+        self.etcd.signal(signal.SIGSTOP)
+        shutil.copytree(self.directory / "etcd", self.directory / "backup")
+        self.etcd.signal(signal.SIGCONT)
+
+    def restore(self) -> None:
+        """Return to the last backup. The revision is not bumped, so resourceVersions move backwards."""
+        for process in (self.apiserver, self.etcd, self.kubelet):
+            process.kill()
+        shutil.rmtree(self.directory / "etcd")
+        (self.directory / "backup").rename(self.directory / "etcd")
+        self.etcd.start()
+        self.end_outage()
+        self.kubelet.start()
 
     def apply(self, manifest: Manifest) -> None:
         """Apply manifests. Objects are sent directly, because kubectl uses fifty times the CPU time of a request."""

@@ -16,7 +16,7 @@ from agentscaler.controller.resolve import resolve_spec
 from agentscaler.controller.tracked_object import TrackedObject
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.state import ControllerState
-from agentscaler.kube.manifests.disruption_marks import UNMARKED, protect
+from agentscaler.kube.manifests.disruption_marks import DO_NOT_DISRUPT, UNMARKED, protect
 from agentscaler.kube.manifests.owned_objects import deployment
 from agentscaler.kube.read import base_files
 from agentscaler.kube.read.live_state import BaseFacts, LiveState
@@ -233,6 +233,21 @@ class Protects:
             protection = record(changed(self.base, path, value)).spec.disruption_protection
             assert protection is not None
             assert len(changes([pod], {"p": True}, "one", protection, 61.0)) == expiring
+
+
+@dataclass(frozen=True)
+class Budgets:
+    """A pod that has the user's own annotations is recorded for a budget with the first value only."""
+
+    one: Any
+    other: Any
+    base: dict[str, Any] = field(default_factory=owned)
+
+    def check(self, path: str) -> None:
+        pod = pod_facts({"metadata": {"uid": "p", "name": "p", "annotations": DO_NOT_DISRUPT}})
+        for value, recorded in ((self.one, 1), (self.other, 0)):
+            protection = record(changed(self.base, path, value)).spec.disruption_protection
+            assert len(changes([pod], {"p": True}, "one", protection, 0.0)) == recorded
 
 
 @dataclass(frozen=True)

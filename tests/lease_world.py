@@ -16,12 +16,14 @@ from kubernetes import client
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.election import Election
 from agentscaler.kube.client.leadership import Leadership
-from agentscaler.kube.client.lease import LEASE_SECONDS, Candidate, Lease
+from agentscaler.kube.client.lease import Candidate, Lease, Timings
 from agentscaler.kube.client.paths import CONFIG_MAPS
 
+LEASE_SECONDS = 8
+TIMINGS = Timings(LEASE_SECONDS, renew_deadline_seconds=5, retry_seconds=0.02)
 OTHER = {
     "holderIdentity": "other",
-    "leaseDurationSeconds": int(LEASE_SECONDS),
+    "leaseDurationSeconds": LEASE_SECONDS,
     "renewTime": "2001-01-01T00:00:00.000000Z",
     "leaseTransitions": 3,
 }
@@ -143,7 +145,7 @@ async def lease_world() -> AsyncIterator[World]:
     configuration = client.Configuration(host=f"http://{host}:{port}")
     leadership = Leadership(clock)
     api = KubeApi(configuration, leadership=leadership)
-    lease = Lease(Candidate(configuration, "here", requests=api.requests, clock=clock), "it")
+    lease = Lease(Candidate(configuration, "here", requests=api.requests, clock=clock, timings=TIMINGS), "it")
     yield World(server, clock, leadership, lease, api)
     await asyncio.to_thread(lease.close)
     await asyncio.to_thread(api.close)

@@ -50,6 +50,14 @@ leaderElection:
   # Enable leader election. If false, `replicas` must be at most 1, and an upgrade stops the old pod before it
   # starts the new one.
   enabled: true
+  # Seconds that a standby waits for a leader that has stopped renewing the Lease. Must be greater than
+  # `renewDeadlineSeconds`.
+  leaseDurationSeconds: 15
+  # Seconds without a renewal after which the leader steps down. A request for the Lease may take half as
+  # long. Must be at least twice `retryPeriodSeconds`.
+  renewDeadlineSeconds: 10
+  # Seconds between two attempts to acquire or renew the Lease.
+  retryPeriodSeconds: 2
 
 # The CustomResourceDefinition. It is kept on uninstall, because deleting it deletes every AgentDeployment.
 crds:

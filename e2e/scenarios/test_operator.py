@@ -29,7 +29,7 @@ RATE, MORE = 1.0, 12.0  # The first rate is so low that noise adds no workers, w
 FIRST_TICK_SECONDS = 15.0
 KILLED_LEADERS = 3
 """The most attempts for a standby to take over in time. A busy machine can be late once."""
-LEASE_SECONDS = 8.0
+LEASE_SECONDS = 15.0
 ASLEEP_SECONDS = 1.5 * LEASE_SECONDS
 WATCH_SECONDS = 8.0  # several ticks
 CALM_SECONDS = 600.0

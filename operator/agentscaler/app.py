@@ -7,6 +7,7 @@ import gc
 import logging
 import signal
 import sys
+from collections import Counter
 from collections.abc import Awaitable, Coroutine
 from contextlib import AsyncExitStack
 from functools import partial
@@ -22,8 +23,9 @@ from agentscaler.kube.client import crd_check
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import load_configuration
 from agentscaler.kube.client.election import Election
+from agentscaler.kube.client.errors import Unavailable
 from agentscaler.kube.client.leadership import Leadership
-from agentscaler.kube.client.lease import Candidate, Lease, own_namespace
+from agentscaler.kube.client.lease import Candidate, Lease, Timings, own_namespace
 from agentscaler.kube.client.permissions import Permissions
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.shards.election import Shards
@@ -105,6 +107,7 @@ class Operator:
         self._leadership = Leadership.without_end() if self._lease is None else Leadership()
         self._election: Election | None = None
         self._shards: Shards | None = None
+        self._election_failures = Counter({"request": 0, "deadline": 0})
         candidate = self._prepare_election(configuration)
         self._api = KubeApi(
             configuration,
@@ -117,9 +120,15 @@ class Operator:
         stack.callback(self._api.close)
         self._telemetry = Telemetry(object_metrics=settings.object_metrics)
         self._telemetry.follow_requests(self._api.requests, self._api.failures)
+        self._telemetry.follow_election(self._election_failures)
         self._store = Store()
         self._resync = Resync(
-            self._api, self._store, settings.namespaces, settings.resync_seconds, self._telemetry.resynced
+            self._api,
+            self._store,
+            settings.namespaces,
+            settings.resync_seconds,
+            self._telemetry.resynced,
+            outages=self._outages,
         )
         self._permissions = Permissions(self._api, settings.namespaces, self._lease, settings.shards)
         self._watch = Watch(self._store, configuration, settings.namespaces)
@@ -178,7 +187,11 @@ class Operator:
         if self._lease is None:
             return None
         namespace, name = self._lease
-        candidate = Candidate(configuration, namespace)
+        settings = self._settings
+        timings = Timings(
+            settings.lease_duration_seconds, settings.renew_deadline_seconds, settings.retry_period_seconds
+        )
+        candidate = Candidate(configuration, namespace, timings=timings, failures=self._election_failures)
         if self._settings.shards > 1:
             self._shards = Shards(candidate, name, self._settings.shards)
             self._stack.callback(self._shards.close)
@@ -224,6 +237,10 @@ class Operator:
             targets.close()
             self._term = None
             self._telemetry.leads(is_leader=False)
+
+    def _outages(self) -> int:
+        """Return a count that rises while the API server is unreachable. A standby notices that only by the Lease."""
+        return self._api.failures[Unavailable.__name__] + self._election_failures["request"]
 
     def _owns(self, namespace: str) -> bool:
         return self._shards is None or self._shards.owns(namespace)

@@ -55,6 +55,12 @@ class OperatorSettings(BaseModel):
     """Namespace of the Lease. Default: the namespace of the operator's pod."""
     lease_name: Annotated[str, Field(pattern=r"^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$")] = "agentscaler"
     """Name of the Lease. Operators that use the same Lease elect one leader."""
+    lease_duration_seconds: Annotated[int, Field(ge=3, le=600)] = 15
+    """Seconds that a standby waits for a leader that has stopped renewing the Lease."""
+    renew_deadline_seconds: Annotated[float, Field(ge=1, le=600)] = 10.0
+    """Seconds without a renewal after which the leader steps down. A request for the Lease may take half as long."""
+    retry_period_seconds: Annotated[float, Field(ge=0.1, le=600)] = 2.0
+    """Seconds between two attempts to acquire or renew the Lease."""
     shards: Annotated[int, Field(ge=1, le=MAX_SHARDS)] = 1
     """Number of shards into which the namespaces are divided. The replicas share them evenly, with one Lease each."""
     peer_address: str = ""
@@ -103,6 +109,14 @@ class OperatorSettings(BaseModel):
             raise ValueError(
                 f"shards is {self.shards}, which requires leaderElection; set leaderElection to true, or shards to 1"
             )
+        return self
+
+    @model_validator(mode="after")
+    def _leader_steps_down_before_its_lease_ends(self) -> OperatorSettings:
+        if self.lease_duration_seconds <= self.renew_deadline_seconds:
+            raise ValueError("leaseDurationSeconds must be greater than renewDeadlineSeconds; raise it")
+        if self.renew_deadline_seconds < 2 * self.retry_period_seconds:
+            raise ValueError("renewDeadlineSeconds must be at least twice retryPeriodSeconds; raise it")
         return self
 
     @property

@@ -79,6 +79,7 @@ class Recorder:
     Attributes:
         asked: All requests so far.
         delay_seconds: The delay before the response to a write.
+        latency_seconds: The delay before every request.
         fault: The fault to inject, if any.
         stalled: Whether watches silently lose everything that the API server sends, even their end.
         kubeconfig: A kubeconfig that points to this proxy.
@@ -87,6 +88,7 @@ class Recorder:
     def __init__(self, cluster: ControlPlane, directory: Path) -> None:
         self.asked: list[Asked] = []
         self.delay_seconds = 0.0
+        self.latency_seconds = 0.0
         self.stalled = False
         self._fault: Fault | None = None
         self._watches: dict[object, web.Request] = {}
@@ -152,6 +154,7 @@ class Recorder:
         body = await request.read()
         asked = Asked(time.monotonic(), request.method, request.path)
         self.asked.append(asked)
+        await asyncio.sleep(self.latency_seconds)
         if self.fault is not None and self.fault.concerns(request):
             return await self.fault.answer()
         kept = {key: value for key, value in request.headers.items() if key in {"Accept", "Content-Type"}}

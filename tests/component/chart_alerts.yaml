@@ -57,6 +57,21 @@ tests:
               summary: The Agentscaler operator is down or is not being scraped.
               description: If it is down, agent services keep their current capacity and are not autoscaled. Check the operator's pods and its scrape target.
 
+  - name: a standby that cannot reach the Lease, and a leader with one failed request
+    interval: 1m
+    input_series:
+      - {series: 'agentscaler_leader_election_failures_total{namespace="sys", job="op", pod="a", cause="request"}', values: 0x4 1x20}
+      - {series: 'agentscaler_leader_election_failures_total{namespace="sys", job="op", pod="b", cause="request"}', values: 0x4 0+8x20}
+    alert_rule_test:
+      - {alertname: AgentscalerElectionFailing, eval_time: 9m, exp_alerts: []}
+      - alertname: AgentscalerElectionFailing
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: sys, job: op, pod: b}
+            exp_annotations:
+              summary: Operator pod b cannot take part in the leader election.
+              description: Its requests for the Lease fail or are too slow. Check the API server, or raise leaderElection.renewDeadlineSeconds and leaseDurationSeconds.
+
   - name: shards, and a pod that waits for a change of their count
     interval: 1m
     input_series:

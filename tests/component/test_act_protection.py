@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from agentscaler.core.model.observation import SignalName
-from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, POD_DISRUPTION_BUDGETS, PODS
 from agentscaler.kube.manifests.disruption_marks import PROTECTS_PODS, RECORD
 from tests.component.act_stage import RATES, Stage
 
@@ -93,3 +93,66 @@ async def test_deletion_removes_only_the_operators_marks(stage: Stage, while_dow
     await stage.tick()
     assert (marks(stage, one), marks(stage, other)) == ({KARPENTER: "true"}, {AUTOSCALER: "true"})
     assert RECORD not in annotations(stage, one) | annotations(stage, other)
+
+
+def budgets(stage):
+    return {each["metadata"]["name"] for each in stage.get(POD_DISRUPTION_BUDGETS.path(stage.namespace))["items"]}
+
+
+def eviction(stage, pod):
+    """Return the status with which the API server responds to a drain."""
+    body = {
+        "apiVersion": "policy/v1",
+        "kind": "Eviction",
+        "metadata": {"name": pod},
+        "deleteOptions": {"dryRun": ["All"]},
+    }
+    return stage.cluster.request("POST", PODS.path(stage.namespace, pod, "eviction"), body).status_code
+
+
+async def with_budget(stage, **protection):
+    stage.agents.values |= LONG_RUNS
+    busy, idle = await started(stage, disruptionProtection={"podDisruptionBudget": True, **protection})
+    await stage.until(lambda: eviction(stage, busy) == 429, "a refused eviction")
+    return busy, idle
+
+
+async def test_a_drain_waits_only_for_protected_pods_and_only_until_the_time_limit(stage):
+    busy, idle = await with_budget(stage, maxSeconds=600)
+    assert eviction(stage, idle) == 201
+    stage.agents.in_flight = {busy: 0.0, idle: 1.0}
+    await stage.until(lambda: (eviction(stage, busy), eviction(stage, idle)) == (201, 429), "the other pod's turn")
+    writes = stage.writes()
+    await stage.tick(3)
+    assert stage.writes()["patch", "poddisruptionbudgets.policy"] == writes["patch", "poddisruptionbudgets.policy"]
+    stage.now += 600
+    await stage.until(lambda: not budgets(stage), "the end of the protection")
+    assert eviction(stage, idle) == 201
+
+
+@pytest.mark.parametrize("selector", [{}, {"matchLabels": {"app": "web"}}])
+async def test_a_pod_never_stays_in_two_budgets(stage, selector):
+    busy, _ = await with_budget(stage)
+    metadata, spec = {"name": "theirs", "namespace": stage.namespace}, {"selector": selector, "minAvailable": 1}
+    stage.cluster.apply({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata, "spec": spec})
+    await stage.until(lambda: budgets(stage) == {"theirs"}, "the operator's retreat")
+    assert "PodDisruptionBudget theirs selects" in dict(stage.events())["BudgetNotApplied"]
+    assert marks(stage, busy) == PROTECTED
+    stage.cluster.request("DELETE", POD_DISRUPTION_BUDGETS.path(stage.namespace, "theirs")).raise_for_status()
+    await stage.until(lambda: eviction(stage, busy) == 429, "the operator's budget")
+
+
+@pytest.mark.parametrize("protection", [None, {"podDisruptionBudget": False}])
+async def test_the_budget_goes_with_its_option_even_while_the_operator_is_down(stage, protection):
+    await with_budget(stage)
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"disruptionProtection": protection}})
+    stage.start()
+    await stage.until(lambda: not budgets(stage), "the removal of the budget")
+
+
+async def test_the_budget_lets_a_drain_evict_an_unready_pod_and_goes_with_its_object(stage):
+    await with_budget(stage)
+    (budget,) = stage.get(POD_DISRUPTION_BUDGETS.path(stage.namespace))["items"]
+    assert budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+    stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(stage.namespace, "one")).raise_for_status()
+    await stage.until(lambda: not budgets(stage), "the removal of the budget")

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from agentscaler.kube.client.lease import LEASE_SECONDS
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, LEASES
 from agentscaler.kube.client.permissions import LEASE_RULE
 from harness.cluster import ControlPlane
@@ -20,17 +19,27 @@ from tests.component.api_recorder import Recorder
 from tests.component.operator_process import SLOW_SECONDS, Running, agent, allow, as_rbac, exists, running
 
 MANY = 24
+LEASE_SECONDS = 8
 STOPPED_RENEWING = "stopped reading the Lease"
 STOPS_RENEWING = f"""
 import asyncio, logging, signal
 from agentscaler.kube.client import election, lease
+
+begin = election.Election.__init__
+elections = []
+
+def remember(self, *arguments):
+    begin(self, *arguments)
+    elections.append(self)
+
+election.Election.__init__ = remember
 
 async def hang(_):
     logging.getLogger("test").warning("{STOPPED_RENEWING}")
     await asyncio.sleep(600)
 
 def stop_renewing(*_):
-    election.RENEW_DEADLINE_SECONDS = 600.0
+    elections[0]._timings = lease.Timings(601, 600, 1)
     lease.Lease.attempt = hang
 
 signal.signal(signal.SIGUSR1, stop_renewing)
@@ -68,7 +77,10 @@ class Pair:
 
 
 def electing(namespace: str) -> dict[str, str]:
-    return {"AGENTSCALER_LEADER_ELECTION": "true", "AGENTSCALER_LEASE_NAMESPACE": namespace}
+    """Return the environment of an election whose failovers are faster than the default."""
+    timings = {"LEASE_DURATION_SECONDS": LEASE_SECONDS, "RENEW_DEADLINE_SECONDS": 5, "RETRY_PERIOD_SECONDS": 1}
+    settings = {"LEADER_ELECTION": "true", "LEASE_NAMESPACE": namespace, **timings}
+    return {f"AGENTSCALER_{name}": str(value) for name, value in settings.items()}
 
 
 def lease(cluster: ControlPlane, namespace: str) -> dict[str, Any]:
@@ -213,6 +225,7 @@ def test_leader_steps_down_during_an_api_server_outage_and_recovers(
         cluster.apiserver.kill()
         try:
             wait_until(lambda: not leads(operator), SLOW_SECONDS, "loss of leadership")
+            assert operator.metric("agentscaler_leader_election_failures_total") > 0
         finally:
             cluster.end_outage()
         wait_until(lambda: leads(operator) and has_ticked(operator), SLOW_SECONDS, "its next term")

@@ -11,7 +11,7 @@ import pytest
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import Body, Request, load_configuration
 from agentscaler.kube.client.errors import NotLeader, Unavailable
-from agentscaler.kube.client.lease import LEASE_SECONDS, Candidate, Lease, Result
+from agentscaler.kube.client.lease import Candidate, Lease, Result, Timings
 from agentscaler.kube.client.paths import CONFIG_MAPS, LEASES
 from agentscaler.kube.shards.election import Shards
 from agentscaler.kube.shards.membership import Membership
@@ -21,21 +21,24 @@ from tests.lease_world import Clock
 Join = Callable[[str, int], Lease]
 
 
+LEASE_SECONDS = 61
+"""Time passes only on the fake clock. A long Lease gives each request a long timeout."""
+
+
 @pytest.fixture
 def clock() -> Clock:
     return Clock()
 
 
 @pytest.fixture
-async def join(
-    cluster: ControlPlane, namespace: str, clock: Clock, monkeypatch: pytest.MonkeyPatch
-) -> AsyncIterator[Join]:
-    monkeypatch.setattr("agentscaler.kube.client.lease._TIMEOUT_SECONDS", (30.0, 30.0))
+async def join(cluster: ControlPlane, namespace: str, clock: Clock) -> AsyncIterator[Join]:
     configuration = load_configuration(str(cluster.kubeconfig))
     async with AsyncExitStack() as stack:
 
-        def make(identity: str, shards: int) -> Lease:
-            candidate = Candidate(configuration, namespace, identity, clock=clock)
+        def make(identity: str, shards: int, seconds: int = LEASE_SECONDS) -> Lease:
+            candidate = Candidate(
+                configuration, namespace, identity, clock=clock, timings=Timings(seconds, seconds - 1)
+            )
             lease = Lease(candidate, "main") if shards == 1 else Membership(candidate, "main", shards)
             stack.callback(lease.close)
             return lease
@@ -162,3 +165,15 @@ async def test_write_needs_the_shard_of_its_own_namespace(cluster: ControlPlane,
     finally:
         await asyncio.to_thread(api.close)
         shards.close()
+
+
+async def test_members_with_different_timings_each_get_their_own_duration(join: Join, clock: Clock) -> None:
+    brief, patient, other = join("brief", 2), join("patient", 2, 2 * LEASE_SECONDS), join("other", 1)
+    for member in (brief, patient, brief):
+        assert await member.attempt() is Result.HELD
+    clock.now += LEASE_SECONDS
+    assert await brief.attempt() is Result.HELD
+    assert brief.members.keys() == {"brief", "patient"}
+    for expected in (Result.TAKEN, Result.TAKEN, Result.HELD):
+        assert await other.attempt() is expected
+        clock.now += LEASE_SECONDS

@@ -21,6 +21,7 @@ from harness.cluster import ControlPlane
 from harness.process import wait_until
 from tests.component.api_recorder import Recorder
 from tests.component.operator_process import SLOW_SECONDS, Running, agent, running
+from tests.component.test_lease import electing
 
 SHARDS = 4
 
@@ -45,7 +46,7 @@ class Replicas:
     def start(self, name: str, shards: int = SHARDS) -> Running:
         recorder = self.recorders[name] = self._stack.enter_context(Recorder(self._cluster, self._directory / name))
         arguments = ["--shards", str(shards), *(f"--namespace={each}" for each in self.namespaces)]
-        environ = {"AGENTSCALER_LEADER_ELECTION": "true", "AGENTSCALER_LEASE_NAMESPACE": self._namespace}
+        environ = electing(self._namespace)
         started = running(self._directory / name, recorder.kubeconfig, *arguments, environ=environ)
         self.operators[name] = self._stack.enter_context(started)
         return self.operators[name]

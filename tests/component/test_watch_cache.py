@@ -21,6 +21,8 @@ from agentscaler.kube.watch.queries import Query
 from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.stream import Watcher
 from harness.cluster import ControlPlane
+from tests.component import api_recorder
+from tests.component.api_recorder import Fault, Recorder
 from tests.component.operator_process import allow
 from tests.component.test_watch import Link, agent, through, until
 from tests.component.watch_stage import catch_up
@@ -179,11 +181,38 @@ async def test_changes_during_an_outage_are_found_afterwards(
         assert cache.get(query)[:2] == (("old",), True), "the last known state"
         await link.join()
         await until(lambda: cache.get(query).error is None, "the recovery")
-        assert current(cache, query) == ["new"]
+        await until(lambda: current(cache, query) == ["new"], "the missed changes")
+        assert cache._reflectors[namespace].lists == 1, "the watch was resumed"
     finally:
         cache.close()
         await link.cut()
         await asyncio.to_thread(client.close)
+
+
+@pytest.fixture
+def recorder(cluster, tmp_path):
+    with Recorder(cluster, tmp_path) as started:
+        yield started
+
+
+@pytest.mark.parametrize(
+    ("kind", "lists"),
+    [(api_recorder.Kind.THROTTLED, 1), (api_recorder.Kind.FAILING, 2), (api_recorder.Kind.CUT_SHORT, 2)],
+)
+async def test_a_throttled_watch_is_resumed_and_a_failed_one_is_listed_again(  # noqa: PLR0917 (fixtures)
+    cluster, namespace, caches, recorder, kind, lists
+):
+    client = KubeApi(load_configuration(str(recorder.kubeconfig)))
+    cache, query = caches(client), Query(namespace, "one")
+    await wanted(cache, query)
+    recorder.fault = fault = Fault(kind, "watch=true")
+    await until(lambda: fault.played >= 1, "a refused watch")
+    recorder.fault = None
+    put(cluster, namespace, "one", "new")
+    await until(lambda: current(cache, query) == ["new"], "the change")
+    assert min(cache._reflectors[namespace].lists, 2) == lists
+    cache.close()
+    await asyncio.to_thread(client.close)
 
 
 async def test_expired_resource_version_causes_a_list(

@@ -15,6 +15,7 @@ from tests.api_corpus import owned
 from tests.leaf_checks import (
     Asks,
     Bases,
+    Budgets,
     Builds,
     Check,
     Decides,
@@ -175,6 +176,7 @@ LEAVES: dict[str, Check] = {
     "spec.scaleTargetRef.apiVersion": Refers("apps/v1", "apps.kruise.io/v1beta1", ADOPTED),
     "spec.scaleTargetRef.kind": Refers("Deployment", "StatefulSet", ADOPTED),
     "spec.disruptionProtection.maxSeconds": Protects(60, 62),
+    "spec.disruptionProtection.podDisruptionBudget": Budgets(one=True, other=False),
     "spec.delivery.mode": Restarts("Restart", "Hot"),
     "spec.delivery.baseConfigMap.name": Bases("mine", "yours", BASED),
     "spec.delivery.baseConfigMap.key": Bases("a", "b", BASED),

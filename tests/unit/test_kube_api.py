@@ -312,6 +312,15 @@ async def test_list_is_paginated_and_restarted_when_it_expires() -> None:
         assert await api.list(PODS.path("a")) == [{"n": 9}]
 
 
+async def test_expired_list_that_is_too_large_for_one_response_is_read_in_pages_again(monkeypatch):
+    monkeypatch.setattr("agentscaler.kube.client.api.MAX_LIST_BYTES", 200)
+    async with serving() as (server, api):
+        first = {"items": [{"n": 1}], "metadata": {"continue": "more"}}
+        bodies = (first, None, {"items": [{"n": 1}] * 100}, first, {"items": [{"n": 2}]})
+        server.answer = failing(*(status(410) if b is None else lambda _, b=b: web.json_response(b) for b in bodies))
+        assert await api.list(PODS.path("a")) == [{"n": 1}, {"n": 2}]
+
+
 async def test_write_sends_its_options() -> None:
     async with serving() as (server, api):
         path = DEPLOYMENTS.path("a", "b")

@@ -12,17 +12,15 @@ from urllib3.connection import HTTPConnection
 from agentscaler.kube.client import checked_connection
 from agentscaler.kube.client.errors import NotLeader
 from agentscaler.kube.client.leadership import MARGIN_SECONDS, MAX_WRITE_SECONDS, MIN_WRITE_SECONDS, Leadership
-from agentscaler.kube.client.lease import LEASE_SECONDS
 from agentscaler.kube.client.paths import CONFIG_MAPS, access
-from tests.lease_world import PATH, Clock, World, lease_world, until, write
+from tests.lease_world import LEASE_SECONDS, PATH, Clock, World, lease_world, until, write
 
 CONCURRENT_WRITES = 8
 """The number of concurrent writes."""
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    monkeypatch.setattr("agentscaler.kube.client.election.RETRY_SECONDS", 0.02)
+async def world() -> AsyncIterator[World]:
     async with lease_world() as made:
         yield made
 

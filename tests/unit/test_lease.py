@@ -10,14 +10,13 @@ import pytest
 
 from agentscaler.kube.client.errors import NotLeader, Unavailable
 from agentscaler.kube.client.leadership import MAX_WRITE_SECONDS
-from agentscaler.kube.client.lease import LEASE_SECONDS, Result
+from agentscaler.kube.client.lease import Result
 from agentscaler.kube.client.paths import access
-from tests.lease_world import OTHER, PATH, World, lease_world, until, write
+from tests.lease_world import LEASE_SECONDS, OTHER, PATH, World, lease_world, until, write
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    monkeypatch.setattr("agentscaler.kube.client.election.RETRY_SECONDS", 0.02)
+async def world() -> AsyncIterator[World]:
     async with lease_world() as made:
         yield made
 

@@ -128,6 +128,7 @@ def test_every_setting_can_come_from_the_environment() -> None:
         if name
         not in {"prometheus", "tick_seconds", "resync_seconds", "core", "log_format", "log_level", "default_server"}
     }
+    values |= {"lease_duration_seconds": "4", "renew_deadline_seconds": "3"}
     environ = {f"AGENTSCALER_{name.upper()}": value for name, value in values.items()}
     settings = load(None, environ, SERVER)
     assert {name: str(getattr(settings, name)) for name in ("kubeconfig", "write_burst", "health_address")} == {
@@ -149,3 +150,15 @@ def test_every_setting_can_come_from_the_environment() -> None:
 def test_invalid_shard_count_names_the_remedy(flags: dict[str, Any], message: str) -> None:
     with pytest.raises(SettingsError, match=message):
         load(None, {}, {**SERVER, **flags})
+
+
+@pytest.mark.parametrize(
+    ("timings", "message"),
+    [
+        ({"lease_duration_seconds": 10}, "leaseDurationSeconds must be greater than renewDeadlineSeconds"),
+        ({"retry_period_seconds": 6}, "renewDeadlineSeconds must be at least twice retryPeriodSeconds"),
+    ],
+)
+def test_lease_timings_must_fit_together(timings, message):
+    with pytest.raises(SettingsError, match=message):
+        load(None, {}, timings)

@@ -179,3 +179,23 @@ def test_subscribers_are_notified_of_changes_but_not_of_repetitions() -> None:
     store.resync([], "3")
     assert changed == [first[0].uid] * 3
     assert store.find(first[0].namespace, first[0].name) is None
+
+
+@pytest.mark.parametrize(
+    ("listed", "version", "is_restored"),
+    [
+        ([body("a", 8)], "9", False),
+        ([body("a", 12), body("new", 11)], "12", False),
+        ([], "12", False),
+        ([body("a", 8)], "8", True),
+        ([body("a", 3)], "20", True),
+        ([body("a", 8), body("deleted", 2)], "20", True),
+    ],
+)
+def test_a_later_list_that_lacks_known_changes_shows_a_restore(listed, version, is_restored):
+    store = Store()
+    store.resync([body("a", 8), body("deleted", 2)], "9")
+    store.delete("deleted")
+    history = store.history()
+    store.put(body("a", 30))  # A change during the LIST proves nothing.
+    assert history.is_undone_by(map(store.parse, listed), version) is is_restored

@@ -50,6 +50,14 @@ groups:
         annotations:
           summary: No operator pod is the leader{{ with $labels.shard }} of shard {{ . }}{{ end }}.
           description: "{{ if $labels.shard }}The namespaces of this shard are not{{ else }}All operator pods are on standby, so nothing is{{ end }} autoscaled. Check the Lease and the operator's log."
+      - alert: AgentscalerElectionFailing
+        # Unlike AgentscalerNoLeader, this also fires for a leader that keeps losing its Lease, and for a standby.
+        expr: sum by (namespace, job, pod) (increase(agentscaler_leader_election_failures_total[3m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Operator pod {{ $labels.pod }} cannot take part in the leader election.
+          description: Its requests for the Lease fail or are too slow. Check the API server, or raise leaderElection.renewDeadlineSeconds and leaseDurationSeconds.
       - alert: AgentscalerTwoLeaders
         expr: sum by (namespace, job, shard) (agentscaler_leader) > 1
         for: 2m

@@ -6,6 +6,9 @@
 gateImage: {{ include "agentscaler.image" . | toJson }}
 namespaces: {{ include "agentscaler.namespaces" . }}
 leaderElection: {{ .Values.leaderElection.enabled }}
+{{- range $key, $value := omit .Values.leaderElection "enabled" }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
 leaseNamespace: {{ .Release.Namespace | quote }}
 leaseName: {{ include "agentscaler.fullname" . | quote }}
 {{- if gt (int .Values.shards) 1 }}

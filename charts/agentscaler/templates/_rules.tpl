@@ -32,8 +32,8 @@
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, list, watch, create, patch{{ if .Values.rbac.takeOver }}, delete{{ end }}]
-# It patches only pod annotations: the deletion cost, so that scale-in removes idle pods first, one that makes the
-# kubelet refresh the settings volume within seconds, and those of spec.disruptionProtection.
+# It patches only pod metadata: the deletion cost, so that scale-in removes idle pods first, an annotation that makes
+# the kubelet refresh the settings volume within seconds, and the marks of spec.disruptionProtection.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch, patch]
@@ -41,6 +41,10 @@
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]
+# The budgets of spec.disruptionProtection.podDisruptionBudget. It lists the others, so that no pod gets two.
+- apiGroups: [policy]
+  resources: [poddisruptionbudgets]
+  verbs: [list, create, patch, delete]
 # Events report its decisions and problems.
 - apiGroups: [events.k8s.io]
   resources: [events]

@@ -175,6 +175,9 @@ class Reason(StrEnum):
     PROTECTION_EXPIRED = "ProtectionExpired"
     """On events. A busy pod has reached `spec.disruptionProtection.maxSeconds`, so node autoscalers may evict it again.
     If runs can take longer, raise the limit."""
+    BUDGET_NOT_APPLIED = "BudgetNotApplied"
+    """Warning event. A protected pod is not in the PodDisruptionBudget of `spec.disruptionProtection`, so a node drain
+    may evict it. Another budget selects the pod, or the operator cannot write its own. The message says which."""
     RESTORED = "Restored"
     """Warning event. Another client changed the pod template or the settings ConfigMap that the operator manages, and
     the operator reverted the change. Make the change in the AgentDeployment instead."""

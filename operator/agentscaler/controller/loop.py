@@ -159,7 +159,7 @@ class Loop:
 
         outcome = await actuator.scale(inputs, outcome, progress)
         outcome = await actuator.refresh(inputs, outcome, progress)
-        outcome = await actuator.protect(inputs, outcome)
+        outcome = await actuator.protect(inputs, outcome, progress)
 
         outcome = decisions.commit(inputs, outcome)
         outcome = await reporter.report(tracked, inputs, outcome)

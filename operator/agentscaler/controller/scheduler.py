@@ -78,7 +78,10 @@ class Scheduler:
 
     def object_changed(self, uid: str) -> None:
         """Handle a watch event for an AgentDeployment. It is decided in the next pass if its spec has changed."""
-        self._notified.setdefault(uid, False)
+        if self._store.get(uid) is None:
+            self._remove(uid)  # At once, because a restore of etcd brings the same uid back with another history.
+        else:
+            self._notified.setdefault(uid, False)
 
     def target_changed(self, uid: str) -> None:
         """Handle a watch event for a resource of an AgentDeployment. The next pass repairs it and updates status."""

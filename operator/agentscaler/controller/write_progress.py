@@ -24,6 +24,8 @@ _OWNER_RETRY_SECONDS = 300.0
 """Retry delay after an ownerReference was refused."""
 _CACHE_LAG_SECONDS = 15.0
 """The longest time for which the watch cache may lack an object that the operator has just created."""
+_LOST_WRITE_SECONDS = 60.0
+"""A write that the cache lacks for this long was undone by a restore of etcd. A stalled watch is noticed sooner."""
 
 
 @dataclass(slots=True)
@@ -86,6 +88,8 @@ class WriteProgress:
     """Why the last decision could not scale in."""
     marked: set[str] = field(default_factory=set)
     """Pods on which the operator has set a deletion cost."""
+    has_budget: bool | None = None
+    """Whether the PodDisruptionBudget of the protected pods exists; None until that has been checked."""
     transient_problem: Problem | None = None
     """The ongoing transient problem, as it was first seen."""
     transient_problem_since: float = 0.0
@@ -186,7 +190,7 @@ def recovered_tuning(record: AgentDeploymentRecord, facts: ConfigMapFacts) -> st
 def _behind(facts: Workload | ConfigMapFacts | None, written: int, age_seconds: float) -> bool:
     if facts is None:
         return written > 0 and age_seconds < _CACHE_LAG_SECONDS
-    return _version(facts.resource_version) < written
+    return _version(facts.resource_version) < written and age_seconds < _LOST_WRITE_SECONDS
 
 
 def _version(resource_version: str) -> int:

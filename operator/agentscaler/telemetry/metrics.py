@@ -220,6 +220,10 @@ class Telemetry:
         """
         self.registry.register(_Requests(requests, failures))
 
+    def follow_election(self, failures: Mapping[str, int]) -> None:
+        """Export the live mapping of the leader election's failures, by cause, whenever /metrics is scraped."""
+        self.registry.register(_ElectionFailures(failures))
+
     def text(self) -> bytes:
         """Render all metrics in the Prometheus text format."""
         return generate_latest(self.registry)
@@ -247,6 +251,24 @@ class _Leader:
         )
         for shard, is_held in enumerate(self.shards or (self.is_leader,)):
             family.add_metric([str(shard)] if self.shards else [], int(is_held))
+        yield family
+
+
+class _ElectionFailures:
+    """Exports the counter that the `Candidate` keeps."""
+
+    def __init__(self, failures: Mapping[str, int]) -> None:
+        self._failures = failures
+
+    def collect(self) -> Iterator[CounterMetricFamily]:
+        """Yield the current counts."""
+        family = CounterMetricFamily(
+            "agentscaler_leader_election_failures",
+            "Failed requests for a Lease (cause `request`), and terms that ended without a renewal (`deadline`).",
+            labels=["cause"],
+        )
+        for cause, count in self._failures.items():
+            family.add_metric([cause], count)
         yield family
 
 

@@ -5,7 +5,7 @@
 3. The deletion costs that select the pods of a scale-in.
 4. The replica count.
 5. The pod annotation that makes running pods see the settings within a second, and hints that changed on their own.
-6. The marks that protect busy pods from node autoscalers.
+6. The marks that protect busy pods from node autoscalers, and their PodDisruptionBudget.
 
 `configure` performs steps 1 and 2, `prepare_scaling` step 3, `scale` step 4, `refresh` step 5 and `protect` step 6.
 Step 5 takes one write for each pod, so a scale-out does not wait for it.
@@ -106,12 +106,13 @@ class Actuator:
             return replace(outcome, writes=(*outcome.writes, "hints"))
         return outcome
 
-    async def protect(self, inputs: Inputs, outcome: Outcome) -> Outcome:
+    async def protect(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Update the disruption marks. They also expire while the object is blocked."""
-        written, events = await self._protector.update(inputs)
-        if not written:
+        written, events = await self._protector.update(inputs, progress)
+        if not written and not events:
             return outcome
-        return replace(outcome, writes=(*outcome.writes, "protection"), events=(*outcome.events, *events))
+        writes = (*outcome.writes, "protection") if written else outcome.writes
+        return replace(outcome, writes=writes, events=(*outcome.events, *events))
 
     async def _configure(self, inputs: Inputs, decision: Decision, progress: WriteProgress) -> Outcome:
         wrote_service = not inputs.live.unread and await self._peer_service.ensure(inputs, progress.peers)

@@ -1,4 +1,4 @@
-"""Marks pods with long runs as not to be disrupted by node autoscalers, for a limited time."""
+"""Marks pods with long runs as not to be disrupted by node autoscalers and drains, for a limited time."""
 
 from __future__ import annotations
 
@@ -10,14 +10,17 @@ from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.api.disruption import DisruptionProtection
+from agentscaler.controller.apply import disruption_budget
+from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.kube.client.api import APPLY, KubeApi
-from agentscaler.kube.client.errors import Conflict, KubeError, NotFound
+from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, problem_of, sentence
 from agentscaler.kube.client.paths import CONFIG_MAPS, PODS
 from agentscaler.kube.manifests import disruption_marks
 from agentscaler.kube.manifests.disruption_marks import Annotations
 from agentscaler.kube.manifests.owned_objects import PROTECTION_MANAGER
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.pods import pods_of
+from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.status.facts import Event, Inputs
 
@@ -38,24 +41,59 @@ class Protector:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
-    async def update(self, inputs: Inputs) -> tuple[bool, tuple[Event, ...]]:
-        """Return whether a pod was written, and the events to emit. Never raises a `KubeError`."""
-        spec, live = inputs.spec, inputs.live
-        if spec is None or spec.disruption_protection is None or live.workload is None or not live.pods:
+    async def update(self, inputs: Inputs, progress: WriteProgress) -> tuple[bool, tuple[Event, ...]]:
+        """Return whether anything was written, and the events to emit. Never raises a `KubeError`."""
+        workload = inputs.live.workload
+        protection = inputs.spec.disruption_protection if inputs.spec is not None else None
+        if protection is None or workload is None:
             return False, ()
-        owner, protection = inputs.record.name, spec.disruption_protection
+        marked, expired = await self._mark(inputs, protection, workload)
+        is_protecting = any(pod.marks.is_active for pod in inputs.live.pods)
+        if protection.pod_disruption_budget:
+            # While pods are protected, each decision also looks for budgets that others have added.
+            is_due = marked or (inputs.is_new_decision and (is_protecting or progress.has_budget is not False))
+        else:
+            is_due = bool(progress.has_budget) or (progress.has_budget is None and is_protecting)
+        if not is_due:
+            return marked, expired
+        written, events = await self._budget(
+            inputs, workload, progress, is_wanted=bool(protection.pod_disruption_budget)
+        )
+        return marked or written, (*expired, *events)
+
+    async def _budget(
+        self, inputs: Inputs, workload: Workload, progress: WriteProgress, *, is_wanted: bool
+    ) -> tuple[bool, tuple[Event, ...]]:
+        record = inputs.record
+        try:
+            if is_wanted:
+                progress.has_budget = True  # until the result is known
+                progress.has_budget, written, events = await disruption_budget.sync(self._api, record, workload)
+                return written, events
+            with suppress(Forbidden):  # Without this permission the operator cannot have created one.
+                await disruption_budget.remove(self._api, record.namespace, record.name)
+            progress.has_budget = False
+        except KubeError as error:
+            _warn(record, error)
+            if problem_of(error).stalled or (isinstance(error, Conflict) and error.exists):
+                return False, (disruption_budget.not_applied(sentence(str(error))),)
+        return False, ()
+
+    async def _mark(
+        self, inputs: Inputs, protection: DisruptionProtection, workload: Workload
+    ) -> tuple[bool, tuple[Event, ...]]:
+        owner = inputs.record.name
         at_risk = inputs.at_risk  # It is empty without a new decision, so that marks only expire.
-        if not changes(live.pods, at_risk, owner, protection, inputs.now):
+        if not changes(inputs.live.pods, at_risk, owner, protection, inputs.now):
             return False, ()
         try:
             # The cache may lack an annotation that the user has just set.
-            due = changes(await pods_of(self._api, live.workload), at_risk, owner, protection, inputs.now)
+            due = changes(await pods_of(self._api, workload), at_risk, owner, protection, inputs.now)
             if any(not change.pod.marks.owner for change in due):
-                await self._leave_trace(inputs.record, live.workload.uid)
+                await self._leave_trace(inputs.record, workload.uid)
             await annotate(self._api, inputs.record.namespace, due)
         except KubeError as error:
-            place = {"namespace": inputs.record.namespace, "object": inputs.record.name}
-            log.warning("disruption protection cannot be updated", extra={**place, "error": str(error)})
+            _warn(inputs.record, error)
             return False, ()
         return bool(due), tuple(_expired(change.pod, protection.limit_seconds) for change in due if change.expires)
 
@@ -78,16 +116,16 @@ def changes(
         protection: Its `spec.disruptionProtection`.
         now: Unix seconds.
     """
-    due = []
+    due, for_budget = [], bool(protection.pod_disruption_budget)
     for pod in pods:
         marks, risk = pod.marks, at_risk.get(pod.name)
         if pod.terminating or marks.owner not in {"", owner}:
             continue
         if not marks.owner:
-            due.append(Change(pod, disruption_marks.protect(marks, owner, now) if risk else {}))
+            due.append(Change(pod, disruption_marks.protect(marks, owner, now, for_budget=for_budget) if risk else {}))
         elif risk is False:
             due.append(Change(pod, disruption_marks.release(marks)))
-        elif marks.ours and abs(now - marks.since) >= protection.limit_seconds:
+        elif marks.is_active and abs(now - marks.since) >= protection.limit_seconds:
             due.append(Change(pod, disruption_marks.expire(marks), expires=True))
     return [change for change in due if change.annotations]
 
@@ -107,9 +145,14 @@ async def annotate(api: KubeApi, namespace: str, due: Sequence[Change]) -> None:
     await asyncio.gather(*map(write, due))
 
 
+def _warn(record: AgentDeploymentRecord, error: KubeError) -> None:
+    extra = {"namespace": record.namespace, "object": record.name, "error": str(error)}
+    log.warning("disruption protection cannot be updated", extra=extra)
+
+
 def _expired(pod: PodFacts, seconds: int) -> Event:
     note = (
-        f"Pod {pod.name} is no longer protected from node autoscalers, because it has been for {seconds} s. If runs "
+        f"Pod {pod.name} is no longer protected from evictions, because it has been for {seconds} s. If runs "
         "can take longer, raise spec.disruptionProtection.maxSeconds."
     )
     return Event(Reason.PROTECTION_EXPIRED, note, warning=True, action="Protect")

@@ -11,10 +11,11 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
 
+from agentscaler.controller.apply import disruption_budget
 from agentscaler.controller.apply.disruption_protection import Change, annotate
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import Body
-from agentscaler.kube.client.errors import KubeError, NotFound
+from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound
 from agentscaler.kube.client.paths import CONFIG_MAPS, PODS
 from agentscaler.kube.manifests.disruption_marks import PROTECTS_PODS, RECORD, release
 from agentscaler.kube.manifests.owned_objects import NAME_LABEL, PROTECTION_MANAGER
@@ -88,7 +89,9 @@ class LeftoverMarks:
         pods = await self._api.list(PODS.path(namespace), resource_version="", keep=_marked)
         due = [Change(pod, release(pod.marks)) for pod in pods if pod.marks.owner in traces]
         await annotate(self._api, namespace, due)
-        for name in traces.values():
+        for owner, name in traces.items():
+            with suppress(Forbidden):  # Without this permission the operator cannot have created one.
+                await disruption_budget.remove(self._api, namespace, owner)
             with suppress(NotFound):
                 body = {"metadata": {"labels": {PROTECTS_PODS: None}}}
                 await self._api.patch(CONFIG_MAPS.path(namespace, name), body, field_manager=PROTECTION_MANAGER)

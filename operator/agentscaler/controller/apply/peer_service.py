@@ -20,7 +20,7 @@ CHECK_SECONDS: Final = 300.0
 """Time between two reads of a Service that is in order, if its watch does not work."""
 RETRY_SECONDS: Final = 15.0
 """The same after a failure, and while the gates do not see each other."""
-_READ_SECONDS: Final = 3.0
+_READ_SECONDS: Final = 5.0
 """Time limit for reading the Service, which delays the object's other writes."""
 
 

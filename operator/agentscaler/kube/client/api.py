@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
@@ -156,17 +156,29 @@ class KubeApi:
         }
         params = {key: value for key, value in params.items() if value}
         request = Request("GET", path, keep=keep, max_bytes=max_bytes or MAX_LIST_BYTES)
+        has_expired = False
         while True:
             try:
                 return await self._pages(request, {**params, "limit": limit})
             except Gone:
-                return await self._pages(request, params)
+                if has_expired:
+                    raise
+                has_expired = True
+                with suppress(TooLarge):  # Then only pages can work, and a new token lasts for minutes.
+                    return await self._pages(request, params)
+                continue
             except TooLarge:
                 if max_bytes is not None or limit == 1:
                     raise
             # The server ignores the page size as long as the request has a resourceVersion.
             if not params.pop("resourceVersion", None):
                 limit = max(limit // 8, 1)
+
+    async def current_version(self, path: str) -> int:
+        """Return the newest resourceVersion of a collection. The request reads at most one object."""
+        page = await self._read(Request("GET", path, {"limit": 1}, keep=lambda _: None))
+        version = str((page.get("metadata") or {}).get("resourceVersion", ""))
+        return int(version) if version.isdigit() else 0
 
     async def ask(self, path: str, body: Body) -> Body:
         """Send a POST that stores nothing, such as an access review. It does not require leadership."""
@@ -300,14 +312,14 @@ class KubeApi:
         return response
 
     async def _send(self, request: Request, leadership: Leadership | None = None) -> Body:
-        retry_after = request.access
+        asked = request.access
         call = partial(self._connection.call, request)
         if leadership is not None:
             call = partial(leadership.send, call)
         try:
             if request.budget is not None:
                 request.budget()  # fail early, without occupying a thread
-            self.requests[retry_after.verb, retry_after.kind] += 1
+            self.requests[asked.verb, asked.kind] += 1
             return await asyncio.get_running_loop().run_in_executor(self._threads, call)
         except KubeError as error:
             self.count_failure(error)

@@ -9,11 +9,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from agentscaler.kube.client.leadership import Leadership
-from agentscaler.kube.client.lease import LEASE_SECONDS, Lease, Result
+from agentscaler.kube.client.lease import Lease, Result
 
-RENEW_DEADLINE_SECONDS: Final = 5.0
-"""The holder steps down after this long without a renewal. The rest of the Lease is for writes in flight."""
-RETRY_SECONDS: Final = 1.0
 _SENDING_POLL_SECONDS: Final = 0.02
 
 logger = logging.getLogger(__name__)
@@ -34,6 +31,7 @@ class Election:
         self._lease = lease
         self._leadership = leadership
         self._wanted = wanted
+        self._timings = lease.candidate.timings
 
     async def run(self, stop: asyncio.Event, lead: Work) -> None:
         """Alternate between standby and leading until `stop` is set, then release the Lease.
@@ -50,12 +48,12 @@ class Election:
                 elif await self._lease.attempt() is Result.HELD:
                     await self._term(lead)
                     continue
-                await _wait(stop, RETRY_SECONDS * random.uniform(1.0, 1.2))  # noqa: S311 (jitter, not security)
+                await _wait(stop, self._timings.retry_seconds * random.uniform(1.0, 1.2))  # noqa: S311 (jitter)
         finally:
             await self._release()
 
     async def _term(self, lead: Work) -> None:
-        self._leadership.begin(self._lease.renewed_at + LEASE_SECONDS)
+        self._leadership.begin(self._lease.renewed_at + self._timings.lease_seconds)
         logger.info("leading", extra={"lease": self._lease.path, "identity": self._lease.candidate.identity})
         leading = asyncio.create_task(lead())
         try:
@@ -63,6 +61,7 @@ class Election:
             # From here on all writes are refused, even from tasks that still run.
             self._leadership.end()
             if lost:
+                self._lease.candidate.failures["deadline"] += 1
                 logger.warning("lost the leader Lease; standing by", extra={"lease": self._lease.path, "why": lost})
         finally:
             self._leadership.end()
@@ -74,12 +73,12 @@ class Election:
 
     async def _keep(self, leading: asyncio.Task[None]) -> str:
         """Renew the Lease until `leading` ends or the Lease is no longer wanted. Return why it was lost, or ""."""
-        overdue = f"no renewal within {RENEW_DEADLINE_SECONDS:g} s"
+        overdue = f"no renewal within {self._timings.renew_deadline_seconds:g} s"
         while True:
-            await asyncio.wait({leading}, timeout=RETRY_SECONDS)
+            await asyncio.wait({leading}, timeout=self._timings.retry_seconds)
             if leading.done() or not self._wanted():
                 return ""
-            left = self._lease.renewed_at + RENEW_DEADLINE_SECONDS - self._lease.candidate.clock()
+            left = self._lease.renewed_at + self._timings.renew_deadline_seconds - self._lease.candidate.clock()
             if left <= 0:
                 return overdue
             if not self._leadership.is_held:
@@ -91,7 +90,7 @@ class Election:
             if result is Result.TAKEN:
                 return "another replica holds it"
             if result is Result.HELD:
-                self._leadership.extend(self._lease.renewed_at + LEASE_SECONDS)
+                self._leadership.extend(self._lease.renewed_at + self._timings.lease_seconds)
 
     async def _release(self) -> None:
         """Release the Lease once no write of the last term can be applied any more. Otherwise let it expire."""

@@ -26,9 +26,6 @@ from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFo
 from agentscaler.kube.client.leadership import boot_seconds
 from agentscaler.kube.client.paths import LEASES, Access
 
-LEASE_SECONDS: Final = 8.0
-"""How long candidates wait for a holder that has stopped renewing."""
-_TIMEOUT_SECONDS: Final = (1.0, 1.5)  # (connect, read): two attempts fit into the renew deadline
 _RELEASE_ATTEMPTS: Final = 3
 _OWN_NAMESPACE: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
@@ -69,6 +66,18 @@ def timestamp() -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class Timings:
+    """The timings of an election, in seconds. The defaults are those of client-go."""
+
+    lease_seconds: int = 15
+    """How long candidates wait for a holder that has stopped renewing."""
+    renew_deadline_seconds: float = 10.0
+    """The holder steps down after this long without a renewal. The rest of the Lease is for writes in flight."""
+    retry_seconds: float = 2.0
+    """The pause between two attempts to acquire or renew the Lease."""
+
+
+@dataclass(frozen=True, slots=True)
 class Candidate:
     """This process as a candidate for the Leases in one namespace."""
 
@@ -80,6 +89,9 @@ class Candidate:
     denied: set[Access] = field(default_factory=set)
     """Collects the operations that RBAC denies."""
     clock: Callable[[], float] = boot_seconds
+    timings: Timings = field(default_factory=Timings)
+    failures: Counter[str] = field(default_factory=Counter)
+    """Counts the failed requests (`request`), and the terms that ended without a renewal in time (`deadline`)."""
 
 
 class Lease:
@@ -99,7 +111,10 @@ class Lease:
         self._name = name
         self._identity = candidate.identity
         # A connection and a thread of its own: renewals do not queue behind a thousand writes.
-        self._connection = Connection(candidate.configuration, connections=1, timeout_seconds=_TIMEOUT_SECONDS)
+        timeout = max(
+            candidate.timings.renew_deadline_seconds / 2, 1.0
+        )  # A request that hangs leaves time for another.
+        self._connection = Connection(candidate.configuration, connections=1, timeout_seconds=(timeout, timeout))
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="lease")
         self._own: Body | None = None
         # `_own` is unknown after a write that failed or was cancelled, but the Lease may still name this process.
@@ -110,19 +125,18 @@ class Lease:
 
     async def attempt(self) -> Result:
         """Acquire or renew the Lease if it is free or ours."""
-        began = self.candidate.clock()
         lease, self._own = self._own, None
         try:
             if lease is None:
                 lease = await self._read()
                 if not self._is_free(lease):
                     return Result.TAKEN
-            self._may_hold = True
+            self._may_hold, began = True, self.candidate.clock()
             self._own = await self._hold(lease)
         except Conflict:
             return Result.FAILED  # another replica wrote first; the next attempt shows which
         except KubeError as error:
-            self._log_failure(str(error))
+            self._note_failure(str(error))
             return Result.FAILED
         self.holder, self.renewed_at, self._logged_failure = self._identity, began, ""
         return Result.HELD
@@ -132,7 +146,7 @@ class Lease:
         try:
             lease = await self._read()
         except KubeError as error:
-            self._log_failure(str(error))
+            self._note_failure(str(error))
             return
         self._own = lease if self.holder == self._identity else None
 
@@ -191,7 +205,7 @@ class Lease:
         if not self._seen:
             return True  # no Lease has existed yet
         # Deleting the Lease does not stop its holder before the duration has passed.
-        duration = float(self._seen.get("leaseDurationSeconds") or LEASE_SECONDS)
+        duration = float(self._seen.get("leaseDurationSeconds") or self.candidate.timings.lease_seconds)
         return self.candidate.clock() - self._seen_at >= duration
 
     async def _write(self, lease: Body | None, holder: str, annotations: Mapping[str, str] | None = None) -> Body:
@@ -201,7 +215,7 @@ class Lease:
         changes = before.get("holderIdentity", "") != holder
         spec = {
             "holderIdentity": holder,
-            "leaseDurationSeconds": int(LEASE_SECONDS),
+            "leaseDurationSeconds": self.candidate.timings.lease_seconds,
             "acquireTime": now if changes else before.get("acquireTime", now),
             "renewTime": now,
             "leaseTransitions": int(before.get("leaseTransitions") or 0) + (changes and bool(holder) and bool(before)),
@@ -226,8 +240,9 @@ class Lease:
             self.candidate.denied.add(replace(attempted, name=""))
             raise
 
-    def _log_failure(self, error: str) -> None:
-        """Log a failure once, until it changes or ends."""
+    def _note_failure(self, error: str) -> None:
+        """Count a failure, and log it once until it changes or ends."""
+        self.candidate.failures["request"] += 1
         if error != self._logged_failure:
             self._logged_failure = error
             logger.warning("the Lease cannot be read or written; trying again", extra={"error": error})

@@ -41,6 +41,13 @@ RULES: Final = (
     Rule("", "pods", ("list", "watch", "patch")),
     Rule("", "services", ("get", "create", "patch", "delete"), required=False, why="gate.shareQueue does not work"),
     Rule("", "services", ("list", "watch"), required=False, why="a peer Service is checked only every 5 minutes"),
+    Rule(
+        "policy",
+        "poddisruptionbudgets",
+        ("list", "create", "patch", "delete"),
+        required=False,
+        why="disruptionProtection.podDisruptionBudget does not work",
+    ),
     Rule("events.k8s.io", "events", ("create",), required=False, why="no events are emitted"),
     Rule(
         "autoscaling",

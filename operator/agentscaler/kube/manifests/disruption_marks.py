@@ -36,9 +36,11 @@ class Marks:
     since: float = 0.0
     """When the protection began, in Unix seconds."""
     ours: frozenset[str] = frozenset()
-    """Annotations that the operator set and that still have its value. A record without any has expired."""
+    """Annotations that the operator set and that still have its value."""
     present: frozenset[str] = frozenset()
     """Annotations of `DO_NOT_DISRUPT` that the pod has, whoever set them."""
+    is_active: bool = False
+    """Whether the protection has begun and not expired."""
 
 
 UNMARKED: Final = Marks()
@@ -50,20 +52,23 @@ def marks_of(annotations: Mapping[str, str]) -> Marks:
     try:
         record = json.loads(annotations[RECORD])
         ours = frozenset(key for key in present & set(record["set"]) if annotations[key] == DO_NOT_DISRUPT[key])
-        return Marks(str(record["by"]), float(record["since"]), ours, present)
+        return Marks(str(record["by"]), float(record["since"]), ours, present, bool(ours or record.get("active")))
     except (KeyError, TypeError, ValueError, OverflowError, RecursionError):
         return Marks(present=present) if present else UNMARKED
 
 
-def protect(marks: Marks, owner: str, now: float) -> Annotations:
-    """Return the patch that adds the annotations which the pod lacks. The user's own values are never replaced."""
+def protect(marks: Marks, owner: str, now: float, *, for_budget: bool = False) -> Annotations:
+    """Return the patch that adds the annotations which the pod lacks. The user's own values are never replaced.
+
+    A budget needs the record even if the pod lacks none.
+    """
     added = {key: value for key, value in DO_NOT_DISRUPT.items() if key not in marks.present}
-    return {**added, RECORD: _record(owner, now, sorted(added))} if added else {}
+    return {**added, RECORD: _record(owner, now, sorted(added), is_active=for_budget)} if added or for_budget else {}
 
 
 def expire(marks: Marks) -> Annotations:
     """Return the patch that ends the protection and keeps the record, so that it does not begin again at once."""
-    return {**dict.fromkeys(marks.ours), RECORD: _record(marks.owner, marks.since, [])}
+    return {**dict.fromkeys(marks.ours), RECORD: _record(marks.owner, marks.since, [], is_active=False)}
 
 
 def release(marks: Marks) -> Annotations:
@@ -82,5 +87,6 @@ def trace(record: AgentDeploymentRecord, workload_uid: str) -> Body:
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
 
 
-def _record(owner: str, since: float, keys: list[str]) -> str:
-    return json.dumps({"by": owner, "since": int(since), "set": keys}, separators=(",", ":"))
+def _record(owner: str, since: float, keys: list[str], *, is_active: bool) -> str:
+    active = {"active": True} if is_active else {}
+    return json.dumps({"by": owner, "since": int(since), "set": keys, **active}, separators=(",", ":"))

@@ -13,8 +13,8 @@ from agentscaler.kube.client.lease import Candidate, Lease, shard_lease_names
 from agentscaler.kube.shards.assignment import assign, shard_of
 from agentscaler.kube.shards.membership import Membership
 
-SETTLE_SECONDS: Final = 1.5
-"""A new member waits this long before it asks for shards, so that replicas that start together first see each other."""
+SETTLE_RETRIES: Final = 1.5
+"""A new member asks for shards after this many retry periods, so that replicas that start together see each other."""
 
 
 class Shards:
@@ -66,7 +66,9 @@ class Shards:
         finished = asyncio.Event()
 
         async def as_member() -> None:
-            self._asks_from = self.membership.candidate.clock() + SETTLE_SECONDS
+            self._asks_from = (
+                self.membership.candidate.clock() + SETTLE_RETRIES * self.membership.candidate.timings.retry_seconds
+            )
             try:
                 await lead()
             finally:

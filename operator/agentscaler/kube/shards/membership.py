@@ -15,7 +15,7 @@ from typing import Any, Final
 from agentscaler.kube.client.api import JSON
 from agentscaler.kube.client.connection import Body, Request
 from agentscaler.kube.client.errors import Conflict, Invalid
-from agentscaler.kube.client.lease import LEASE_SECONDS, Candidate, Lease, timestamp
+from agentscaler.kube.client.lease import Candidate, Lease, timestamp
 
 _MEMBER: Final = "member.agentscaler.dev/"
 _COUNT: Final = "agentscaler.dev/shards"
@@ -41,6 +41,7 @@ class Membership(Lease):
         self.address = ""
         self.members: dict[str, str] = {}
         self._count = count
+        self._lease_seconds = candidate.timings.lease_seconds
         self._identity = f"shards-{count}"
         # An identity can be longer than an annotation's name.
         self._key = _MEMBER + hashlib.sha256(candidate.identity.encode()).hexdigest()[:16]
@@ -48,24 +49,32 @@ class Membership(Lease):
         self._expired: dict[str, str] = {}
 
     async def _hold(self, lease: Body | None) -> Body:
-        beat = json.dumps({"identity": self.candidate.identity, "address": self.address, "renewTime": timestamp()})
+        own = {"identity": self.candidate.identity, "address": self.address, "seconds": self._lease_seconds}
+        beat = json.dumps({**own, "renewTime": timestamp()})
         if lease is None or self.holder != self._identity or _COUNT not in _annotations(lease):
             # Members of an earlier holder have left or expired, or the Lease would not be free.
             ours = self.holder == self._identity
             kept = {key: text for key, text in _annotations(lease).items() if ours or not key.startswith(_MEMBER)}
             held = await self._write(lease, self._identity, {**kept, _COUNT: str(self._count), self._key: beat})
         else:
-            held = await self._renew(beat)
+            held = await self._renew(lease, beat)
         self._note_members(held)
         return held
 
-    async def _renew(self, beat: str) -> Body:
+    async def _renew(self, lease: Body, beat: str) -> Body:
         """Renew the Lease, and remove the members that have expired unless they have just renewed."""
         expired, self._expired = self._expired, {}
-        changes = [
+        changes: list[Body] = [
             {"op": "add", "path": "/spec/renewTime", "value": timestamp()},
             {"op": "add", "path": _pointer(self._key), "value": beat},
         ]
+        # Members differ while a rollout changes the timings. A candidate must wait for the one that counts longest.
+        if (stated := lease["spec"].get("leaseDurationSeconds") or 0) < self._lease_seconds:
+            duration = {"path": "/spec/leaseDurationSeconds"}
+            changes += [
+                {"op": "test", **duration, "value": stated},
+                {"op": "add", **duration, "value": self._lease_seconds},
+            ]
         for key, text in expired.items():
             changes += [{"op": "test", "path": _pointer(key), "value": text}, {"op": "remove", "path": _pointer(key)}]
         return await self._patch(changes)
@@ -81,7 +90,7 @@ class Membership(Lease):
             kept = {key: text for key, text in _annotations(lease).items() if key not in {_COUNT, *self._expired}}
             await self._write(lease, "", kept)
 
-    async def _patch(self, changes: list[dict[str, str]]) -> Body:
+    async def _patch(self, changes: list[Body]) -> Body:
         """Change the Lease if the members still hold it. Unlike updates, their patches do not conflict."""
         held = {"op": "test", "path": "/spec/holderIdentity", "value": self._identity}
         try:
@@ -98,7 +107,7 @@ class Membership(Lease):
                 continue
             known = before.get(key)
             beat = self._heartbeats[key] = known if known and known.text == text else _Heartbeat(text, now)
-            if now - beat.first_seen_at >= LEASE_SECONDS:
+            if now - beat.first_seen_at >= _seconds(text, self._lease_seconds):
                 self._expired[key] = text
             else:
                 self.members.update(_member(text))
@@ -119,3 +128,11 @@ def _member(text: str) -> dict[str, str]:
         return {str(beat["identity"]): str(beat["address"])}
     except (ValueError, TypeError, KeyError):
         return {}
+
+
+def _seconds(text: str, default: float) -> float:
+    """Return how long a member counts on its last renewal."""
+    try:
+        return float(json.loads(text)["seconds"])
+    except (ValueError, TypeError, KeyError):
+        return default

@@ -295,7 +295,7 @@ class Cache(Generic[T]):
         await asyncio.gather(*reads)
 
     def _loadable(self) -> Iterator[Wanted]:
-        """Yield the new queries whose watch is open. The next LIST of a failed watch loads the others."""
+        """Yield the new queries whose watch is open. The others wait until it has recovered."""
         for namespace, queries in self._unloaded.items():
             reflector = self._reflector(namespace)
             if reflector is not None and reflector.error is None:

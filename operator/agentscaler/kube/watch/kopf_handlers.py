@@ -129,11 +129,7 @@ def registry(store: Store, configuration: client.Configuration) -> kopf.Operator
 
     @kopf.on.event(group, version, plural, registry=handlers)  # type: ignore[arg-type]  # kopf's protocol wants every keyword spelt out
     async def observe(event: dict[str, Any], **_: Any) -> None:
-        body = event["object"]
-        if event["type"] == "DELETED":
-            store.delete(body["metadata"]["uid"])
-        else:
-            store.put(body)
+        store.apply(event["type"], event["object"])
 
     return handlers
 

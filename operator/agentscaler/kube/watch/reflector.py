@@ -1,4 +1,4 @@
-"""Follows one collection: a LIST, then watches, and a new LIST after any failure."""
+"""Follows one collection: a LIST, then watches that resume where the last one ended."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NoReturn
 
 import aiohttp
+from urllib3.exceptions import HTTPError
 
 from agentscaler.kube.client.connection import Body
 from agentscaler.kube.client.errors import Gone, KubeError, NotFound, Throttled, Unavailable
@@ -20,8 +21,9 @@ from agentscaler.kube.watch.stream import Watcher, watch_session
 
 MAX_PAUSE_SECONDS = 15.0
 """The pause before a new attempt doubles up to this value."""
+MAX_RETRY_AFTER_SECONDS: Final = 300.0
 NOT_INSTALLED_SECONDS = 300.0
-"""The same for an optional kind that the cluster does not have."""
+"""The longest pause for an optional kind that the cluster does not have."""
 
 _FIRST_PAUSE_SECONDS: Final = 0.25
 _SHORTEST_WATCH_SECONDS: Final = 0.5
@@ -33,8 +35,9 @@ logger = logging.getLogger(__name__)
 class Reflector:
     """Passes a collection's content and changes to a cache. It starts when it is created.
 
-    A failed watch is never resumed. Only a consistent LIST shows when the cache has caught up, and it also covers an
-    expired resourceVersion and an etcd that was restored from a backup.
+    After a 429 or a lost connection, the watch is resumed, because a LIST would add to the server's load. Any other
+    failure causes a new LIST. So does a server that is behind the cache, as it is after a restore of etcd: it would
+    accept the watch, and send nothing.
 
     Attributes:
         version: The resourceVersion up to which the cache has all changes; 0 before the first LIST.
@@ -73,6 +76,7 @@ class Reflector:
         self._access = access("GET", path)
         self._pause_seconds = _FIRST_PAUSE_SECONDS
         self._logged = ""
+        self._may_resume = False
         self.version = 0
         self.lists = 0
         self.error: KubeError | None = self._unavailable("the first request has not finished")
@@ -99,8 +103,11 @@ class Reflector:
             await asyncio.sleep(pause_seconds)
 
     async def _follow(self, session: aiohttp.ClientSession) -> NoReturn:
-        self.version = await self._relist()
-        self.lists += 1
+        if not self._may_resume or await self._watcher.api.current_version(self._path) < self.version:
+            self._may_resume = False
+            self.version = await self._relist()
+            self.lists += 1
+            self._may_resume = True
         while True:
             started, params = time.monotonic(), {**self._selectors, "resourceVersion": str(self.version)}
             await self._watcher.watch(session, self._path, params, opened=self._opened, event=self._received)
@@ -123,6 +130,7 @@ class Reflector:
         """Record a failure, and return the pause before the next attempt."""
         self.error = error
         self.attempted.set()
+        self._may_resume &= isinstance(error, Throttled) or _is_disconnected(error)
         absent = self._optional and isinstance(error, NotFound)
         if not absent and not isinstance(error, Gone) and self._logged != type(error).__name__:
             self._logged = type(error).__name__
@@ -130,10 +138,14 @@ class Reflector:
         longest = NOT_INSTALLED_SECONDS if absent else MAX_PAUSE_SECONDS
         # A kind that was there before may be missing only because the API server is starting.
         pause = longest if absent and not self.lists else self._pause_seconds
-        if isinstance(error, Throttled):
-            pause = max(pause, error.retry_after_seconds)
+        asked = min(error.retry_after_seconds, MAX_RETRY_AFTER_SECONDS) if isinstance(error, Throttled) else 0.0
         self._pause_seconds = min(2 * self._pause_seconds, longest)
-        return min(pause, longest) * random.uniform(1.0, 1.2)  # noqa: S311 (jitter)
+        return max(min(pause, longest), asked) * random.uniform(1.0, 1.2)  # noqa: S311 (jitter)
 
     def _unavailable(self, cause: str) -> Unavailable:
         return Unavailable(f"cannot {self._access}: {cause}", access=self._access)
+
+
+def _is_disconnected(error: KubeError) -> bool:
+    """Return whether a request got no response or lost it, as opposed to a response that cannot be used."""
+    return isinstance(error, Unavailable) and isinstance(error.__cause__, aiohttp.ClientError | HTTPError | OSError)

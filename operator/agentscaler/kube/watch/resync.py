@@ -1,6 +1,8 @@
 """Resynchronizes the store with a LIST: before the first reconcile pass, and then every few minutes.
 
 kopf never reports objects that were deleted while its watch was down. Without a resync they would stay cached.
+
+A resync also finds out that etcd was restored from a backup. The store then starts again from the LIST.
 """
 
 from __future__ import annotations
@@ -11,15 +13,20 @@ import math
 import random
 import time
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import Final
 
-from agentscaler.kube.client.api import KubeApi
+from agentscaler.kube.client.api import KubeApi, Listing
+from agentscaler.kube.client.connection import Body
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, Unauthorized
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
-from agentscaler.kube.watch.store import Store
+from agentscaler.kube.watch.reflector import Reflector
+from agentscaler.kube.watch.store import AgentDeploymentRecord, Store, project
+from agentscaler.kube.watch.stream import Watcher
 
 _MAX_BACKOFF_SECONDS = 30.0
 _UNREADY_AFTER_SECONDS = 60.0
+_OUTAGE_POLL_SECONDS = 2.0
 
 logger = logging.getLogger(__name__)
 
@@ -49,6 +56,8 @@ class Resync:
         namespaces: Collection[str] = (),
         every_seconds: float = 300,
         done: Callable[[int], None] = lambda _stale: None,
+        *,
+        outages: Callable[[], int] = lambda: 0,
     ) -> None:
         """Create the resync without starting it.
 
@@ -58,12 +67,19 @@ class Resync:
             namespaces: The watched namespaces; empty for all.
             every_seconds: The interval, with 10 % jitter so that several operators do not list at the same time.
             done: Called after each success with the number of stale entries removed.
+            outages: Returns a count that rises while the API server is unreachable, as it is during a restore.
         """
         self._api = api
         self._store = store
         self._namespaces = tuple(namespaces) or ("",)
         self._every_seconds = every_seconds
         self._done = done
+        self._outages = outages
+        self._checked_outages = 0
+        self._listing = asyncio.Lock()
+        self._listed = (-math.inf, 0)
+        """The start and the resourceVersion of the last successful LIST."""
+        self._reflectors: list[Reflector] = []
         self.tried_at = time.monotonic()
         self.failure = "AgentDeployments have not been listed yet"
         self._failing_since = -math.inf
@@ -76,17 +92,49 @@ class Resync:
         """
         return self.failure if time.monotonic() - self._failing_since >= _UNREADY_AFTER_SECONDS else ""
 
-    async def once(self) -> None:
-        """List all AgentDeployments and update the store.
+    async def once(self) -> int:
+        """List all AgentDeployments, update the store, and return the LIST's resourceVersion.
 
         Raises:
             KubeError: The LIST failed; the store is unchanged.
         """
+        asked_at = time.monotonic()
+        async with self._listing:
+            if self._listed[0] <= asked_at:  # Otherwise a LIST has both started and ended during the wait.
+                self._listed = time.monotonic(), await self._resync()
+            return self._listed[1]
+
+    async def _resync(self) -> int:
+        history = self._store.history()
+        listing = await self._list(self._store.parse)
+        if history.is_undone_by(listing, listing.list_version):
+            logger.warning("the API server has lost changes, as after a restore of etcd; reloading all objects")
+            listing = await self._list(project)  # A generation may now stand for another spec.
+            self._store.clear()
+            self._watch_again()
+        stale = self._store.replace(listing, listing.list_version)
+        self.failure = ""
+        self._done(stale)
+        if stale:
+            logger.info("resync removed stale cache entries", extra={"ghosts": stale})
+        return int(listing.list_version)
+
+    def _watch_again(self) -> None:
+        """Take over from kopf, whose watch waits for a resourceVersion that the server may not reach for days."""
+        watcher = Watcher(self._api)
+        self._reflectors = self._reflectors or [
+            Reflector(
+                watcher, AGENT_DEPLOYMENTS.path(each), {}, relist=self.once, event=self._store.apply, optional=False
+            )
+            for each in self._namespaces
+        ]
+
+    async def _list(self, parse: Callable[[Body], AgentDeploymentRecord]) -> Listing:
         try:
             # Bypass the server's cache: an older response would bring deleted objects back. Parse page by page,
             # because decoded objects take several times the memory of their records.
             listings = [
-                await self._api.list(AGENT_DEPLOYMENTS.path(namespace), resource_version="", keep=self._store.parse)
+                await self._api.list(AGENT_DEPLOYMENTS.path(namespace), resource_version="", keep=parse)
                 for namespace in self._namespaces
             ]
         except KubeError as error:
@@ -99,11 +147,7 @@ class Resync:
         finally:
             self.tried_at = time.monotonic()
         records = [record for listing in listings for record in listing]
-        stale = self._store.replace(records, min((listing.list_version for listing in listings), key=int))
-        self.failure = ""
-        self._done(stale)
-        if stale:
-            logger.info("resync removed stale cache entries", extra={"ghosts": stale})
+        return Listing(records, min((listing.list_version for listing in listings), key=int))
 
     async def first(self) -> None:
         """List until it succeeds, retrying transient errors.
@@ -141,13 +185,33 @@ class Resync:
         return False
 
     async def run(self) -> None:
-        """Resync periodically. A failure is logged and retried after a shorter interval."""
+        """Resync periodically, and after a restore. A failure is logged and retried after a shorter interval."""
+        try:
+            while True:
+                pace = self._every_seconds if not self.failure else min(self._every_seconds, _MAX_BACKOFF_SECONDS)
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._until_restored(), pace * random.uniform(0.9, 1.1))  # noqa: S311 (jitter)
+                try:
+                    await self.once()
+                except KubeError as error:
+                    logger.warning(
+                        "resync failed; deleted objects may stay cached until it succeeds", extra={"error": str(error)}
+                    )
+        finally:
+            for reflector in self._reflectors:
+                reflector.stop()
+
+    async def _until_restored(self) -> None:
+        """Return when the API server has come back from an outage with an older state than the store has."""
         while True:
-            pace = self._every_seconds if not self.failure else min(self._every_seconds, _MAX_BACKOFF_SECONDS)
-            await asyncio.sleep(pace * random.uniform(0.9, 1.1))  # noqa: S311 (jitter, not security)
-            try:
-                await self.once()
-            except KubeError as error:
-                logger.warning(
-                    "resync failed; deleted objects may stay cached until it succeeds", extra={"error": str(error)}
-                )
+            await asyncio.sleep(_OUTAGE_POLL_SECONDS)
+            outages, known = self._outages(), self._store.newest
+            if outages != self._checked_outages:
+                try:
+                    current = await self._api.current_version(AGENT_DEPLOYMENTS.path(self._namespaces[0]))
+                except KubeError:
+                    await asyncio.sleep(_OUTAGE_POLL_SECONDS)
+                    continue
+                self._checked_outages = outages
+                if current < known:
+                    return

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
+from math import inf
 from typing import Any, Final
 
 from agentscaler.api.spec import AgentDeploymentSpec, SpecError, parse_spec
@@ -54,12 +55,27 @@ class AgentDeploymentRecord:
         return self.spec is not None and self.spec.scale_target_ref is not None
 
 
+@dataclass(frozen=True, slots=True)
+class History:
+    """What the store knew at one moment. A consistent read that starts later can show less only after a restore."""
+
+    newest: int
+    """The highest resourceVersion of any object or LIST."""
+    versions: Mapping[str, float]
+    """The resourceVersion by uid; infinite for a deleted object."""
+
+    def is_undone_by(self, records: Iterable[AgentDeploymentRecord], list_version: str) -> bool:
+        """Return whether a later LIST lacks changes that had been seen."""
+        is_older = (version_number(each.resource_version) < self.versions.get(each.uid, 0) for each in records)
+        return version_number(list_version) < self.newest or any(is_older)
+
+
 class Store:
     """All records, by uid.
 
     Watch events, write responses and LISTs arrive in any order, and the newest version wins. The API server guarantees
     that resourceVersions of one resource compare as numbers. Uids are never reused, so a deleted object stays deleted
-    however late an older event arrives.
+    however late an older event arrives. Only a restore of etcd breaks these rules: see `History`.
     """
 
     def __init__(self) -> None:
@@ -67,6 +83,8 @@ class Store:
         self._by_name: dict[tuple[str, str], str] = {}
         self._deleted: dict[str, None] = {}
         self._subscribers = Subscribers()
+        self.newest = 0
+        """The highest resourceVersion that has been seen."""
 
     def __len__(self) -> int:
         return len(self._records)
@@ -79,6 +97,13 @@ class Store:
         """Store an object from a watch event, unless a newer version is known."""
         self._add(self.parse(body))
 
+    def apply(self, event: str, body: Mapping[str, Any]) -> None:
+        """Apply a watch event."""
+        if event == "DELETED":
+            self.delete(body["metadata"]["uid"])
+        else:
+            self.put(body)
+
     def parse(self, body: Mapping[str, Any]) -> AgentDeploymentRecord:
         """Return the record for an object without storing it. This may run in another thread."""
         known = self._records.get(body["metadata"]["uid"])
@@ -88,6 +113,7 @@ class Store:
         known, version = self._records.get(record.uid), version_number(record.resource_version)
         if record is known or record.uid in self._deleted:
             return
+        self.newest = max(self.newest, version)
         if known is None or version >= version_number(known.resource_version):
             self._records[record.uid] = record
             namesake = self.find(record.namespace, record.name)
@@ -130,6 +156,7 @@ class Store:
             seen.add(each.uid)
             self._add(each)
         newest = version_number(list_version) if list_version else None
+        self.newest = max(self.newest, newest or 0)
         stale = [
             uid
             for uid, record in self._records.items()
@@ -138,6 +165,18 @@ class Store:
         for uid in stale:
             self.delete(uid)
         return len(stale)
+
+    def history(self) -> History:
+        """Return what is known now, to compare a LIST with that starts afterwards."""
+        versions = {uid: version_number(record.resource_version) for uid, record in self._records.items()}
+        return History(self.newest, {**versions, **dict.fromkeys(self._deleted, inf)})
+
+    def clear(self) -> None:
+        """Forget everything. Subscribers see each object deleted, so they drop what they have derived from it."""
+        for uid in list(self._records):
+            self.delete(uid)
+        self._deleted.clear()
+        self.newest = 0
 
     def snapshot(self) -> tuple[AgentDeploymentRecord, ...]:
         """Return all records in the order in which they were first seen."""
