@@ -153,8 +153,10 @@ def wakes_works_and_idles(service):
 
 def countdowns_keep_one_pod(service):
     service.until_idle()
+    service.exporter.signal(signal.SIGSTOP)  # The worker is there from the start, so no scrape sees the tasks wait.
     service.send_and_work()
     service.until(lambda: service.redis("hlen", "unacked") == "40", "the reserved tasks")
+    service.exporter.signal(signal.SIGCONT)
     service.until(lambda: service.replicas == 1, "one pod")
     service.stays_at_one_pod()
 
@@ -202,13 +204,14 @@ def commands(directory):
 
 
 @pytest.fixture(scope="module")
-def results(tmp_path_factory):
+def results(request, tmp_path_factory):
     if not shutil.which("redis-server"):
         pytest.fail("These tests need Redis 7 or later. Install the package redis-server of Debian or conda-forge.")
     directory = tmp_path_factory.mktemp("queues")
     installed = commands(directory)
+    cases = {name: case for name, case in CASES.items() if any(f"[{name}]" in x.name for x in request.session.items)}
     with ExitStack() as stack:
-        services = {name: Service(name, layout, stack, directory) for name, (layout, _) in CASES.items()}
+        services = {name: Service(name, layout, stack, directory) for name, (layout, _) in cases.items()}
         targets = [
             (address, {"namespace": name, "job": job})
             for name, service in services.items()
@@ -222,7 +225,7 @@ def results(tmp_path_factory):
             service.cluster, service.commands = cluster, installed
             service.create()
         with ThreadPoolExecutor(len(CASES)) as pool:
-            yield {name: pool.submit(scenario, services[name]) for name, (_, scenario) in CASES.items()}
+            yield {name: pool.submit(scenario, services[name]) for name, (_, scenario) in cases.items()}
 
 
 @pytest.mark.parametrize("name", CASES)

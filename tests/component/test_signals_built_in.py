@@ -58,6 +58,7 @@ CASES = [
     ("agents", "redis-stream-waiting", {"stream": "s", "group": "g"}, 8),
     ("agents", "redis-stream-waiting", {"stream": "s", "group": "done"}, 0),
     ("agents", "redis-stream-waiting", {"stream": "s", "group": "lost"}, Unknown("does not know their number")),
+    ("agents", "redis-stream-waiting", {"stream": "s", "group": "omitted"}, Unknown("does not know their number")),
     ("agents", "redis-stream-running", {"stream": "s", "group": "g"}, 2),
     ("agents", "redis-stream-waiting", {"stream": "s", "group": "other"}, NO_SERIES),
     ("agents", "rabbitmq-waiting", {"queue": "q"}, 30),
@@ -137,10 +138,11 @@ def redis(gauge):
         gauge("redis_key_size", size, last=60, namespace="frozen", db="db0", key=key)
     gauge("rabbitmq_queue_messages_ready", 0, last=60, namespace="frozen", vhost="/", queue="q")
     gauge("redis_stream_last_entry_id", 1000, db="db0", stream="s")
-    for group, lag, delivered in (("g", 8, 900), ("done", 0, 1000), ("lost", 0, 900)):
-        gauge("redis_stream_group_lag", lag, db="db0", stream="s", group=group)
+    for group, lag, delivered in (("g", 8, 900), ("done", 0, 1000), ("lost", 0, 900), ("omitted", None, 900)):
+        if lag is not None:
+            gauge("redis_stream_group_lag", lag, db="db0", stream="s", group=group)
         gauge("redis_stream_group_last_delivered_id", delivered, db="db0", stream="s", group=group)
-    gauge("redis_stream_group_messages_pending", 2, db="db0", stream="s", group="g")
+        gauge("redis_stream_group_messages_pending", 2, db="db0", stream="s", group=group)
 
 
 def other_brokers(gauge):

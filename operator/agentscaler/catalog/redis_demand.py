@@ -64,10 +64,10 @@ def _key(key: str, defaults: Mapping[str, str], about: str) -> DemandTemplate:
 
 
 def _stream(metric: str, about: str, *doubts: Doubt) -> DemandTemplate:
-    selector = _of_group(metric)
+    selector, group = _of_group(metric), _of_group("messages_pending")  # Every group has the second one.
     remedy = "Add db${db}=${stream} to --check-single-streams of redis_exporter, and create the group."
-    missing = unreported("the group ${group} of the stream ${stream}", remedy, selector)
-    usual = (_down(selector), vanished(_NAME, selector), outdated(_NAME, selector), missing)
+    missing = unreported("the group ${group} of the stream ${stream}", remedy, group)
+    usual = (_down(group), vanished(_NAME, group), outdated(_NAME, selector), missing)
     return DemandTemplate(f"max({selector})", _DB, about, (*usual, *doubts))
 
 
@@ -76,12 +76,13 @@ def _of_group(metric: str) -> str:
 
 
 _UNKNOWN_LAG: Final = Doubt(
-    # The exporter writes 0 if Redis has no lag to give.
+    # If Redis has no lag to give, older exporters write 0, and newer ones leave the series out.
     'max(redis_stream_last_entry_id{EXPORTER, db="db${db}", stream="${stream}"})'
-    f" > max({_of_group('last_delivered_id')}) and max({_of_group('lag')}) == 0",
+    f" > max({_of_group('last_delivered_id')}) and max({_of_group('lag')}) == 0"
+    f" or max({_of_group('messages_pending')}) unless max({_of_group('lag')})",
     Reason.SIGNALS_INVALID,
-    "The stream has unread entries, but Redis does not know their number. That happens before Redis 7, and after XDEL "
-    "of an unread entry until the group has read past it. Avoid XDEL on unread entries.",
+    "The stream may have unread entries, but Redis does not know their number. That happens before Redis 7, and after "
+    "XDEL of an unread entry until the group has read past it. Avoid XDEL on unread entries.",
 )
 _PART_OF_BULLMQ: Final = Doubt(
     f"{_size('${key}')} and on (key) {_size('bull:.+:wait')}",
