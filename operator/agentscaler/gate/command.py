@@ -22,7 +22,9 @@ from agentscaler.gate.transport.address import Address
 
 if TYPE_CHECKING:
     from agentscaler.gate.serve import Options
+    from agentscaler_runtime import Runs
 
+STANDBY_HOLD_SECONDS: Final = 120
 _MAX_SECONDS: Final = 86_400
 _DESCRIPTION: Final = (
     "Run the gate, a sidecar reverse proxy in front of an agent. It limits concurrent runs (agent requests), queues "
@@ -42,22 +44,23 @@ def gate(words: Sequence[str]) -> None:
         if wrong := begin(admin.port):
             _fail(wrong)
         return
+    if parsed.standby is not None:
+        _stand_by(parsed, _address("--listen", parsed.listen), admin)
+        return
     with _quick_imports():
         import asyncio  # noqa: PLC0415 (see the module)
 
         from yarl import URL  # noqa: PLC0415
 
         from agentscaler.gate.serve import Options, serve  # noqa: PLC0415
-        from agentscaler_runtime import Runs  # noqa: PLC0415
 
     url = URL(parsed.agent)
     if url.scheme != "http" or not url.host or url.path != "/":
         _fail(f"--agent: {parsed.agent!r} is not a valid agent URL. Use http://HOST:PORT, without a path.")
-    runs = Runs(tuple(each.upper() for each in parsed.run_method or ["POST"]), tuple(parsed.run_path or ["/*"]))
     options = Options(
-        url, listen, admin, parsed.settings_dir, parsed.workers, parsed.queue_size, parsed.drain_seconds, runs
+        url, listen, admin, parsed.settings_dir, parsed.workers, parsed.queue_size, parsed.drain_seconds, _runs(parsed)
     )
-    options = _with_times(_with_peers(options, parsed), parsed)
+    options = replace(_with_times(_with_peers(options, parsed), parsed), ignored_paths=tuple(parsed.ignore_path or ()))
     if parsed.memory_limit is not None:
         options = replace(options, memory_limit_bytes=parsed.memory_limit * 2**20)
     if parsed.egress_listen is not None or parsed.provider:
@@ -68,6 +71,36 @@ def gate(words: Sequence[str]) -> None:
         asyncio.run(serve(options))
     except OSError as error:
         _fail(f"Cannot listen: {error}. Check --listen, --admin and --egress-listen.")
+
+
+def _stand_by(parsed: Namespace, listen: Address, admin: Address) -> None:
+    with _quick_imports():
+        import asyncio  # noqa: PLC0415 (see the module)
+
+        from agentscaler.gate.protocols.quiet import QuietRequests  # noqa: PLC0415
+        from agentscaler.gate.standby.serve import Options, serve  # noqa: PLC0415
+
+    options = Options(
+        parsed.standby,
+        listen,
+        admin,
+        _runs(parsed),
+        QuietRequests(parsed.ignore_path or (), parsed.probe_path or ()),
+        parsed.queue_size,
+        STANDBY_HOLD_SECONDS if parsed.max_hold_seconds is None else parsed.max_hold_seconds,
+        parsed.drain_seconds,
+        None if parsed.memory_limit is None else parsed.memory_limit * 2**20,
+    )
+    try:
+        asyncio.run(serve(options))
+    except OSError as error:
+        _fail(f"Cannot listen: {error}. Check --listen and --admin.")
+
+
+def _runs(parsed: Namespace) -> Runs:
+    from agentscaler_runtime import Runs  # noqa: PLC0415 (see the module)
+
+    return Runs(tuple(each.upper() for each in parsed.run_method or ["POST"]), tuple(parsed.run_path or ["/*"]))
 
 
 @contextmanager
@@ -170,7 +203,7 @@ def build_parser() -> ArgumentParser:
         "--max-hold-seconds",
         "SECONDS",
         "Maximum time for which a provider call is held and retried. Default: half of the client's timeout, or 60 if "
-        "the client states none.",
+        f"the client states none. With --standby, it applies to requests and defaults to {STANDBY_HOLD_SECONDS}.",
         type=float,
     )
     option(
@@ -228,6 +261,25 @@ def build_parser() -> ArgumentParser:
         20.0,
         type=float,
     )
+    option(
+        "--ignore-path",
+        "PATH",
+        "Path pattern of requests that neither wake the service nor keep it awake. Can be repeated.",
+        action="append",
+    )
+    option(
+        "--standby",
+        "FILE",
+        "Run without an agent: hold up to --queue-size requests, and forward them to the pods that the file lists. The "
+        "operator starts such a gate while a service sleeps.",
+        type=Path,
+    )
+    option(
+        "--probe-path",
+        "PATH",
+        "Path of a probe of the agent, which --standby answers itself. Can be repeated.",
+        action="append",
+    )
     parser.add_argument(
         "--drain", action="store_true", help="Start draining the local gate on the --admin port, and exit."
     )
@@ -257,6 +309,8 @@ def _read(words: Sequence[str]) -> Namespace:
     _check_times(parser, parsed)
     if parsed.cache_calls is not None and not parsed.cache:
         parser.error("--cache-calls requires --cache.")
+    if parsed.standby is not None and (parsed.egress_listen is not None or parsed.peers):
+        parser.error("--standby cannot be combined with --egress-listen or --peers.")
     if parsed.no_inbound and parsed.egress_listen is None:
         parser.error("--no-inbound requires --egress-listen, for example --egress-listen=127.0.0.1:15081.")
     if parsed.no_inbound and (parsed.peers or parsed.session_header or parsed.run_method or parsed.run_path):
@@ -273,7 +327,8 @@ def _check_times(parser: ArgumentParser, parsed: Namespace) -> None:
             parser.error(f"{flag} must be between 0 and {_MAX_SECONDS}.")
         if "timeout" in name and not seconds:
             parser.error(f"{flag} must be more than 0. For no limit, leave it out.")
-        if name != "run_timeout_seconds" and parsed.egress_listen is None:
+        of_requests = name == ("run_timeout_seconds" if parsed.standby is None else "max_hold_seconds")
+        if not of_requests and parsed.egress_listen is None:
             parser.error(f"{flag} requires --egress-listen, for example --egress-listen=127.0.0.1:15081.")
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import signal
-import traceback
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -25,7 +24,7 @@ from agentscaler.gate.provider_wait import RUN_WAIT_SECONDS, ProviderWait
 from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import Agent
 from agentscaler.gate.transport.budget import Budget
-from agentscaler.gate.transport.http import keep_header_bytes
+from agentscaler.gate.transport.http import keep_header_bytes, keep_requests_out_of_logs
 from agentscaler.gate.transport.port import Port
 from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
@@ -72,6 +71,8 @@ class Options:
     """The longest hold of a provider call, or None for the default."""
     max_run_wait_seconds: float = RUN_WAIT_SECONDS
     """How long a run waits for a provider. With 0, an open circuit breaker rejects it at once."""
+    ignored_paths: tuple[str, ...] = ()
+    """Patterns of the paths that do not keep the service awake."""
 
 
 async def serve(options: Options) -> None:
@@ -80,7 +81,7 @@ async def serve(options: Options) -> None:
     Raises:
         OSError: A port is in use.
     """
-    logging.getLogger("aiohttp.server").addFilter(_quotes_nothing)
+    keep_requests_out_of_logs()
     keep_header_bytes()
     agent = None if options.listen is None else Agent(options.agent)
     conditions: list[Callable[[], bool]] = [] if agent is None else [lambda: not agent.worth_waiting]
@@ -153,7 +154,14 @@ class _Gate:
             await stack.enter_async_context(group)  # before the listener, so that it outlives the last request
             stack.enter_context(self.work.tracking(group.obligations))
         proxy = InboundProxy(
-            runtime, agent, options.runs, self.work, sessions, group=group, timeout_seconds=options.run_timeout_seconds
+            runtime,
+            agent,
+            options.runs,
+            self.work,
+            sessions,
+            group=group,
+            timeout_seconds=options.run_timeout_seconds,
+            ignored_paths=options.ignored_paths,
         )
         listener = await stack.enter_async_context(Port(proxy.handle, address, self.budget, INBOUND))
         if group is not None:
@@ -186,12 +194,3 @@ class _Gate:
             Port(self.work.counting_calls(egress.handle), address, self.budget, EGRESS)
         )
         log.info("The egress proxy for %s is listening on %s.", ", ".join(providers), address)
-
-
-def _quotes_nothing(record: logging.LogRecord) -> bool:
-    """Log an exception's traceback and type, but not its message. aiohttp's messages quote requests with API keys."""
-    if record.exc_info and record.exc_info[1] is not None:
-        error = record.exc_info[1]
-        record.exc_text = "".join([*traceback.format_tb(error.__traceback__), type(error).__name__])
-        record.exc_info = None
-    return True

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, nullcontext, suppress
 from dataclasses import replace
 from typing import Final, cast
@@ -24,12 +24,15 @@ from agentscaler.gate.peers.offers import Grant
 from agentscaler.gate.peers.protocol import Forwarded
 from agentscaler.gate.peers.readiness import is_probe
 from agentscaler.gate.peers.sessions import Kind, Sessions, names_sse_session
+from agentscaler.gate.protocols import standby
+from agentscaler.gate.protocols.quiet import QuietRequests
 from agentscaler.gate.protocols.socket_activity import SocketActivity
 from agentscaler.gate.transport.agent import Agent, AgentAwayError
 from agentscaler.gate.transport.http import Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.transport.queued import watched_in_queue
 from agentscaler.gate.transport.request_body import RequestBody
 from agentscaler.gate.transport.tunnel import tunnel
+from agentscaler.gate.work.activity import Activity
 from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import RejectedError, RejectReason, Run, Runs, Runtime, json_rpc
 from agentscaler_runtime.limiter import ORDINARY, Admission, HandedOverError
@@ -62,6 +65,7 @@ class InboundProxy:
         *,
         group: Group | None,
         timeout_seconds: float | None,
+        ignored_paths: Sequence[str] = (),
     ) -> None:
         self._runtime = runtime
         self._agent = agent
@@ -71,24 +75,31 @@ class InboundProxy:
         self._group = group
         self._timeout_seconds = timeout_seconds
         self._cancellations = Cancellations()
+        self._quiet = QuietRequests(ignored_paths)
+        self._activity = Activity(runtime.metrics.registry, work, sessions.may_be_live)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Forward a request to the agent or to a peer, or reject it."""
         group = self._group
         if group is not None and (reply := await group.endpoint.intercept(request)) is not None:
             return self._last(reply)
+        if request.method == standby.CHECK_METHOD and request.path == standby.CHECK_PATH:
+            return web.Response(status=204, headers={standby.CHECK_HEADER: "1"})
         # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         exchange = Exchange(request, RequestBody(request), socket)
         if group is not None and protocol.KEY in request.headers:
             exchange.from_peer = Forwarded.read(request.headers)
         progress = exchange.progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
+        is_use = False
         with self._work.tracking(progress):
             try:
                 selected = self._runs.include(request.method, request.path, socket=socket)
                 if selected:
                     exchange.messages = await exchange.body.messages(mcp=names_sse_session(request.raw_path))
                 messages = exchange.messages
+                if is_use := self._is_use(request, messages):
+                    self._activity.began()
                 # During a rollout, the gate that offered a run can have other rules for what a run is.
                 offered = exchange.from_peer is not None and bool(exchange.from_peer.ticket)
                 is_run = exchange.is_run = offered or (selected and not json_rpc.only_control(messages))
@@ -102,6 +113,14 @@ class InboundProxy:
                     return await (self._run(exchange) if group is None else self._share(exchange, group))
             finally:
                 progress.ended()
+                if is_use:
+                    self._activity.ended()
+
+    def _is_use(self, request: web.BaseRequest, messages: Sequence[json_rpc.Message]) -> bool:
+        """Return whether a request keeps the service awake."""
+        if request.method == "GET" and is_probe(request.method, request.headers):
+            self._quiet.probed(request.path)
+        return self._quiet.kind(request.method, request.path, request.headers, messages) is None
 
     async def _pass_at_once(self, exchange: Exchange) -> web.StreamResponse:
         if exchange.session is not None:

@@ -170,6 +170,10 @@ class Sessions:
         only_open = sum(self._used_at.get(each, math.inf) <= since for each in self._open)
         return recent + only_open + len(self.streams)
 
+    def may_be_live(self, unused_seconds: float) -> bool:
+        """Return whether a session has not ended, and would be live if it was used that long ago."""
+        return bool(self._used_at) and unused_seconds < self._idle_seconds
+
     def unused_seconds(self) -> float:
         """Return the time since a session that has not ended was last used, or infinity if there is none."""
         latest = next(reversed(self._used_at.values()), -math.inf)

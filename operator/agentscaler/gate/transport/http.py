@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import math
 import socket
+import traceback
 from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
 from types import MappingProxyType
@@ -52,11 +54,11 @@ _OF_ONE_CONNECTION: Final = frozenset(
 )
 
 
-def session(*, kept_seconds: float, connect_seconds: float, local: bool = False) -> ClientSession:
+def session(*, kept_seconds: float | None, connect_seconds: float, local: bool = False) -> ClientSession:
     """Return a client session that adds nothing to requests and changes nothing in responses.
 
     Args:
-        kept_seconds: How long an idle connection may be reused.
+        kept_seconds: How long an idle connection may be reused, or None to use each connection once.
         connect_seconds: Timeout for opening a connection.
         local: Whether the server is on the same host.
     """
@@ -66,7 +68,9 @@ def session(*, kept_seconds: float, connect_seconds: float, local: bool = False)
         configure(sock, local=local)
         return sock
 
-    connector = TCPConnector(limit=0, keepalive_timeout=kept_seconds, socket_factory=new_socket)
+    connector = TCPConnector(
+        limit=0, keepalive_timeout=kept_seconds, force_close=kept_seconds is None, socket_factory=new_socket
+    )
     factory = partial(UpstreamProtocol, loop=asyncio.get_running_loop())
     connector._factory = factory  # type: ignore[assignment]  # noqa: SLF001 (there is no public hook)
     created = ClientSession(
@@ -95,6 +99,19 @@ def head(status_line: str, headers: Mapping[str, str]) -> bytes:
 def keep_header_bytes() -> None:
     """Make aiohttp serialize all headers of this process with `head`. It would drop bytes that are not UTF-8."""
     http_writer._serialize_headers = head  # noqa: SLF001 (there is no public hook)
+
+
+def keep_requests_out_of_logs() -> None:
+    """Make aiohttp log an exception's traceback and type, but not its message, which quotes requests with API keys."""
+
+    def without_message(record: logging.LogRecord) -> bool:
+        if record.exc_info and record.exc_info[1] is not None:
+            error = record.exc_info[1]
+            record.exc_text = "".join([*traceback.format_tb(error.__traceback__), type(error).__name__])
+            record.exc_info = None
+        return True
+
+    logging.getLogger("aiohttp.server").addFilter(without_message)
 
 
 def reason(error: Exception) -> str:

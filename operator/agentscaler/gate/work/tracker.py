@@ -84,6 +84,11 @@ class Work:
         # Calls usually belong to the work that is already counted.
         return max(requests + assumed, self._background_calls(now))
 
+    def busy_until(self) -> float:
+        """Return when the work outside of requests has ended, or is assumed to end."""
+        called_at = math.inf if self._calls else self._call_ended_at
+        return max((called_at, *self._assumed.values(), *map(busy_until, self.polling)))
+
     @contextmanager
     def tracking(self, request: OpenRequest) -> Iterator[None]:
         """Track a request for the duration of the context."""

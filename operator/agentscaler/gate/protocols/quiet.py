@@ -1,0 +1,59 @@
+"""The requests that neither wake a service nor keep it awake. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum, auto
+from typing import Final
+
+from agentscaler_runtime import Runs
+from agentscaler_runtime.json_rpc import Message, is_mcp
+
+_MONITORS: Final = (
+    *("kube-probe/", "Prometheus/", "vm_promscrape", "Blackbox Exporter/", "Blackbox-Exporter/"),
+    *("ELB-HealthChecker/", "GoogleHC/", "Envoy/HC"),
+)
+"""How the user agents of probes, scrapers and the health checks of load balancers begin."""
+_READS: Final = ("GET", "HEAD")
+_MAX_PROBE_PATHS: Final = 4
+
+
+class Quiet(Enum):
+    """Why a request does not count as use of the service."""
+
+    CHECK = auto()
+    """A probe, a scrape, or a read of an ignored path."""
+    MCP_STREAM = auto()
+    """The optional GET stream of an MCP session. Clients open it again whenever it closes."""
+    OTHER = auto()
+    """An MCP subscription, or a request to an ignored path that may change something."""
+
+
+class QuietRequests:
+    """Recognizes quiet requests.
+
+    Args:
+        ignored: Path patterns, in which `*` matches any characters.
+        probe_paths: The paths of the agent's probes. Load balancers and monitors usually check the same ones.
+    """
+
+    def __init__(self, ignored: Sequence[str] = (), probe_paths: Iterable[str] = ()) -> None:
+        self._ignored = Runs(paths=ignored) if ignored else None
+        self._probe_paths = dict.fromkeys(probe_paths)
+
+    def probed(self, path: str) -> None:
+        """Record the path of a probe of the kubelet. Any client can imitate one, so only the first few count."""
+        if len(self._probe_paths) < _MAX_PROBE_PATHS:
+            self._probe_paths[path] = None
+
+    def kind(self, method: str, path: str, headers: Mapping[str, str], messages: Sequence[Message]) -> Quiet | None:
+        """Return why a request is quiet, or None if it is not."""
+        is_ignored = self._ignored is not None and self._ignored.include(method, path, socket=True)
+        if method not in _READS or "Upgrade" in headers:
+            listens = len(messages) == 1 and messages[0].method == "subscriptions/listen"
+            return Quiet.OTHER if is_ignored or listens else None
+        if method == "GET" and is_mcp(headers.get):
+            return Quiet.MCP_STREAM
+        # An agent that is probed at `/` may serve its user interface there.
+        is_check = path == "/metrics" or (path in self._probe_paths and path != "/")
+        return Quiet.CHECK if is_ignored or is_check or headers.get("User-Agent", "").startswith(_MONITORS) else None

@@ -1,0 +1,121 @@
+"""The requests that wait for a pod, and the choice of that pod. No I/O."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+from agentscaler.gate.protocols.standby import Backends, Report
+from agentscaler.gate.transport.address import Address
+
+_SKIP_SECONDS: Final = 0.25
+"""How long a pod gets no requests after it has not accepted a connection."""
+
+
+class HoldError(Exception):
+    """A request cannot wait any longer. It was not sent."""
+
+
+class Hold:
+    """Assigns requests to pods in the order of their arrival.
+
+    Attributes:
+        backends: The agent's pods, or None until the operator has named them.
+        is_cut_off: Whether no ready pod could be reached.
+    """
+
+    def __init__(self, max_requests: int) -> None:
+        self.backends: Backends | None = None
+        self.is_cut_off = False
+        self._max_requests = max_requests
+        self._requests = self._runs = 0
+        self._first = ""
+        self._sent_runs: Counter[Address] = Counter()
+        self._skipped_until: dict[Address, float] = {}
+        self._is_closed = False
+        self._changed = asyncio.Event()
+
+    @property
+    def report(self) -> Report:
+        """What the operator needs to know."""
+        return Report(self._first, self._runs, self.is_cut_off)
+
+    @property
+    def is_asleep(self) -> bool:
+        """Whether the service has no pod, and no request has asked for one."""
+        return not self._first and not self._usable()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no request waits."""
+        return not self._requests
+
+    async def changed(self) -> None:
+        """Wait until the report or the choice of a pod may have changed."""
+        await self._changed.wait()
+
+    def refresh(self) -> None:
+        """Let the waiting requests look for a pod again. Call this regularly, and after changing an attribute."""
+        # The request outlives its client, so that one with a short timeout finds a pod when it tries again.
+        if not self._requests and self._usable():
+            self._first = ""
+        self._changed.set()
+        self._changed.clear()
+
+    def skip(self, pod: Address) -> None:
+        """Record that a pod has not accepted a connection."""
+        now = time.monotonic()
+        self._skipped_until = {each: until for each, until in self._skipped_until.items() if until > now}
+        self._skipped_until[pod] = now + _SKIP_SECONDS
+
+    def close(self) -> None:
+        """End all holds."""
+        self._is_closed = True
+        self.refresh()
+
+    def free_pod(self, *, is_run: bool) -> Address | None:
+        """Return the pod with the fewest runs, if it may get this request now."""
+        pod = min(self._usable(), key=self._sent_runs.__getitem__, default=None)
+        workers = self.backends.workers if is_run and self.backends is not None else None
+        return None if pod is None or (workers is not None and self._sent_runs[pod] >= workers) else pod
+
+    async def wait(self, description: str, *, is_run: bool, until: float) -> None:
+        """Wait until `free_pod` has a pod, or at the latest until a monotonic time. Meanwhile, ask for a wake.
+
+        Raises:
+            HoldError: Too many requests wait already.
+        """
+        if self._requests >= self._max_requests:
+            raise HoldError("too many requests are waiting for the service to start")
+        self._first = self._first or description
+        self._requests, self._runs = self._requests + 1, self._runs + is_run
+        self.refresh()
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(until - time.monotonic()):
+                    while not self._is_closed and self.free_pod(is_run=is_run) is None:
+                        await self.changed()
+        finally:
+            self._requests, self._runs = self._requests - 1, self._runs - is_run
+
+    def has_ended(self, until: float) -> bool:
+        """Return whether a request that may be held until this monotonic time cannot be held any longer."""
+        return self._is_closed or time.monotonic() >= until
+
+    @contextmanager
+    def sending(self, pod: Address, *, is_run: bool) -> Iterator[None]:
+        """Count a request that is sent to a pod."""
+        self._sent_runs[pod] += is_run
+        try:
+            yield
+        finally:
+            self._sent_runs -= Counter({pod: int(is_run)})
+            self.refresh()
+
+    def _usable(self) -> list[Address]:
+        now, ready = time.monotonic(), () if self.backends is None else self.backends.ready
+        return [each for each in ready if self._skipped_until.get(each, now) <= now]

@@ -1,0 +1,140 @@
+"""The standby process: its view of the agent's pods, its admin port, and its shutdown."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from aiohttp import ClientError, ClientSession, web
+from prometheus_client import CollectorRegistry
+
+from agentscaler.gate.listener_limits import ADMIN, INBOUND, enforced_budgets
+from agentscaler.gate.protocols import standby
+from agentscaler.gate.protocols.quiet import QuietRequests
+from agentscaler.gate.standby.hold import Hold
+from agentscaler.gate.standby.proxy import StandbyProxy
+from agentscaler.gate.transport.address import Address
+from agentscaler.gate.transport.http import keep_header_bytes, keep_requests_out_of_logs, session
+from agentscaler.gate.transport.port import Port
+from agentscaler_runtime import Runs
+
+_CONNECT_SECONDS: Final = 1.5
+"""A deleted pod may not even refuse connections. This allows one retransmission."""
+_BUSY_POLL_SECONDS, _POLL_SECONDS = 0.02, 0.2
+"""How often the file with the pods is read while requests wait, and otherwise."""
+_CHECKS_BEFORE_REPORT: Final = 5
+"""A network plugin may apply the policies of a new pod with a delay."""
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The configuration of a standby."""
+
+    backends_file: Path
+    listen: Address
+    admin: Address
+    runs: Runs
+    quiet: QuietRequests
+    max_requests: int
+    max_hold_seconds: float
+    drain_seconds: float
+    memory_limit_bytes: int | None
+
+
+async def serve(options: Options) -> None:
+    """Serve until SIGTERM or SIGINT, and then until the last forwarded request has ended.
+
+    Raises:
+        OSError: A port is in use.
+    """
+    keep_requests_out_of_logs()
+    keep_header_bytes()
+    hold, terminating = Hold(options.max_requests), asyncio.Event()
+    for each in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(each, terminating.set)
+    async with AsyncExitStack() as stack:
+        budgets = await stack.enter_async_context(enforced_budgets(CollectorRegistry(), options.memory_limit_bytes))
+        # A reused connection could be closed just as a request is sent, which would leave its fate unknown.
+        client = await stack.enter_async_context(session(kept_seconds=None, connect_seconds=_CONNECT_SECONDS))
+        proxy = StandbyProxy(hold, client, options.runs, options.quiet, options.max_hold_seconds)
+        stack.callback(asyncio.create_task(_follow(options.backends_file, hold)).cancel)
+        checked = asyncio.create_task(_check_path_to_pods(client, hold))
+        stack.callback(checked.cancel)
+        listener = await stack.enter_async_context(Port(proxy.handle, options.listen, budgets[0], INBOUND))
+        admin = _Admin(hold, checked, terminating)
+        await stack.enter_async_context(Port(admin.handle, options.admin, budgets[1], ADMIN))
+        log.info("The standby is listening on %s.", options.listen)
+        await terminating.wait()
+        await asyncio.sleep(options.drain_seconds)
+        await listener.shut()
+        hold.close()  # The kubelet no longer updates the file of a terminating pod.
+        while proxy.open_requests:  # noqa: ASYNC110 (only at the end)
+            await asyncio.sleep(_POLL_SECONDS)
+
+
+async def _follow(file: Path, hold: Hold) -> None:
+    while True:
+        with suppress(OSError, UnicodeError):
+            text = file.read_text()  # noqa: ASYNC240 (the volume is in memory)
+            hold.backends = standby.Backends.decode(text) or hold.backends
+        hold.refresh()
+        await asyncio.sleep(_POLL_SECONDS if hold.is_empty else _BUSY_POLL_SECONDS)
+
+
+async def _check_path_to_pods(client: ClientSession, hold: Hold) -> None:
+    """Return once the standby may get traffic: it has reached a ready pod, or there is none."""
+    failures = 0
+    while hold.backends is None or hold.backends.ready:
+        if hold.backends is not None:
+            if any(await asyncio.gather(*(_reaches(client, each) for each in hold.backends.ready))):
+                break
+            failures += 1
+            hold.is_cut_off = failures >= _CHECKS_BEFORE_REPORT
+        await asyncio.sleep(min(failures, 1) or _POLL_SECONDS)
+    hold.is_cut_off = False
+
+
+async def _reaches(client: ClientSession, pod: Address) -> bool:
+    """Ask the gate itself. The proxy of a service mesh accepts every connection, whatever its policies say."""
+    url = f"http://{pod}{standby.CHECK_PATH}"
+    try:
+        async with (
+            asyncio.timeout(2 * _CONNECT_SECONDS),
+            client.request(standby.CHECK_METHOD, url, allow_redirects=False) as response,
+        ):
+            return standby.CHECK_HEADER in response.headers
+    except (ClientError, OSError):
+        return False
+
+
+@dataclass(frozen=True, slots=True)
+class _Admin:
+    hold: Hold
+    checked: asyncio.Task[None]
+    terminating: asyncio.Event
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        if request.path == standby.REPORT_PATH:
+            return web.Response(text=await self._report(request.query.get("seen")), content_type="application/json")
+        if request.path != "/readyz":
+            return web.Response(status=404, text=f"Not found. The paths are /readyz and {standby.REPORT_PATH}.\n")
+        if self.terminating.is_set():
+            return web.Response(status=503, text="draining\n")
+        if not self.checked.done():
+            return web.Response(status=503, text="The standby has not reached a pod of the service yet.\n")
+        return web.Response(text="ok\n")
+
+    async def _report(self, seen: str | None) -> str:
+        known = standby.Report.decode(seen or "")
+        with suppress(TimeoutError):
+            async with asyncio.timeout(standby.REPORT_SECONDS):
+                while self.hold.report == known and not self.terminating.is_set():
+                    await self.hold.changed()
+        return self.hold.report.encode()
