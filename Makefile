@@ -24,7 +24,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-gate bench-control bench-live clean
+.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -105,6 +105,9 @@ docs-serve: docs ## Build the site and serve it at http://127.0.0.1:8000
 
 bench-scale: linux setup ## Measure the operator with N objects on a real control plane (JSON=file saves the results)
 	$(BIN)/python -m benchmarks.scale --objects $(N) $(if $(JSON),--json $(JSON))
+
+bench-wake: tools ## Measure the first response after sleep and the cost of a standby gate, on kind (about 15 minutes)
+	$(BIN)/python -m benchmarks.wake
 
 bench-gate: linux setup ## Measure the gate's overhead against a direct connection and Go's reverse proxy (BASELINE=ref adds other commits, JSON=file saves the results)
 	$(BIN)/python -m benchmarks.gate $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))

@@ -54,6 +54,7 @@ nav:
       - how-to/set-slos.md
       - how-to/schedules.md
       - how-to/scale-on-a-queue.md
+      - how-to/sleep.md
       - how-to/stateful-agents.md
       - how-to/custom-metrics.md
       - how-to/limit-provider-calls.md

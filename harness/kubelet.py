@@ -19,8 +19,8 @@ from harness.kubelet_status import Step, next_step, ready_node, running_pod
 
 HEARTBEAT_SECONDS = 15.0
 """The controller manager marks a node as unreachable after 50 s without a heartbeat."""
-POD_NETWORK = IPv4Network("10.64.0.0/14")
-"""Pod addresses appear only in statuses. Nothing connects to them."""
+POD_NETWORK = IPv4Network("127.64.0.0/14")
+"""The operator connects to the pods of a service that sleeps, so their addresses must stay on this machine."""
 
 
 class Kubelet:

@@ -33,8 +33,8 @@ def override(name: str = "latency", **fields: Any) -> dict[str, Any]:
 
 
 ZERO = (
-    "spec.tuning.replicas.min: min 0 requires externalDemand, because only a message in a queue can start a pod: "
-    "add it, or set min to 1"
+    "spec.tuning.replicas.min: min 0 requires externalDemand, or a Deployment that gets its requests through a gate, "
+    "because nothing else can start a pod: add one of them, or set min to 1"
 )
 VARIABLE = {"variable": "JOBS", "initial": 4}
 NO_VALUE = (
@@ -446,6 +446,14 @@ CASES: tuple[Case, ...] = (
     Case("interval too short", tuned(intervalSeconds=4), "spec.tuning.intervalSeconds", "greater than or equal to 5"),
     Case("no worker", tuned(workers={"min": 0}), "spec.tuning.workers.min", "greater than or equal to 1"),
     Case("no replica in Auto", tuned(replicas={"min": 0}), ZERO),
+    Case("sleep", tuned(replicas={"min": 0}) | {"gate": {"sleep": {"idleSeconds": 60, "maxHoldSeconds": 30}}}),
+    Case("sleep of a worker", tuned(replicas={"min": 0}) | {"gate": {"inbound": False, "providers": ["openai"]}}, ZERO),
+    Case("sleep of a Temporal worker", tuned(replicas={"min": 0}) | {"gate": {}, "framework": "temporal"}, ZERO),
+    Case(
+        "sleep of a StatefulSet",
+        {"scaleTargetRef": {**TARGET, "kind": "StatefulSet"}, "gate": {}, "tuning": {"replicas": {"min": 0}}},
+        ZERO,
+    ),
     Case("negative minimum", tuned(replicas={"min": -1}), "spec.tuning.replicas.min", "greater than or equal to 0"),
     Case("no containers", {"template": {"spec": {"containers": []}}}, "spec.template.spec.containers", "at least 1"),
     Case("no container list", {"template": {"spec": {}}}, "spec.template.spec.containers", "Required value"),

@@ -18,6 +18,7 @@ from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.manifests.disruption_marks import DO_NOT_DISRUPT, UNMARKED, protect
 from agentscaler.kube.manifests.owned_objects import deployment
+from agentscaler.kube.manifests.standby import standby_deployment
 from agentscaler.kube.read import base_files
 from agentscaler.kube.read.live_state import BaseFacts, LiveState
 from agentscaler.kube.read.live_state_parser import pod_facts
@@ -181,6 +182,22 @@ class Builds:
 
 
 @dataclass(frozen=True)
+class StandsBy:
+    """The two values lead to different standbys, and restart no pod of the agent."""
+
+    one: Any
+    other: Any
+    base: dict[str, Any]
+
+    def check(self, path: str) -> None:
+        first, second = records = [record(changed(self.base, path, value)) for value in (self.one, self.other)]
+        assert deployment(first) == deployment(second)
+        template = deployment(first)["spec"]["template"]
+        one, other = (standby_deployment(each, each.spec.gate, template, "image", "") for each in records)
+        assert one != other
+
+
+@dataclass(frozen=True)
 class Restarts:
     """100 s after a restart, settings wait for the next one with the first value but not with the second."""
 
@@ -271,4 +288,4 @@ def read_base(spec: dict[str, Any]) -> BaseFacts:
     return base_files.base_file(only, View((files,), loaded=True, error=None))
 
 
-Check = Decides | Paces | Asks | Builds | Restarts | Divides | Refers | Protects | Bases
+Check = Decides | Paces | Asks | Builds | StandsBy | Restarts | Divides | Refers | Protects | Bases

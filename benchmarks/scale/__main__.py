@@ -10,7 +10,7 @@ from rich.console import Console
 
 from benchmarks.scale import report
 from benchmarks.scale.phases import measure
-from benchmarks.scale.stage import Stage
+from benchmarks.scale.stage import Stage, Unused
 from benchmarks.scale.window import Row
 
 
@@ -23,6 +23,7 @@ def main() -> None:
     parser.add_argument("--scrape-seconds", type=int, default=15, help="scrape interval of the agents")
     parser.add_argument("--rules", action="store_true", help="load the chart's recording rules into Prometheus")
     parser.add_argument("--log", type=Path, help="write the operator's log to this file")
+    parser.add_argument("--unused", type=Unused, choices=Unused, help="give the services a gate and no load")
     arguments = parser.parse_args()
     console = Console(soft_wrap=True)
     rows: list[Row] = []
@@ -31,7 +32,9 @@ def main() -> None:
         console.print(text, style="dim", markup=False)
 
     progress(f"{arguments.objects} objects: starting the control plane, Prometheus, the exporter and the operator")
-    with Stage(arguments.objects, arguments.scrape_seconds, rules=arguments.rules, log=arguments.log) as stage:
+    with Stage(
+        arguments.objects, arguments.scrape_seconds, rules=arguments.rules, log=arguments.log, unused=arguments.unused
+    ) as stage:
         for row in measure(stage, arguments.rest_seconds, progress):
             rows.append(row)
             progress(f"{row.phase}: done")

@@ -6,6 +6,8 @@ import json
 import random
 from dataclasses import dataclass, field
 
+from benchmarks.scale.gates import IDLE_SECONDS
+
 NOISE = 0.1
 SERVICE_SECONDS = 5.0
 FAILED_SHARE = 0.002
@@ -44,6 +46,7 @@ class Pod:
 
     def __init__(self, namespace: str, name: str, now: float) -> None:
         self._template = _template(namespace, name)
+        self._idle = f'agent_idle_seconds{{namespace="{namespace}",pod="{name}"}} {IDLE_SECONDS}\n'
         self._at = now
         self._runs = 0.0
         self._busy_seconds = 0.0
@@ -80,7 +83,7 @@ class Pod:
             (BASE_BYTES + cache + running * RUN_BYTES) * noise(),
             RUN_CORES * self._busy_seconds,
         )
-        return self._template % values
+        return self._template % values + ("" if service.runs else self._idle)
 
 
 def noise() -> float:

@@ -21,8 +21,10 @@ import yaml
 from aiohttp import web
 
 from benchmarks.scale.agents import Pod, Service
+from benchmarks.scale.gates import Gates
 
 NAME_LABEL = "agentscaler.dev/name"
+STANDBY_LABEL = "agentscaler.dev/standby"
 OURS = "app.kubernetes.io/managed-by=agentscaler"
 SETTINGS_SUFFIX = "-settings"
 WATCH_SECONDS = 3600
@@ -40,6 +42,7 @@ class Exporter:
     """
 
     def __init__(self, runs: Mapping[str, float], ports: Sequence[int]) -> None:
+        self.gates: Gates | None = None
         self._ports = tuple(ports)
         self._services = {key: Service(value) for key, value in runs.items()}
 
@@ -47,7 +50,9 @@ class Exporter:
         """Process a pod event. A pod reports metrics while it is ready."""
         metadata = body["metadata"]
         service = self._services.get(f"{metadata['namespace']}/{metadata['labels'][NAME_LABEL]}")
-        if service is None:
+        if service is not None and not service.runs and self.gates is not None:
+            self.gates.pod(body)
+        if service is None or STANDBY_LABEL in metadata["labels"]:
             return
         conditions = body.get("status", {}).get("conditions", ())
         ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
@@ -132,6 +137,7 @@ async def serve(kubeconfig: Path, runs: Mapping[str, float], ports: Sequence[int
     server = web.AppRunner(application, access_log=None)
     await server.setup()
     async with connect(kubeconfig) as session, asyncio.TaskGroup() as group:
+        exporter.gates = Gates(group)
         group.create_task(follow(session, "/api/v1/pods", NAME_LABEL, exporter.pod))
         group.create_task(follow(session, "/api/v1/configmaps", OURS, exporter.config_map))
         for port in ports:

@@ -35,7 +35,8 @@ def measure(stage: Stage, rest_seconds: float, progress: Log) -> Iterator[Row]:
     yield _create(stage, progress)
     _settle(stage, progress)
     yield _rest(stage, rest_seconds, progress)
-    yield _react(stage, progress)
+    if stage.unused is None:
+        yield _react(stage, progress)
 
 
 def _wait(stage: Stage, condition: Callable[[], bool], seconds: float) -> bool:

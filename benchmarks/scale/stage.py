@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
+from enum import StrEnum
 from math import inf
 from pathlib import Path
 from typing import Any, Self
@@ -46,6 +47,13 @@ REACTING = 12
 """Objects with the short interval; their load is raised in the last phase."""
 
 
+class Unused(StrEnum):
+    """What becomes of services that have a gate and no load."""
+
+    AWAKE = "awake"
+    ASLEEP = "asleep"
+
+
 @dataclass(frozen=True, slots=True)
 class Agent:
     """One AgentDeployment of the benchmark."""
@@ -54,6 +62,7 @@ class Agent:
     name: str
     runs: float
     interval_seconds: int
+    unused: Unused | None = None
 
     @property
     def key(self) -> str:
@@ -65,18 +74,20 @@ class Agent:
         """Return the manifest."""
         resources = {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "2Gi"}}
         container = {"name": "agent", "image": "agent:1", "resources": resources}
+        replicas = {"replicas": {"min": 0}} if self.unused is Unused.ASLEEP else {}
         return {
             "apiVersion": "agentscaler.dev/v1alpha1",
             "kind": "AgentDeployment",
             "metadata": {"name": self.name, "namespace": self.namespace},
             "spec": {
                 "template": {"spec": {"containers": [container]}},
-                "tuning": {"intervalSeconds": self.interval_seconds, "workers": {"initial": WORKERS}},
+                "tuning": {"intervalSeconds": self.interval_seconds, "workers": {"initial": WORKERS}, **replicas},
+                **({"gate": {"port": 8000}} if self.unused else {}),
             },
         }
 
 
-def agents(count: int) -> list[Agent]:
+def agents(count: int, unused: Unused | None = None) -> list[Agent]:
     """Return the objects. The first few are for the last phase, and the others have varying loads."""
     made = []
     for number in range(count):
@@ -86,8 +97,9 @@ def agents(count: int) -> list[Agent]:
             Agent(
                 namespace=f"agents-{number // OBJECTS_A_NAMESPACE}",
                 name=f"agent-{number}",
-                runs=FAST_RUNS if fast else LEAST_RUNS + (MOST_RUNS - LEAST_RUNS) * part,
+                runs=0.0 if unused else FAST_RUNS if fast else LEAST_RUNS + (MOST_RUNS - LEAST_RUNS) * part,
                 interval_seconds=FAST_INTERVAL_SECONDS if fast else INTERVAL_SECONDS,
+                unused=unused,
             )
         )
     return made
@@ -104,13 +116,16 @@ class Stage:
         operator_url: Its own port.
     """
 
-    def __init__(self, objects: int, scrape_seconds: int, *, rules: bool, log: Path | None) -> None:
+    def __init__(
+        self, objects: int, scrape_seconds: int, *, rules: bool, log: Path | None, unused: Unused | None = None
+    ) -> None:
+        self.unused = unused
         self._log = log
         self._scrape_seconds = scrape_seconds
         self._unanswered_at: dict[str, float] = {}
-        self.agents = agents(objects)
+        self.agents = agents(objects, unused)
         self._stack = ExitStack()
-        self.cluster = ControlPlane(nodes=1 + -(-objects // PODS_A_NODE))
+        self.cluster = ControlPlane(nodes=1 + -(-objects * (2 if unused is Unused.ASLEEP else 1) // PODS_A_NODE))
         ports = [free_port() for _ in range(PORTS)]
         self._exporter_url = f"http://127.0.0.1:{ports[0]}"
         self.prometheus = Prometheus(
@@ -183,7 +198,7 @@ class Stage:
             self._unanswered_at[uid] = inf  # until it recovers
         elif self._unanswered_at.get(uid) == inf:
             self._unanswered_at[uid] = time.time()
-        return ready.get("status") == "True"
+        return ready.get("status") == "True" and (self.unused is not Unused.ASLEEP or ready["reason"] == "Idle")
 
     def _create(self, agent: Agent) -> requests.Response:
         path = f"{AGENT_DEPLOYMENTS}/namespaces/{agent.namespace}/agentdeployments"

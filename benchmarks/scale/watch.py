@@ -10,7 +10,7 @@ from typing import Any, Self
 
 import requests
 
-from harness.cluster import ControlPlane
+from harness.administrator import Administrator
 
 START_SECONDS = 5.0
 WATCH_SECONDS = 7200
@@ -25,7 +25,7 @@ class Watch:
         holds: The condition that each object is expected to meet.
     """
 
-    def __init__(self, cluster: ControlPlane, path: str, holds: Callable[[dict[str, Any]], bool]) -> None:
+    def __init__(self, cluster: Administrator, path: str, holds: Callable[[dict[str, Any]], bool]) -> None:
         self._cluster = cluster
         self._path = path
         self._holds = holds

@@ -14,8 +14,9 @@ import requests
 from e2e.kind import artifacts, operator, workload
 from e2e.kind.load import PodLoad
 from e2e.kind.timeline import Timeline
+from e2e.scenarios.sleeping import Sleeper
 from e2e.scenarios.steps import READY_SECONDS, change, other_than_ok, restarts, wait_ready
-from e2e.scenarios.targets import wait
+from e2e.scenarios.targets import wait, wait_decided
 from harness.process import wait_until
 
 if TYPE_CHECKING:
@@ -222,3 +223,19 @@ def test_ten_kills_at_random_moments_never_reduce_capacity(served: Served) -> No
     assert other_than_ok(served.load) == {}
     assert restarts(cluster, served.namespace, NAME) == 0
     leader(cluster)
+
+
+def test_a_request_wakes_a_service_although_the_leader_was_just_killed(together: Together, namespace: str) -> None:
+    cluster = together.cluster
+    service = Sleeper(cluster, namespace, "sleepy", cluster.images.fastapi)
+    service.until_asleep()
+    first = leader(cluster)
+    second, killed = other_than(cluster, first), time.time()
+    signal_operator(cluster, first, "KILL")
+    wait_first_tick(cluster, second, killed)
+    wait_decided(cluster, namespace, service.name)
+    assert not service.pods(standby=False), "a new leader alone wakes nothing"
+
+    signal_operator(cluster, leader(cluster), "KILL")
+    began, ended = service.call("/run", "{}")
+    print(f"the first response took {ended - began:.1f} s")

@@ -24,6 +24,7 @@ from tests.leaf_checks import (
     Protects,
     Refers,
     Restarts,
+    StandsBy,
     Ticks,
     asked,
 )
@@ -211,6 +212,11 @@ LEAVES |= {
         f"spec.gate.{name}": Builds(10, 20, owned(gate={"port": 8000, "providers": ["openai"]}))
         for name in ("queueSize", "runTimeoutSeconds", "callTimeoutSeconds", "maxHoldSeconds", "maxRunWaitSeconds")
     },
+    "spec.gate.sleep.idleSeconds": Decides(
+        60, 120, ((3, {"idle_time": 90.0}),), owned(gate={"port": 8000}, tuning={"replicas": {"min": 0}})
+    ),
+    "spec.gate.sleep.maxHoldSeconds": StandsBy(10, 20, GATED),
+    "spec.gate.sleep.ignoredPaths[]": Builds("/a", "/b", owned(gate={"port": 8000, "sleep": {"ignoredPaths": ["/"]}})),
     "spec.gate.drainSeconds": Builds(10, 20, GATED),
     "spec.gate.securityContext": Builds({"runAsUser": 1}, {"runAsUser": 2}, GATED),
 }

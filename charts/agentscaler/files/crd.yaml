@@ -129,11 +129,13 @@ spec:
               rule: '!has(self.signals) || !has(self.signals.windowSeconds) || !has(self.tuning) || !has(self.tuning.intervalSeconds)
                 || self.signals.windowSeconds >= self.tuning.intervalSeconds'
             - fieldPath: .tuning.replicas.min
-              message: 'min 0 requires externalDemand, because only a message in a queue can start a pod: add it, or set min
-                to 1'
+              message: 'min 0 requires externalDemand, or a Deployment that gets its requests through a gate, because nothing
+                else can start a pod: add one of them, or set min to 1'
               rule: '!(has(self.tuning) && has(self.tuning.replicas) && has(self.tuning.replicas.min)) || self.tuning.replicas.min
                 != 0 || has(self.tuning.replicas.externalDemand) || (has(self.framework) && self.framework in [''celery'',
-                ''n8n''])'
+                ''n8n'']) || (has(self.gate) && (!has(self.gate.inbound) || self.gate.inbound) && !(has(self.framework) &&
+                self.framework in [''celery'', ''n8n'', ''temporal'']) && (!has(self.scaleTargetRef) || !has(self.scaleTargetRef.kind)
+                || self.scaleTargetRef.kind == ''Deployment''))'
             - fieldPath: .tuning.replicas.externalDemand
               message: 'externalDemand requires template and targetPerReplica: add both, or set framework to celery, n8n or
                 temporal'
@@ -465,6 +467,37 @@ spec:
                       load balancer sends traffic directly to pods. It must be less than the pod''s terminationGracePeriodSeconds,
                       which defaults to this value plus 30. If the agent container has a preStop hook that sleeps longer,
                       that time applies. Effective default: 3.'
+                  sleep:
+                    description: How the service sleeps and wakes. It applies if `tuning.replicas.min` is 0 and there is no
+                      externalDemand.
+                    type: object
+                    properties:
+                      idleSeconds:
+                        maximum: 604800
+                        minimum: 10
+                        type: integer
+                        description: 'Time without requests or background work after which the service goes to sleep. Effective
+                          default: 900.'
+                      maxHoldSeconds:
+                        maximum: 3600
+                        minimum: 1
+                        type: integer
+                        description: 'Maximum time for which a request waits for the first pod. It then gets status 503. Effective
+                          default: 120.'
+                      ignoredPaths:
+                        maxItems: 32
+                        minItems: 1
+                        type: array
+                        x-kubernetes-validations:
+                        - message: each path must start with '/' or '*', for example /v1/runs or /v1/*
+                          rule: self.all(path, path.startsWith('/') || path.startsWith('*'))
+                        description: 'URL paths whose requests neither wake the service nor keep it awake. `*` matches any
+                          characters. While the service sleeps, GET and HEAD get an empty response with status 200, and other
+                          methods get 503. Probes, scrapes and idle MCP streams are always ignored. Effective default: none.'
+                        items:
+                          maxLength: 256
+                          minLength: 1
+                          type: string
                   resources:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
@@ -750,8 +783,9 @@ spec:
                         maximum: 1000
                         minimum: 0
                         type: integer
-                        description: 'Minimum replicas in mode Auto. 0 requires externalDemand: the service then has no pods
-                          while its queue is empty, and a message starts one. Effective default: 1.'
+                        description: 'Minimum replicas in mode Auto. With 0 and externalDemand, the service has no pods while
+                          its queue is empty. With 0 and a gate, an idle service sleeps, and a request wakes it. Effective
+                          default: 1.'
                       max:
                         maximum: 1000
                         minimum: 1
@@ -949,8 +983,9 @@ spec:
                               minimum: 0
                               type: integer
                               description: 'Minimum replicas during the window. 0 allows scale to zero after ten minutes without
-                                a run. Requests do not start pods: only externalDemand, manual scaling or the end of the window
-                                does. Effective default: tuning.replicas.min, or max if that is lower.'
+                                a run. Requests start pods only if tuning.replicas.min is 0 too. Otherwise only externalDemand,
+                                manual scaling or the end of the window does. Effective default: tuning.replicas.min, or max
+                                if that is lower.'
                             max:
                               maximum: 1000
                               minimum: 0

@@ -7,7 +7,7 @@
 - apiGroups: [agentscaler.dev]
   resources: [agentdeployments/status]
   verbs: [patch]
-# It creates and updates Deployments from templates, and reads adopted ones. It sets replicas only through /scale.
+# It writes the Deployments of templates and standby gates, and reads adopted ones. It scales agents through /scale.
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [get, list, watch, create, patch{{ if .Values.rbac.takeOver }}, delete{{ end }}]
@@ -33,7 +33,8 @@
   resources: [configmaps]
   verbs: [get, list, watch, create, patch{{ if .Values.rbac.takeOver }}, delete{{ end }}]
 # It patches only pod metadata: the deletion cost, so that scale-in removes idle pods first, an annotation that makes
-# the kubelet refresh the settings volume within seconds, and the marks of spec.disruptionProtection.
+# the kubelet refresh the settings volume within seconds, the marks of spec.disruptionProtection, and the list of pods
+# to which a standby gate hands its requests.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch, patch]

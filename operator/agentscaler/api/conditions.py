@@ -83,6 +83,9 @@ class ConditionType(StrEnum):
     """True when clients use sessions, more than one replica is allowed and `spec.gate.shareQueue` is not true. The
     operator emits a Warning event when it becomes True and a Normal event when it clears. Absent until it is first
     True."""
+    SLEEPING = "Sleeping"
+    """True when the service has no pods and a request will wake it. Present only when `spec.tuning.replicas.min` is 0
+    for a service that has a gate and no queue, and until its standby has stopped."""
 
 
 class Reason(StrEnum):
@@ -359,11 +362,18 @@ class Reason(StrEnum):
     is 0, the Deployment was scaled to zero, or a schedule allows zero. Requests do not start pods. Scale the object
     that was set to 0 back up, or wait for the schedule to end."""
     IDLE = "Idle"
-    """On `Ready` and `ScalingActive` (True), and on decisions. The service has no pods because its queue is empty and
-    `spec.tuning.replicas.min` is 0. The next message starts a pod. No action is needed."""
-    WAKING = "Waking"
-    """On `Ready` (True). A message has arrived for an idle service, and its first pod is starting. No action is
+    """On `Ready`, `ScalingActive`, `MetricsAvailable` and `Sleeping` (True), and on decisions. The service has no pods
+    because it is idle and `spec.tuning.replicas.min` is 0. The next message or request starts a pod. No action is
     needed."""
+    WAKING = "Waking"
+    """On `Ready` and `MetricsAvailable` (True), on `Sleeping` (False), and on decisions. A message or a request has
+    arrived for an idle service, and its first pod is starting. No action is needed."""
+    AWAKE = "Awake"
+    """On `Sleeping` (False), and on decisions. The service is in use, or its standby is starting or stopping. No action
+    is needed."""
+    CANNOT_SLEEP = "CannotSleep"
+    """On `Sleeping` (False), and on decisions. One pod stays, because a request might not wake the service or sleep
+    would lose state. The message names the cause and the remedy."""
     SCHEDULED = "Scheduled"
     """On decisions, a schedule in `spec.tuning.replicas.schedules` set the replica count or allowed scale to zero. On
     `ScalingLimited` (True), the load needs more replicas than the schedule allows: raise its `max` if that is not

@@ -41,6 +41,22 @@ def _has_a_path(paths: tuple[str, ...]) -> bool:
     return all(path.startswith(("/", "*")) for path in paths)
 
 
+_Paths = Annotated[
+    tuple[Annotated[str, Field(min_length=1, max_length=256)], ...],
+    Field(strict=False, min_length=1, max_length=32),
+    Checked(
+        rules=(
+            Rule(
+                "self.all(path, path.startsWith('/') || path.startsWith('*'))",
+                "each path must start with '/' or '*', for example /v1/runs or /v1/*",
+                _has_a_path,
+            ),
+        )
+    ),
+]
+IDLE_SECONDS = 900
+
+
 class GateRuns(Model):
     """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
 
@@ -52,23 +68,21 @@ class GateRuns(Model):
         | None
     ) = None
     """HTTP methods of a run, in upper case. Effective default: POST."""
-    paths: (
-        Annotated[
-            tuple[Annotated[str, Field(min_length=1, max_length=256)], ...],
-            Field(strict=False, min_length=1, max_length=32),
-            Checked(
-                rules=(
-                    Rule(
-                        "self.all(path, path.startsWith('/') || path.startsWith('*'))",
-                        "each path must start with '/' or '*', for example /v1/runs or /v1/*",
-                        _has_a_path,
-                    ),
-                )
-            ),
-        ]
-        | None
-    ) = None
+    paths: _Paths | None = None
     """URL paths of a run, without the query string. `*` matches any characters. Effective default: all paths."""
+
+
+class GateSleep(Model):
+    """How a service with `tuning.replicas.min: 0` sleeps and wakes."""
+
+    idle_seconds: Annotated[int, Field(ge=10, le=604_800)] | None = None
+    """Time without requests or background work after which the service goes to sleep. Effective default: 900."""
+    max_hold_seconds: Annotated[int, Field(ge=1, le=3600)] | None = None
+    """Maximum time for which a request waits for the first pod. It then gets status 503. Effective default: 120."""
+    ignored_paths: _Paths | None = None
+    """URL paths whose requests neither wake the service nor keep it awake. `*` matches any characters. While the
+    service sleeps, GET and HEAD get an empty response with status 200, and other methods get 503. Probes, scrapes and
+    idle MCP streams are always ignored. Effective default: none."""
 
 
 class PullSecret(Model):
@@ -212,6 +226,8 @@ class Gate(Model):
     """Minimum time for which a terminating pod still accepts new requests. Raise it if a cloud load balancer sends
     traffic directly to pods. It must be less than the pod's terminationGracePeriodSeconds, which defaults to this value
     plus 30. If the agent container has a preStop hook that sleeps longer, that time applies. Effective default: 3."""
+    sleep: GateSleep | None = None
+    """How the service sleeps and wakes. It applies if `tuning.replicas.min` is 0 and there is no externalDemand."""
     resources: _KubernetesObject | None = None
     """Resource requests and limits of the gate container. Effective default: requests of 50m CPU and 64Mi memory, and a
     memory limit of 128Mi. If all other containers have a CPU limit, the gate has one of 500m. In a pod of the
@@ -245,7 +261,9 @@ def pod_fields(gate: Mapping[str, Any]) -> dict[str, Any]:
 
     `maxConcurrentCalls` is left out because it reaches running pods through their settings. `providers` is hashed under
     its original name, `line`, so that neither an operator upgrade nor renaming the field rolls the pods. Neither does
-    writing out the default of `shareQueue`.
+    writing out the default of `shareQueue`, nor do the fields of `sleep` that the sidecar does not use.
     """
-    gate = {key: value for key, value in gate.items() if (key, value) != ("shareQueue", False)}
+    ignored = (gate.get("sleep") or {}).get("ignoredPaths")
+    gate = {key: value for key, value in gate.items() if (key, value) != ("shareQueue", False) and key != "sleep"}
+    gate |= {"ignoredPaths": ignored} if ignored else {}
     return {"line" if key == "providers" else key: value for key, value in gate.items() if key != "maxConcurrentCalls"}

@@ -91,9 +91,9 @@ class Schedule(Model):
     time_zone: TimeZone | None = None
     """IANA time zone of start and end, such as Europe/Berlin. Effective default: UTC."""
     min: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Minimum replicas during the window. 0 allows scale to zero after ten minutes without a run. Requests do not start
-    pods: only externalDemand, manual scaling or the end of the window does. Effective default: tuning.replicas.min, or
-    max if that is lower."""
+    """Minimum replicas during the window. 0 allows scale to zero after ten minutes without a run. Requests start pods
+    only if tuning.replicas.min is 0 too. Otherwise only externalDemand, manual scaling or the end of the window does.
+    Effective default: tuning.replicas.min, or max if that is lower."""
     max: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Maximum replicas during the window. 0 stops the service. Effective default: tuning.replicas.max, or min if that
     is higher."""

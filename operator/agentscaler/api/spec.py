@@ -90,10 +90,12 @@ def _window_covers_interval(spec: AgentDeploymentSpec) -> bool:
     return window is None or interval is None or window >= interval
 
 
-def _zero_has_a_queue(spec: AgentDeploymentSpec) -> bool:
+def _zero_can_wake(spec: AgentDeploymentSpec) -> bool:
     replicas = spec.tuning.replicas if spec.tuning else None
     has_queue = spec.framework in _IMPLIED_QUEUES or (replicas is not None and replicas.external_demand is not None)
-    return replicas is None or replicas.min != 0 or has_queue
+    takes_requests = spec.gate is not None and spec.gate.inbound is not False and spec.framework not in _QUEUE_WORKERS
+    is_deployment = spec.scale_target_ref is None or spec.scale_target_ref.kind in {None, "Deployment"}
+    return replicas is None or replicas.min != 0 or has_queue or (takes_requests and is_deployment)
 
 
 def _variable_can_restart(spec: AgentDeploymentSpec) -> bool:
@@ -179,9 +181,13 @@ class AgentDeploymentSpec(Model):
         Rule(
             f"!({_REPLICAS} && has(self.tuning.replicas.min)) || self.tuning.replicas.min != 0 "
             f"|| has(self.tuning.replicas.externalDemand) "
-            f"|| (has(self.framework) && self.framework in {_IMPLIED_QUEUES})",
-            "min 0 requires externalDemand, because only a message in a queue can start a pod: add it, or set min to 1",
-            _zero_has_a_queue,
+            f"|| (has(self.framework) && self.framework in {_IMPLIED_QUEUES}) "
+            "|| (has(self.gate) && (!has(self.gate.inbound) || self.gate.inbound) "
+            f"&& !(has(self.framework) && self.framework in {_QUEUE_WORKERS}) && (!has(self.scaleTargetRef) "
+            "|| !has(self.scaleTargetRef.kind) || self.scaleTargetRef.kind == 'Deployment'))",
+            "min 0 requires externalDemand, or a Deployment that gets its requests through a gate, because nothing "
+            "else can start a pod: add one of them, or set min to 1",
+            _zero_can_wake,
             ".tuning.replicas.min",
         ),
         Rule(

@@ -91,8 +91,8 @@ class Replicas(Model):
     status.recommended. Off: no autoscaling. In Recommend and Off, the count changes only when spec.replicas changes.
     Effective default: Auto."""
     min: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Minimum replicas in mode Auto. 0 requires externalDemand: the service then has no pods while its queue is empty,
-    and a message starts one. Effective default: 1."""
+    """Minimum replicas in mode Auto. With 0 and externalDemand, the service has no pods while its queue is empty.
+    With 0 and a gate, an idle service sleeps, and a request wakes it. Effective default: 1."""
     max: Annotated[int, Field(ge=1, le=1000)] | None = None
     """Maximum replicas in mode Auto. Effective default: 10, or min if that is higher."""
     behavior: Behavior | None = None

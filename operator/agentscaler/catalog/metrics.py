@@ -74,6 +74,7 @@ OF_GATES: Final = OF_PEERS | {
     "background_runs",
     "sessions",
     "created_sessions",
+    "idle_time",
 }
 """The fields of `Metrics` that only the gate exports, for any framework."""
 OF_CONTAINERS: Final = frozenset({"memory", "cpu"})
@@ -131,6 +132,7 @@ class Metrics:
     shared_runs: Metric | None = None
     sessions: Metric | None = None
     created_sessions: Metric | None = None
+    idle_time: Metric | None = None
     cohorts: CohortMetrics | None = None
     otherwise: Metrics | None = None
     """Alternative metrics. They are used, signal by signal, for an object that has no series of the ones above."""

@@ -54,6 +54,7 @@ CONTRACT: Final = Metrics(
     shared_runs=counter("agent_peer_runs_total", ("direction", "received")),
     sessions=gauge("agent_sessions"),
     created_sessions=counter("agent_sessions_created_total"),
+    idle_time=gauge("agent_idle_seconds"),
     cohorts=CohortMetrics(
         counter("agent_cohort_runs_total"),
         counter("agent_cohort_log_speed_total"),
@@ -137,6 +138,7 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.SHARED_RUN_RATE: Source("1/s", "shared_runs", window=300, query="refusals", about="shared queue only"),
     S.SESSIONS: Source("sessions", "sessions", query="waiting", about="gate only"),
     S.SESSION_RATE: Source("1/s", "created_sessions", window=600, query="refusals", about="gate only"),
+    S.IDLE_TIME: Source("seconds", "idle_time", "min", "min", query="waiting", about="gate only"),
     S.MEMORY_MAX_BYTES: Source("bytes", "memory", "max", past=True),
     S.MEMORY_MEAN_BYTES: Source("bytes", "memory", "avg", past=True),
     S.CPU_CORES: Source("cores", "cpu", window=60),

@@ -13,6 +13,9 @@ nor call each other, and all of them after the first use the resolved spec.
 4. `apply` writes the settings, the Deployment and the replica count.
 5. `report` writes status and events, and keeps decision records and metrics.
 
+A request that a standby holds cannot wait for the next pass. While an object has a standby, each of its events
+reconciles it at once, with the signals of its last pass (`Loop._hurry`).
+
 A failure on one object does not affect the others.
 """
 
@@ -20,9 +23,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Any, Final
 
 from agentscaler.controller import resolve
 from agentscaler.controller.apply.actuator import Actuator
@@ -75,7 +79,7 @@ class Loop:
         owns: Callable[[str], bool] = lambda _: True,
     ) -> None:
         self._scheduler = Scheduler(store, owns, self._forget, tick_seconds)
-        self._observer = Observer(api, targets, collector, telemetry)
+        self._observer = Observer(api, targets, collector, telemetry, self._hurry)
         self._actuator = Actuator(api, gate_image)
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
@@ -83,11 +87,14 @@ class Loop:
         self._slots = asyncio.Semaphore(MAX_CONCURRENT_RECONCILES)
         self._wake = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._hurried: set[str] = set()
+        """The uids of the objects that wait to be reconciled outside of a pass."""
         self._leftover_marks = LeftoverMarks(api, store, targets.namespaces, owns)
         self._subscriptions = [
             store.subscribe(self._leftover_marks.object_changed),
             store.subscribe(self._scheduler.object_changed),
             targets.subscribe(self._scheduler.target_changed),
+            targets.subscribe(self._hurry),
         ]
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -102,6 +109,7 @@ class Loop:
                 unsubscribe()
             for task in self._tasks:
                 task.cancel()
+            await self._observer.close()
             await self.finish()
 
     async def tick(self, now: float) -> None:
@@ -120,21 +128,19 @@ class Loop:
             if self._scheduler.objects.get(item.uid) is not tracked:
                 self._observer.forget(item.uid)  # Its namespace was released during the reads.
                 continue
+            if tracked.is_being_written or tracked.hurried_at > now:
+                continue  # It was reconciled during the reads, so they are outdated.
             if tracked.state is None:
                 with self._isolated(item):
                     decisions.restore_state(tracked, reading.live, history.get(item.uid, ()))
-            tracked.task = task = asyncio.create_task(self._in_turn(item, reading, now))
-            task.add_done_callback(self._tasks.discard)
-            tasks.append(task)
-        self._tasks.update(tasks)
+            tracked.task = self._start(self._in_turn(item, reading, now))
+            tasks.append(tracked.task)
         if tasks:
             # Writes may wait for the rate limiter. An object that is still being written skips the next pass.
             await asyncio.wait(tasks, timeout=self._tick_seconds)
         self._reporter.publish_totals()
         if self._leftover_marks.is_due(now):
-            sweep = asyncio.create_task(self._leftover_marks.sweep(now))
-            self._tasks.add(sweep)
-            sweep.add_done_callback(self._tasks.discard)
+            self._start(self._leftover_marks.sweep(now))
 
     async def _reconcile(self, item: WorkItem, reading: Reading, now: float) -> None:
         """Take one object from what was read to its status. Each step uses only the results of earlier steps."""
@@ -145,6 +151,7 @@ class Loop:
         if inputs is None:
             self._scheduler.retry(item, now)  # The cache does not show the operator's last write yet.
             return
+        inputs = await observer.inspect_standby(tracked, inputs, reading)
         inputs = decisions.propose(item, inputs)
         self._scheduler.decided(item, inputs)
         outcome = await actuator.configure(inputs, progress)
@@ -158,6 +165,7 @@ class Loop:
             outcome = outcome if problem is None else actuator.cancel_scaling(outcome, problem)
 
         outcome = await actuator.scale(inputs, outcome, progress)
+        outcome = await actuator.stand_by(inputs, outcome, progress)
         outcome = await actuator.refresh(inputs, outcome, progress)
         outcome = await actuator.protect(inputs, outcome, progress)
 
@@ -180,6 +188,30 @@ class Loop:
     async def finish(self) -> None:
         """Wait for the writes in progress."""
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def _hurry(self, uid: str) -> None:
+        tracked = self._scheduler.objects.get(uid)
+        if tracked is not None and tracked.observation is not None and uid not in self._hurried:
+            self._hurried.add(uid)
+            self._start(self._reconcile_now(tracked))
+
+    async def _reconcile_now(self, tracked: TrackedObject) -> None:
+        while tracked.task is not None and tracked.is_being_written:
+            await asyncio.wait([tracked.task])
+        self._hurried.discard(tracked.record.uid)
+        now = time.time()
+        if (item := self._scheduler.take(tracked, now)) is None:
+            return
+        with self._isolated(item):
+            resolve.resolve_spec(tracked)
+            if (reading := self._observer.reread(tracked, now)) is not None:
+                tracked.task = self._start(self._in_turn(item, reading, now))
 
     async def _in_turn(self, item: WorkItem, reading: Reading, now: float) -> None:
         async with self._slots:

@@ -108,6 +108,14 @@ class Scheduler:
         items = (self._select(uid, now, target_changed=target_changed) for uid, target_changed in uids.items())
         return [item for item in items if item is not None]
 
+    def take(self, tracked: TrackedObject, now: float) -> WorkItem | None:
+        """Return the work for a decision outside of a pass, or None if the object has to wait for one."""
+        record = self._store.get(tracked.record.uid)
+        if record is None or record.deleting or self.objects.get(record.uid) is not tracked or tracked.state is None:
+            return None
+        tracked.record, tracked.hurried_at = record, now
+        return WorkItem(tracked, is_decision_due=True, is_changing=True)
+
     def retry(self, item: WorkItem, now: float) -> None:
         """Make a decision due in the next pass."""
         item.tracked.due.at = now

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from agentscaler.controller.tick_schedule import Due
 from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.defaults import DEFAULT_INTERVAL_SECONDS
@@ -28,12 +29,18 @@ class TrackedObject:
     is_starting: bool = False
     """Whether its first pods are running but have not reported everything."""
     task: asyncio.Task[None] | None = None
+    hurried_at: float = 0.0
+    """When it was last reconciled outside of a pass."""
 
     # Resolve
     resolved_generation: int = -1
     resolved: Resolved | None = None
     """None while the spec is invalid."""
     request: SignalRequest | None = None
+
+    # Observe
+    observation: Observation | None = None
+    """The latest one while a standby runs, so that a wake need not wait for Prometheus. Otherwise None."""
 
     # Decide
     state: ControllerState | None = None

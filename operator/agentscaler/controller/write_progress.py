@@ -90,6 +90,9 @@ class WriteProgress:
     """Pods on which the operator has set a deletion cost."""
     has_budget: bool | None = None
     """Whether the PodDisruptionBudget of the protected pods exists; None until that has been checked."""
+    standby_problem: str = ""
+    """Why the standby could not be started, with the remedy."""
+    standby_failed_at: float = 0.0
     transient_problem: Problem | None = None
     """The ongoing transient problem, as it was first seen."""
     transient_problem_since: float = 0.0

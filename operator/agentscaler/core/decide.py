@@ -22,7 +22,7 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import limits
 from agentscaler.core.constraints.modes import apply_modes, clamp_to_ranges, manual_overrides
 from agentscaler.core.constraints.schedules import apply_schedules
-from agentscaler.core.estimators import queue
+from agentscaler.core.estimators import queue, sleep
 from agentscaler.core.estimators.capacity import harmless_runs
 from agentscaler.core.estimators.drain import tokens_after
 from agentscaler.core.estimators.startup import starting_pods
@@ -86,7 +86,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         recommended=recommended,
         diagnosis=diagnosis,
         steps=proposal.steps,
-        conditions=conditions(ctx, proposal, state),
+        conditions=conditions(ctx, proposal, state, settings.replicas),
         state=state,
         reason=reason,
         summary=summary,
@@ -102,6 +102,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
         horizon_seconds=state.capacity.horizon_seconds,
         preferred_runs=harmless if (harmless := harmless_runs(ctx)) < (settings.workers or 0) else None,
+        standby=sleep.needs_standby(ctx, settings.replicas) or None,
     )
 
 

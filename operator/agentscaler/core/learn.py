@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from agentscaler.core.constraints.modes import requested_replicas, track_replica_requests
-from agentscaler.core.estimators import queue
+from agentscaler.core.estimators import queue, sleep
 from agentscaler.core.estimators.bottleneck import learn_backlog
 from agentscaler.core.estimators.capacity import gather_cohort, learn_capacity
 from agentscaler.core.estimators.fit import learn_kills
@@ -97,7 +97,8 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
     complete = not in_part and not ctx.is_load_unknown
     known = (state.known_since or ctx.now) if complete or passing else None
     is_expected = ctx.target.replicas or ctx.policy.replicas.queue  # A queue has metrics even without pods.
-    blind = state.blind_observations + 1 if ctx.is_load_unknown and is_expected else 0
+    is_blind = ctx.is_load_unknown and is_expected and not sleep.is_unscraped(ctx)
+    blind = state.blind_observations + 1 if is_blind else 0
     recalled = None if known is None else state.recalled_since
     return replace(state, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
 

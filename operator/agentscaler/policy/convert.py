@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TypeVar
 
 from agentscaler.api import objectives, schedules, tuning
+from agentscaler.api.gate import IDLE_SECONDS, Gate
 from agentscaler.api.quantity import parse_size, parse_tolerance, percent_to_ratio
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.model.policy import (
@@ -23,6 +24,7 @@ from agentscaler.core.model.policy import (
     ScalingRules,
     Schedule,
     SelectPolicy,
+    SleepPolicy,
     WorkerPolicy,
 )
 
@@ -36,7 +38,7 @@ def to_policy(spec: AgentDeploymentSpec) -> Policy:
         interval_seconds=_set(settings.interval_seconds),
         window_seconds=_set(_set(spec.signals).window_seconds),
         objectives=_objectives(_set(spec.objectives)),
-        replicas=_replicas(_set(settings.replicas), spec.replicas),
+        replicas=_replicas(_set(settings.replicas), spec.replicas, spec.gate),
         workers=_workers(_set(settings.workers)),
         cache=_cache(settings.cache, in_sidecar=spec.gate is not None and spec.gate.cache is not None),
         breaker=_breaker(settings.circuit_breaker),
@@ -65,7 +67,7 @@ def _quantile(block: objectives.QuantileObjective | None) -> QuantileObjective |
     return None if block is None else QuantileObjective(float(block.quantile), block.target_milliseconds / 1000)
 
 
-def _replicas(block: tuning.Replicas, manual: int) -> ReplicaPolicy:
+def _replicas(block: tuning.Replicas, manual: int, gate: Gate | None) -> ReplicaPolicy:
     behavior, fallback, external = block.behavior, block.fallback, block.external_demand
     return ReplicaPolicy(
         mode=Mode(_set(block.mode)),
@@ -76,7 +78,12 @@ def _replicas(block: tuning.Replicas, manual: int) -> ReplicaPolicy:
         fallback=Fallback(fallback.failure_threshold, fallback.replicas) if fallback else None,
         external_target=float(str(_set(external.target_per_replica))) if external else None,
         schedules=tuple(map(_schedule, block.schedules or ())),
+        sleep=_sleep(gate) if gate is not None and block.min == 0 and external is None else None,
     )
+
+
+def _sleep(gate: Gate) -> SleepPolicy:
+    return SleepPolicy((gate.sleep and gate.sleep.idle_seconds) or IDLE_SECONDS, gate.drain_seconds or 0)
 
 
 def _rules(block: tuning.ScalingRules) -> ScalingRules:

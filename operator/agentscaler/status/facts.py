@@ -16,7 +16,7 @@ from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
-from agentscaler.core.model.target import Target
+from agentscaler.core.model.target import Standby, Target
 from agentscaler.core.model.values import replace
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.kube.client.errors import Problem
@@ -74,6 +74,8 @@ class Inputs:
     """Whether `decision` was made in this pass."""
     target: Target | None = None
     """The target that `decide` was given; None unless `decision` was made in this pass."""
+    standby: Standby | None = None
+    """None for a service that does not sleep."""
     inspection: Inspection = _NOT_INSPECTED
     hold: Cause | None = None
     """Why the proposed scale-in may not remove pods yet."""

@@ -1,4 +1,4 @@
-"""The Ready condition of a queue worker that scales to zero."""
+"""The Ready condition of a service that scales to zero."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ from agentscaler.status.facts import Inputs, Outcome
 def ready_without_pods(inputs: Inputs, outcome: Outcome, metrics: Condition | None) -> Condition | None:
     """Return the Ready condition of a service that is idle or waking, or None if it is neither.
 
-    Such a service is healthy if a message starts a pod, which depends on the metrics of its queue.
+    Such a service is healthy if a request or a message starts a pod. A message depends on the metrics of its queue.
     """
     kind, live, decision = ConditionType.READY, inputs.live, inputs.decision
-    queue = inputs.policy.replicas.queue if inputs.policy is not None else None
-    if queue is None or not queue.idles or decision is None or metrics is None or live.workload is None:
+    replicas = inputs.policy.replicas if inputs.policy is not None else None
+    idles = replicas is not None and (replicas.sleep is not None or bool(replicas.queue and replicas.queue.idles))
+    if not idles or decision is None or metrics is None or live.workload is None:
         return None
     if live.workload.replicas and (live.ready_replicas or live.workload.available):
         return None

@@ -3,12 +3,12 @@
 1. The peer Service, if gates share their queue, and the ConfigMap, so that starting pods find both.
 2. The Deployment, if it comes from `spec.template`: create, update or restart it.
 3. The deletion costs that select the pods of a scale-in.
-4. The replica count.
+4. The replica count, and then the standby of a service that sleeps.
 5. The pod annotation that makes running pods see the settings within a second, and hints that changed on their own.
 6. The marks that protect busy pods from node autoscalers, and their PodDisruptionBudget.
 
-`configure` performs steps 1 and 2, `prepare_scaling` step 3, `scale` step 4, `refresh` step 5 and `protect` step 6.
-Step 5 takes one write for each pod, so a scale-out does not wait for it.
+`configure` performs steps 1 and 2, `prepare_scaling` step 3, `scale` and `stand_by` step 4, `refresh` step 5 and
+`protect` step 6. Step 5 takes one write for each pod, so a scale-out does not wait for it.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from agentscaler.controller.apply.peer_health import track_peers
 from agentscaler.controller.apply.peer_service import PeerService
 from agentscaler.controller.apply.scale import Scaler
 from agentscaler.controller.apply.settings_delivery import SettingsDelivery, unchecked
+from agentscaler.controller.apply.standby import StandbyWriter
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
 from agentscaler.controller.apply.workers_variable import restart_for_workers
 from agentscaler.controller.write_progress import WriteProgress
@@ -45,6 +46,7 @@ class Actuator:
         self._deployment_writer = DeploymentWriter(api, gate_image)
         self._peer_service = PeerService(api)
         self._scaler = Scaler(api)
+        self._standby = StandbyWriter(api, gate_image)
         self._protector = Protector(api)
         self._gate_image = gate_image
 
@@ -95,6 +97,12 @@ class Actuator:
         started = inputs.previous_state.settings is not None and decision.reason is not Reason.INITIAL
         if outcome.moved(decision) and outcome.problem is None and started:
             return _with(outcome, Event(decision.reason, decision.summary))
+        return outcome
+
+    async def stand_by(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+        """Start or stop the standby, and keep its list of pods current. That list is also kept for a blocked object."""
+        if inputs.live.standby is not None and await self._standby.write(inputs, outcome, progress):
+            return replace(outcome, writes=(*outcome.writes, "standby"))
         return outcome
 
     async def refresh(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:

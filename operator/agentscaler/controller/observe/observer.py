@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from agentscaler.controller.observe import blockers
 from agentscaler.controller.observe.gate_checks import GateHistory, with_gate_problems
+from agentscaler.controller.observe.gate_client import GateClient
 from agentscaler.controller.observe.pod_names import PodNames
+from agentscaler.controller.observe.standby import standby_of
 from agentscaler.controller.observe.wrong_framework import FrameworkCheck
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.core.model import values
@@ -39,9 +41,17 @@ class Reading:
 
 
 class Observer:
-    """The observe stage."""
+    """The observe stage. `on_report` is called with the uid of an object when the report of its standby changes."""
 
-    def __init__(self, api: KubeApi, targets: Targets, collector: Collector, telemetry: Telemetry) -> None:
+    def __init__(
+        self,
+        api: KubeApi,
+        targets: Targets,
+        collector: Collector,
+        telemetry: Telemetry,
+        on_report: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self._gate_client = GateClient(on_report)
         self._api = api
         self._targets = targets
         self._collector = collector
@@ -68,6 +78,11 @@ class Observer:
         lives, observations, _ = await asyncio.gather(listing, self._collect(items, now, departures), departures)
         self._complete_requests(items, lives, now)
         return [Reading(lives[item.uid], observations.get(item.uid) or Observation(now)) for item in items]
+
+    def reread(self, tracked: TrackedObject, now: float) -> Reading | None:
+        """Return the current live state with the previous observation, or None unless the object has a standby."""
+        observation = tracked.observation
+        return None if observation is None else Reading(self._targets.current(tracked.record, now), observation)
 
     async def history(self, items: Sequence[WorkItem], now: float) -> Mapping[str, tuple[Observation, ...]]:
         """Read past observations, by uid, of the objects whose controller state must be restored."""
@@ -105,6 +120,22 @@ class Observer:
             gates.record(inputs.gate, inputs.observation)
         return values.replace(inputs, observation=with_gate_problems(inputs), gate_evidence=gates.evidence())
 
+    async def inspect_standby(self, tracked: TrackedObject, inputs: Inputs, reading: Reading) -> Inputs:
+        """Add the state of the standby, and while it waits to take over, the idle time of the agent's pods."""
+        facts, uid = inputs.live.standby, inputs.record.uid
+        if not inputs.live.known or (facts is None and tracked.observation is None):
+            return inputs
+        tracked.observation = reading.observation if facts is not None and facts.is_running else None
+        polls = self._gate_client.follow(uid, [pod.address for pod in facts.pods if pod.address] if facts else ())
+        if facts is None:
+            return inputs
+        standby = standby_of(inputs, facts, polls, tracked.progress.standby_problem)
+        pods = [pod.address for pod in inputs.live.pods if not pod.terminating]
+        is_heard = any(poll.report is not None for poll in polls.values())
+        if standby.ready_at is not None and is_heard and not standby.request and pods and all(pods):
+            standby = replace(standby, idle_seconds=await self._gate_client.idle_seconds(pods))
+        return values.replace(inputs, standby=standby)
+
     async def inspect_pods(self, tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> Inputs:
         """Add the single pods and their runs, if a due scale-in or disruption protection needs them."""
         workload, spec = inputs.live.workload, inputs.spec
@@ -129,6 +160,11 @@ class Observer:
         self._departures.pop(uid, None)
         self._gates.pop(uid, None)
         self._pod_names.pop(uid, None)
+        self._gate_client.follow(uid, ())
+
+    async def close(self) -> None:
+        """End the polls."""
+        await self._gate_client.close()
 
     async def _pods_of(self, workload: Workload) -> tuple[tuple[PodFacts, ...], Problem | None]:
         try:

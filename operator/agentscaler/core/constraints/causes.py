@@ -95,6 +95,9 @@ class Cause(Enum):
     UNKNOWN_DEMAND = Reason.HOLDING_UNKNOWN, "load metrics are missing or incomplete, so capacity is not reduced"
     UNKNOWN_BACKLOG = Reason.HOLDING_UNKNOWN, "the external demand metric is unavailable, so scale-in is blocked"
     UNKNOWN_QUEUE = Reason.HOLDING_UNKNOWN, "the queue is unknown, so one pod runs in case a job is waiting"
+    NO_STANDBY = Reason.AWAKE, "one pod runs until the standby has taken its place"
+    CANNOT_SLEEP = Reason.CANNOT_SLEEP, "one pod runs because the service cannot sleep (see the Sleeping condition)"
+    HELD_REQUEST = Reason.WAKING, "the standby holds a request"
     UNKNOWN_TARGET = (
         Reason.HOLDING_UNKNOWN,
         "the workload cannot be read from the API server, so capacity is not reduced",

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from agentscaler.core.constraints.behavior import allowed
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import window
-from agentscaler.core.estimators import background, bottleneck, provider, queue
+from agentscaler.core.estimators import background, bottleneck, provider, queue, sleep
 from agentscaler.core.estimators.capacity import worker_cap
 from agentscaler.core.estimators.drain import cut_runs, drainable_pods, idle_pods, leaving_pods, unstarted_replicas
 from agentscaler.core.estimators.fit import fit, is_memory_fixed
@@ -168,6 +168,21 @@ def behavior(ctx: DecisionContext) -> Iterator[Limit]:
         yield Limit(Cause.BEHAVIOR, max=maximum, numbers={"replicas": maximum}, reported=True)
 
 
+def reachability(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep or start one pod of a service that sleeps, unless the standby stands in for it and holds nothing.
+
+    Like a minimum, this overrides a pause. Otherwise pausing a sleeping service would take it down.
+    """
+    if ctx.policy.replicas.sleep is None:
+        return
+    if sleep.standby(ctx).request:
+        yield Limit(Cause.HELD_REQUEST, min=1)
+    elif sleep.obstacle(ctx):
+        yield Limit(Cause.CANNOT_SLEEP, min=1)
+    elif not sleep.is_covered(ctx):
+        yield Limit(Cause.NO_STANDBY, min=1)
+
+
 def state(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep pods that hold state in memory, unless the user removes them by spec.replicas, a bound or a schedule."""
     if ctx.policy.state_in_memory:
@@ -270,6 +285,7 @@ GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
     memory,
     restart_interval,
     full_pause,
+    reachability,
     bounds,
 )
 """In order of rising priority."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.estimators import sleep
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.decision import BindingLimit
 from agentscaler.core.model.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range, ReplicaPolicy
@@ -66,6 +67,8 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
     )
     if policy.replicas.mode is not Mode.AUTO:
         replicas = policy.replicas.manual if ctx.state.manual_is_law else live.replicas
+    if not replicas and policy.replicas.max and sleep.standby(ctx).is_running and not sleep.may_wake(ctx):
+        replicas = 1  # A sleeping service is available, and stays so when the user stops the autoscaling.
     if ctx.target.conflict:
         # Another controller also sets the count. Never scale in, and scale out only when the conflict allows it.
         replicas = max(replicas, live.replicas) if ctx.target.may_grow else live.replicas

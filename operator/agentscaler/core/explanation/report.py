@@ -8,7 +8,7 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import unknown_zone
-from agentscaler.core.estimators import background, bottleneck, latency, queue
+from agentscaler.core.estimators import background, bottleneck, latency, queue, sleep
 from agentscaler.core.estimators.capacity import worker_cap
 from agentscaler.core.estimators.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.provider import hides_demand
@@ -47,6 +47,8 @@ NO_CHANGE_SUMMARIES = {
 def diagnose(ctx: DecisionContext) -> Diagnosis:
     """Return the first diagnosis that applies."""
     work, workers = ctx.work, ctx.applied_workers or 1
+    if not ctx.target.replicas and sleep.needs_no_pods(ctx):
+        return Diagnosis.IDLE
     if ctx.bytes_above_objective > 0:
         return Diagnosis.MEMORY_BOUND
     if ctx.knowledge is Knowledge.DEAD:
@@ -87,16 +89,17 @@ def _diagnose_queue(ctx: DecisionContext) -> Diagnosis:
     return Diagnosis.OVERSIZED if jobs < IDLE_SHARE * capacity else Diagnosis.STEADY
 
 
-def conditions(ctx: DecisionContext, proposal: Proposal, state: ControllerState) -> tuple[Condition, ...]:
+def conditions(
+    ctx: DecisionContext, proposal: Proposal, state: ControllerState, replicas: int
+) -> tuple[Condition, ...]:
     """Return the conditions that follow from the decision alone. Their messages contain no numbers that drift."""
     found: tuple[Condition, ...] = (
         _scaling_active(ctx, proposal),
-        queue.metrics_available(ctx) or _metrics_available(ctx),
+        queue.metrics_available(ctx) or sleep.metrics_available(ctx) or _metrics_available(ctx),
         _scaling_limited(ctx, proposal, state),
     )
     found += (_objective_unreachable(ctx), _uneven_load(ctx))
-    if grace_period := queue.grace_period(ctx):
-        found += (grace_period,)
+    found += tuple(filter(None, (queue.grace_period(ctx), sleep.sleeping(ctx, replicas))))
     if late := late_pod(ctx):
         why = f"Requested pods are not becoming ready ({late.problem_kind}). Run `kubectl describe pod` for details."
         return *found, Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
@@ -137,7 +140,9 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
     if Mode.AUTO not in modes:
         reason = Reason.RECOMMEND_ONLY if Mode.RECOMMEND in modes else Reason.SWITCHED_OFF
         return Condition(kind, False, reason, f"No setting is in Auto mode.{size}")
-    if proposal.settings.replicas == 0 and policy.replicas.mode is Mode.AUTO and _wakes_on_a_message(ctx):
+    if proposal.settings.replicas == 0 and _wakes_on_demand(ctx):
+        if policy.replicas.sleep is not None:
+            return Condition(kind, True, Reason.IDLE, "The service has no pods until a request arrives.")
         if not queue.has_lower_bound(policy, ctx.observation):
             why = "The queue's metrics are missing, so a message would not start a pod."
             return Condition(kind, False, Reason.HOLDING_UNKNOWN, why)
@@ -151,12 +156,10 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
     return Condition(kind, True, Reason.SIGNALS_FRESH, f"Settings in Auto mode are tuned from metrics.{size}")
 
 
-def _wakes_on_a_message(ctx: DecisionContext) -> bool:
+def _wakes_on_demand(ctx: DecisionContext) -> bool:
     """Return whether a service without pods is idle, as opposed to kept there by the user or another controller."""
-    replicas = ctx.policy.replicas
-    may_start = replicas.mode is Mode.AUTO and replicas.max > 0 and not ctx.policy.paused_scale_out
     is_ours = not ctx.target.conflict or ctx.target.may_grow
-    return queue.idles(ctx) and may_start and is_ours and not ctx.is_stopped
+    return (queue.idles(ctx) or ctx.policy.replicas.sleep is not None) and sleep.may_wake(ctx) and is_ours
 
 
 def _metrics_available(ctx: DecisionContext) -> Condition:
@@ -243,7 +246,7 @@ def _hold_reason(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis)
         (ctx.policy.replicas.manual == 0, Reason.SCALED_TO_ZERO),
         (ctx.is_paused, Reason.PAUSED),
         (ctx.target.conflict, Reason.HOLDING_CONFLICT),
-        (ctx.live.replicas == 0 and diagnosis is Diagnosis.IDLE and _wakes_on_a_message(ctx), Reason.IDLE),
+        (ctx.live.replicas == 0 and diagnosis is Diagnosis.IDLE and _wakes_on_demand(ctx), Reason.IDLE),
         (ctx.live.replicas == 0, Reason.SCALED_TO_ZERO),
         (ctx.is_load_unknown, Reason.HOLDING_UNKNOWN),
         (bottleneck.is_shared(ctx), Reason.SHARED_BOTTLENECK),

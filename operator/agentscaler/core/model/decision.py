@@ -92,6 +92,8 @@ class Decision:
     """The horizon with which the pods should count cohorts; None for their default."""
     preferred_runs: int | None = None
     """The concurrency from which a pod should offer new runs to its peers; None if that is its number of workers."""
+    standby: bool | None = None
+    """True if the standby must run."""
 
     @property
     def changed(self) -> bool:

@@ -83,6 +83,7 @@ class SignalName(StrEnum):
     SHARED_RUN_RATE = "sharedRunRate"
     SESSIONS = "sessions"
     SESSION_RATE = "sessionRate"
+    IDLE_TIME = "idleTime"
     MEMORY_MAX_BYTES = "memoryMaxBytes"
     MEMORY_MEAN_BYTES = "memoryMeanBytes"
     CPU_CORES = "cpuCores"

@@ -141,6 +141,15 @@ class QueuePolicy:
 
 
 @dataclass(frozen=True, slots=True)
+class SleepPolicy:
+    """A service that has no pods while it gets no requests."""
+
+    idle_seconds: int
+    drain_seconds: int = 0
+    """How long the user's load balancer takes to follow a change of pods."""
+
+
+@dataclass(frozen=True, slots=True)
 class JobPolicy:
     """What the user declares about jobs whose pod terminates."""
 
@@ -167,6 +176,8 @@ class ReplicaPolicy:
     """The external demand that one replica handles; None if no external demand is configured."""
     queue: QueuePolicy | None = None
     """Set with `external_target`. Without it, as in older decision records, external demand only scales out."""
+    sleep: SleepPolicy | None = None
+    """Set if the regular minimum is zero, and the service gets its work through a gate."""
 
 
 @dataclass(frozen=True)

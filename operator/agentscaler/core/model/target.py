@@ -47,6 +47,22 @@ class Removal:
 
 
 @dataclass(frozen=True)
+class Standby:
+    """The gate without an agent that holds the requests of a service without pods."""
+
+    is_running: bool = False
+    """Whether it has been started. It need not be ready."""
+    ready_at: float | None = None
+    problem: str = ""
+    """Why it could not wake the service, with the remedy; empty if no problem is known."""
+    request: str = ""
+    """The first request that found no pod; empty once a pod has started and nothing is held."""
+    held_runs: int = 0
+    idle_seconds: float | None = None
+    """The shortest idle time of the agent's pods, read from their gates in this pass; None if any is unknown."""
+
+
+@dataclass(frozen=True)
 class Target:
     """The live state of the target. Times are Unix seconds."""
 
@@ -93,3 +109,5 @@ class Target:
     """KEDA wrote the current replica count."""
     removal: Removal | None = None
     """None if the operator can choose the pods to remove. It is also set only when a decision would scale in."""
+    standby: Standby | None = None
+    """None for a service that does not sleep."""

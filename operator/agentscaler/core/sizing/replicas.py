@@ -19,7 +19,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
-from agentscaler.core.estimators import background, provider, queue
+from agentscaler.core.estimators import background, provider, queue, sleep
 from agentscaler.core.estimators.capacity import trusted_runs
 from agentscaler.core.estimators.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.estimators.objectives import CAUTION, caution
@@ -59,7 +59,7 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     proposal = proposal.set(
         "restart-from-size", SettingName.REPLICAS, current, Reason.RESTARTED_FROM_SIZE, "spec.replicas was changed"
     )
-    if policy.min == 0 and external == 0 and (current == 0 or _is_idle(ctx)):
+    if policy.min == 0 and external == 0 and _needs_no_pods(ctx):
         return _rest(ctx, proposal)
     external = external or 0
     outside, why = _explain_external(ctx, external)
@@ -106,10 +106,19 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 def _explain_external(ctx: DecisionContext, replicas: int) -> tuple[Reason, str]:
     each, needed = ctx.policy.replicas.external_target, counted(replicas, "replica")
+    if request := sleep.standby(ctx).request:
+        held = sleep.standby(ctx).held_runs
+        return Reason.WAKING, f"{request} woke the service" + (f", and {held} runs wait" if held > 1 else "")
     if each is None and replicas:
         runs, each = counted(round(background.runs(ctx)), "background run"), background_runs_per_pod(ctx)
         return Reason.BACKGROUND_RUNS, f"{runs} and headroom need {needed} at {each} per replica"
     return Reason.EXTERNAL_DEMAND, f"{queue.explain_demand(ctx)} needs {needed} at {each or 0:g} per replica"
+
+
+def _needs_no_pods(ctx: DecisionContext) -> bool:
+    if ctx.policy.replicas.sleep is not None:
+        return sleep.needs_no_pods(ctx)
+    return ctx.current.replicas == 0 or _is_idle(ctx)
 
 
 def _is_idle(ctx: DecisionContext) -> bool:
@@ -130,6 +139,9 @@ def _rests_after_window(ctx: DecisionContext) -> bool:
 
 
 def _rest(ctx: DecisionContext, proposal: Proposal) -> Proposal:
+    if (policy := ctx.policy.replicas.sleep) is not None:
+        why = f"the service was unused for {policy.idle_seconds} s"
+        return replace(proposal, needed=0).set("rest", SettingName.REPLICAS, 0, Reason.IDLE, why)
     proposal = replace(proposal, needed=0, limits=tuple(_queue_limits(ctx, 0)) if _rests_after_window(ctx) else ())
     if queue.idles(ctx):
         return proposal.set("rest", SettingName.REPLICAS, 0, Reason.IDLE, "the queue is empty")
@@ -166,8 +178,10 @@ def _replicas_for(runs: float, each: float, minimum: int = 1) -> int:
 
 
 def _external_replicas(ctx: DecisionContext) -> int | None:
-    """Return the replicas for the queue and the background runs, or None if the queue's demand is unknown."""
+    """Return the replicas for the queue, the standby or the background runs; None if the queue's demand is unknown."""
     each, demand = ctx.policy.replicas.external_target, queue.demand(ctx)
+    if each is None and (standby := sleep.standby(ctx)).request:
+        return _replicas_for(standby.held_runs, planned_runs(ctx, ctx.current.workers))
     if each is None:
         return _replicas_for(
             background.runs(ctx) * (1.0 + background.HEADROOM), background_runs_per_pod(ctx), minimum=0

@@ -40,7 +40,13 @@ RULES: Final = (
     Rule("", "configmaps", ("get", "list", "watch", "create", "patch")),
     Rule("", "pods", ("list", "watch", "patch")),
     Rule("", "services", ("get", "create", "patch", "delete"), required=False, why="gate.shareQueue does not work"),
-    Rule("", "services", ("list", "watch"), required=False, why="a peer Service is checked only every 5 minutes"),
+    Rule(
+        "",
+        "services",
+        ("list", "watch"),
+        required=False,
+        why="services cannot sleep, and a peer Service is checked only every 5 minutes",
+    ),
     Rule(
         "policy",
         "poddisruptionbudgets",

@@ -1,4 +1,4 @@
-"""The gate arguments for the queue size, holds and timeouts. Pure."""
+"""The gate arguments for the queue size, holds, timeouts and ignored paths. Pure."""
 
 from __future__ import annotations
 
@@ -26,5 +26,10 @@ def with_limit_args(args: Sequence[str], gate: Gate) -> list[str]:
     given = {flag: value for flag, value in limits.items() if value is not None}
     if gate.queue_size is None:
         del limits["--queue-size"]
-    kept = [each for each in args if each.partition("=")[0] not in limits]
-    return [*kept, *(f"{flag}={value}" for flag, value in given.items())]
+    kept = [each for each in args if each.partition("=")[0] not in {*limits, "--ignore-path"}]
+    return [*kept, *(f"{flag}={value}" for flag, value in given.items()), *ignored_path_args(gate)]
+
+
+def ignored_path_args(gate: Gate) -> list[str]:
+    """Return the arguments for the paths that neither wake the service nor keep it awake."""
+    return [f"--ignore-path={path}" for path in (gate.sleep and gate.sleep.ignored_paths) or ()]

@@ -108,6 +108,10 @@ class PodFacts:
     """Whether a service mesh proxy puts the gate's drain at risk; None without a gate or a proxy."""
     owner: Owner = NO_OWNER
     marks: Marks = UNMARKED
+    address: str = ""
+    """Its IP address; empty until it has one."""
+    backends: str = ""
+    """The annotation of a standby that lists the agent's pods."""
 
     def pod(self, container: str) -> Pod:
         """Convert to the core's view. Only the agent container's OOM kills say anything about workers."""
@@ -117,6 +121,16 @@ class PodFacts:
         killed_at = self.killed_at.get(container)
         problem, kind = (str(self.stuck), self.stuck.kind) if self.stuck else ("", "")
         return Pod(self.name, self.created_at, ready_at, problem, restarted, killed_at, self.was_ready, kind)
+
+
+@dataclass(frozen=True, slots=True)
+class StandbyFacts:
+    """The Deployment that has the name of the standby, and its pods that are not terminating."""
+
+    deployment: Workload | None = None
+    pods: tuple[PodFacts, ...] = ()
+    is_running: bool = False
+    """Whether it is the operator's own, and has a replica."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +176,8 @@ class LiveState:
     """Why this is only the last known state, which never allows a reduction; empty if it is current."""
     peer_service_version: str | None = None
     """The resourceVersion of the shared queue's Service; empty if it does not exist, None if it is not watched."""
+    standby: StandbyFacts | None = None
+    """None for a service that does not sleep."""
 
     @property
     def ready_replicas(self) -> int:

@@ -22,6 +22,7 @@ from agentscaler.kube.manifests.owned_objects import (
     WORKERS_KEY,
     fingerprint,
 )
+from agentscaler.kube.manifests.standby import BACKENDS
 from agentscaler.kube.read.live_state import (
     BaseFacts,
     ConfigMapFacts,
@@ -159,6 +160,8 @@ def pod_facts(body: Body, current_hash: str | None = None) -> PodFacts:
         marks=marks_of(annotations),
         was_ready=not is_ready and _has_flipped(ready, status),
         mesh=mesh_proxy(body, grace_seconds(body.get("spec") or {})),
+        address=status.get("podIP") or "",
+        backends=annotations.get(BACKENDS, ""),
     )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from agentscaler.api.conditions import ConditionType
 from agentscaler.kube.client.api import KubeApi, reads_within
 from agentscaler.kube.client.connection import Body
 from agentscaler.kube.client.errors import KubeError, NotFound
@@ -28,6 +29,7 @@ from agentscaler.kube.client.paths import (
 )
 from agentscaler.kube.manifests.gate_peers import service_name
 from agentscaler.kube.manifests.owned_objects import MANAGED_BY, NAME_LABEL, settings_name
+from agentscaler.kube.manifests.standby import standby_name
 from agentscaler.kube.read.base_files import Files, base_name, files_of
 from agentscaler.kube.read.conflicts import ScaleTarget, active_name, scale_target, scale_targets
 from agentscaler.kube.read.live_state import ConfigMapFacts
@@ -79,12 +81,12 @@ class Needs:
     pods: Source[OwnedPod] | None = None
     """None until the selector of an adopted workload is known."""
     replica_sets: Source[ReplicaSetFacts] | None = None
+    standby: Source[Workload] | None = None
 
     def __iter__(self) -> Iterator[Source[Any]]:
         """Yield all sources."""
-        yield from filter(
-            None, (self.workload, self.settings, self.base, self.peer_service, self.pods, self.replica_sets)
-        )
+        yield from filter(None, (self.workload, self.settings, self.base, self.peer_service, self.standby))
+        yield from filter(None, (self.pods, self.replica_sets))
         yield from (source for _, _, source in self.autoscalers)
 
 
@@ -142,6 +144,7 @@ class Sources:
             ),
             base=Source(self._bases, Query(namespace, base)) if base else None,
             peer_service=Source(self._services, Query(namespace, service_name(record))) if shares else None,
+            standby=Source(self._deployments, Query(namespace, standby_name(record))) if _sleeps(record) else None,
         )
         if not record.adopts:
             return replace(needs, pods=Source(self._pods, target), replica_sets=Source(self._replica_sets, target))
@@ -205,6 +208,15 @@ class Sources:
             for cache in filter(None, (self._deployments, self._workloads.get(DEPLOYMENTS), self._settings)):
                 if (access.group, access.resource) == (cache.kind.resource.group, cache.kind.resource.plural):
                     cache.wrote(response)
+
+
+def _sleeps(record: AgentDeploymentRecord) -> bool:
+    """Return whether a service may have a standby. The condition stays until the standby has stopped."""
+    spec, conditions = record.spec, record.status.get("conditions") or ()
+    replicas = spec.tuning.replicas if spec is not None and spec.gate is not None and spec.tuning else None
+    return (replicas is not None and replicas.min == 0) or any(
+        each.get("type") == ConditionType.SLEEPING for each in conditions
+    )
 
 
 def _is_gone(source: Source[Any]) -> bool:

@@ -23,10 +23,10 @@ from agentscaler.kube.read.conflicts import (
     shared_conflict,
     stored_conflict,
 )
-from agentscaler.kube.read.live_state import ConflictFacts, LiveState, PodFacts
+from agentscaler.kube.read.live_state import ConflictFacts, LiveState, PodFacts, StandbyFacts
 from agentscaler.kube.read.mesh import MeshProxy
 from agentscaler.kube.read.pod_limits import PodLimits
-from agentscaler.kube.read.pods import inferred_template, pods_among, worst_mesh_proxy
+from agentscaler.kube.read.pods import inferred_template, owned_by, pods_among, worst_mesh_proxy
 from agentscaler.kube.read.sources import Needs, Sources
 from agentscaler.kube.read.target_problems import (
     no_selector,
@@ -154,6 +154,10 @@ class Targets:
             self._follow_selectors()
         return {record.uid: self._live(record, now, show_pods=record.uid in pods_for) for record in records}
 
+    def current(self, record: AgentDeploymentRecord, now: float) -> LiveState:
+        """Return the live state of an object that has been listed before, with its pods and without waiting."""
+        return self._live(record, now, show_pods=True)
+
     def scaled(self, uid: str, replicas: int) -> None:
         """Record the operator's own replica write, so that a different count at the next read counts as foreign.
 
@@ -239,7 +243,7 @@ class Targets:
         workload, config_map = next(iter(workloads.values), None), next(iter(settings.values), None)
         if (problem := self._unsupported(needs, workload)) is not None:
             return LiveState(known=False, problems=(problem,))
-        views: tuple[View[Any], ...] = (workloads, settings)
+        views: tuple[View[Any], ...] = (workloads, settings, *([needs.standby.read()] if needs.standby else ()))
         if workload is not None:
             views += self._update_pods(tracked, workload)
             workload = with_pods(workload, tracked.pods.pods, tracked.pods.template) if record.adopts else workload
@@ -258,7 +262,8 @@ class Targets:
             container = workload.template.agent(settings_name(record))
         named_pods = self._has_named_pods(tracked)
         show_pods = show_pods or not named_pods or record.spec.disruption_protection is not None
-        show_pods = workload is not None and (show_pods or workload.changing)
+        standby = _standby(record, needs)
+        show_pods = workload is not None and (show_pods or workload.changing or bool(standby and standby.is_running))
         return LiveState(
             workload=workload,
             configmap=config_map,
@@ -267,6 +272,7 @@ class Targets:
             pods_known=show_pods,
             named_pods=named_pods,
             peer_service_version=_version(needs.peer_service.read()) if needs.peer_service is not None else None,
+            standby=standby,
             conflict=conflict,
             hidden_autoscalers=autoscalers.forbidden,
             mesh=tracked.pods.mesh if workload is not None and workload.template.gate_image else None,
@@ -328,6 +334,17 @@ class Targets:
             conflict = stored_conflict(record)
         written = self._writers.conflict(record.uid, workload, now) if workload is not None else None
         return conflict or written
+
+
+def _standby(record: AgentDeploymentRecord, needs: Needs) -> StandbyFacts | None:
+    """Return the standby. Its pods have the labels of the agent's pods, so the same query finds them."""
+    if needs.standby is None:
+        return None
+    deployment = next(iter(needs.standby.read().values), None)
+    if deployment is None or deployment.controller != record.uid:
+        return StandbyFacts(deployment)
+    pods = owned_by(deployment, needs.pods.read().values if needs.pods is not None else ())
+    return StandbyFacts(deployment, tuple(x.facts for x in pods if not x.facts.terminating), deployment.replicas > 0)
 
 
 def _version(found: View[str]) -> str | None:

@@ -1,0 +1,122 @@
+"""Starts and stops the standby, and tells it where the agent's pods are."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from agentscaler.api.gate import Gate
+from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.gate.protocols.standby import Backends
+from agentscaler.gate.transport.address import Address
+from agentscaler.kube.client.api import JSON, KubeApi
+from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, problem_of, sentence
+from agentscaler.kube.client.paths import DEPLOYMENTS, PODS, SERVICES
+from agentscaler.kube.manifests.gate_peers import listen_port
+from agentscaler.kube.manifests.owned_objects import MANAGER, fingerprint
+from agentscaler.kube.manifests.standby import BACKENDS, bypassing_service, standby_deployment, standby_name
+from agentscaler.kube.read.live_state import StandbyFacts
+from agentscaler.kube.read.workload import Workload
+from agentscaler.status.facts import Inputs, Outcome
+
+_RETRY_SECONDS: Final = 60.0
+
+
+class _CannotStartError(Exception):
+    """The message names the cause and the remedy."""
+
+
+class StandbyWriter:
+    """The only writer of standbys. Its problems keep a service awake, and block nothing else."""
+
+    def __init__(self, api: KubeApi, gate_image: str) -> None:
+        self._api = api
+        self._gate_image = gate_image
+
+    async def write(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> bool:
+        """Make the standby follow the decision, and return whether anything was written. Never raises a `KubeError`."""
+        facts, workload = inputs.live.standby, inputs.live.workload
+        if facts is None or workload is None:
+            return False
+        written = False
+        try:
+            written = await self._name_pods(inputs, facts, _backends(inputs, workload, outcome))
+            if inputs.decision is not None and inputs.is_new_decision:
+                written |= await self._follow(inputs, facts, workload, outcome, progress)
+        except _CannotStartError as error:
+            progress.standby_problem, progress.standby_failed_at = str(error), inputs.now
+        except KubeError as error:
+            if problem_of(error).stalled:  # Any other write is repeated in the next pass.
+                progress.standby_problem = f"The operator cannot write the standby. {sentence(str(error))}"
+                progress.standby_failed_at = inputs.now
+        return written
+
+    async def _name_pods(self, inputs: Inputs, facts: StandbyFacts, backends: str) -> bool:
+        outdated = [pod for pod in facts.pods if pod.backends != backends]
+        for pod in outdated:
+            body = {"metadata": {"uid": pod.uid, "annotations": {BACKENDS: backends}}}
+            with suppress(NotFound, Conflict):  # The pod is gone.
+                await self._api.patch(PODS.path(inputs.record.namespace, pod.name), body, field_manager=MANAGER)
+        return bool(outdated)
+
+    async def _follow(
+        self, inputs: Inputs, facts: StandbyFacts, workload: Workload, outcome: Outcome, progress: WriteProgress
+    ) -> bool:
+        record, gate = inputs.record, inputs.gate
+        assert inputs.decision is not None
+        if not inputs.decision.standby:
+            progress.standby_problem = ""
+            if facts.is_running:
+                path = DEPLOYMENTS.path(record.namespace, standby_name(record))
+                await self._api.patch(path, {"spec": {"replicas": 0}}, field_manager=MANAGER)
+            return facts.is_running
+        if progress.standby_problem and 0 <= inputs.now - progress.standby_failed_at < _RETRY_SECONDS:
+            return False
+        basis = fingerprint([workload.template.fingerprint, record.spec_raw.get("gate")])
+        is_current = facts.is_running and facts.deployment is not None and facts.deployment.applied_hash == basis
+        # A standby that is replaced cannot hand over its requests, so an update waits until the service sleeps.
+        is_waking = facts.is_running and bool(outcome.replicas) and not inputs.live.ready_replicas
+        writes = gate is not None and bool(workload.template.gate_image) and not is_current and not is_waking
+        if gate is not None and writes:
+            await self._start(inputs, facts, gate, basis)
+        progress.standby_problem = ""
+        return writes
+
+    async def _start(self, inputs: Inputs, facts: StandbyFacts, gate: Gate, basis: str) -> None:
+        record, live, name = inputs.record, facts.deployment, standby_name(inputs.record)
+        taken = _CannotStartError(f"The standby needs the name of Deployment {name}. Rename that Deployment.")
+        if live is not None and live.controller != record.uid:
+            raise taken
+        template = (await self._api.get(DEPLOYMENTS.path(record.namespace, record.target_name)))["spec"]["template"]
+        if service := bypassing_service(template, await self._api.list(SERVICES.path(record.namespace))):
+            raise _CannotStartError(
+                f"Service {service} sends requests past the gate, so they would not wake the service. Use the name of "
+                "the agent's port as its targetPort."
+            )
+        body = standby_deployment(record, gate, template, self._gate_image, basis)
+        if live is None:
+            try:
+                await self._api.create(DEPLOYMENTS.path(record.namespace), body, field_manager=MANAGER)
+            except Conflict:
+                raise taken from None
+            return
+        values = {
+            "/metadata/uid": live.uid,  # a precondition
+            **{f"/metadata/annotations/{k.replace('/', '~1')}": v for k, v in body["metadata"]["annotations"].items()},
+            "/spec/replicas": 1,
+            "/spec/template": body["spec"]["template"],
+        }
+        changes = [{"op": "add", "path": path, "value": value} for path, value in values.items()]
+        await self._api.patch(
+            DEPLOYMENTS.path(record.namespace, name), changes, content_type=JSON, field_manager=MANAGER
+        )
+
+
+def _backends(inputs: Inputs, workload: Workload, outcome: Outcome) -> str:
+    """Return the annotation. The pods of a service that has just been scaled to zero are about to terminate."""
+    port, replicas = listen_port(workload.template.gate_args), outcome.replicas or 0
+    pods = [pod for pod in inputs.live.pods if replicas and pod.address and not pod.terminating]
+    ready = tuple(Address(pod.address, port) for pod in pods if pod.ready)
+    starting = tuple(Address(pod.address, port) for pod in pods if not pod.ready)
+    workers = inputs.decision.settings.workers if inputs.decision is not None and 0 < len(ready) < replicas else None
+    return Backends(ready, starting, workers).encode()

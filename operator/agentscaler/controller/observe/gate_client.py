@@ -1,0 +1,112 @@
+"""The operator's requests to pods: a long poll to each standby, and the idle time of a gate. Both only read."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import resource
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar, TCPConnector
+
+from agentscaler.gate.protocols.standby import IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, Report
+from agentscaler.gate.transport.address import Address
+from agentscaler.kube.manifests.gate_sidecar import ADMIN_PORT
+
+_REQUEST_SECONDS: Final = 3.0
+_MAX_BYTES: Final = 1_000_000
+_MAX_FAILURES: Final = 3
+_PAUSE_SECONDS, _RETRY_SECONDS, _SLOW_RETRY_SECONDS = 0.05, 0.5, 5.0
+_QUICK_RETRIES: Final = 60
+_IDLE: Final = re.compile(rf"^{IDLE_METRIC} (\d+(?:\.\d*)?(?:e[+-]?\d+)?)$".encode(), re.MULTILINE)
+
+
+@dataclass(slots=True)
+class Poll:
+    """What one standby has reported."""
+
+    report: Report | None = None
+    """None until it responds, and after a failure."""
+    failures: int = 0
+    task: asyncio.Task[None] = field(init=False)
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether several attempts in a row have failed."""
+        return self.failures >= _MAX_FAILURES
+
+
+class GateClient:
+    """Keeps the polls of all objects open. `changed` is called with an object's uid when one of its polls changes."""
+
+    def __init__(self, changed: Callable[[str], None]) -> None:
+        self._changed = changed
+        self._polls: dict[str, dict[str, Poll]] = {}
+        self._session: ClientSession | None = None
+
+    def follow(self, uid: str, addresses: Collection[str]) -> Mapping[str, Poll]:
+        """Poll exactly these IP addresses for an object, and return the polls by address."""
+        before, polls = self._polls.pop(uid, {}), {}
+        for address in addresses:
+            if (poll := before.pop(address, None)) is None:
+                poll = Poll()
+                poll.task = asyncio.create_task(self._keep_polling(uid, address, poll))
+            polls[address] = poll
+        for poll in before.values():
+            poll.task.cancel()
+        if polls:
+            self._polls[uid] = polls
+        return polls
+
+    async def idle_seconds(self, addresses: Collection[str]) -> float | None:
+        """Return the shortest idle time of the gates at these IP addresses, or None unless all of them report one."""
+        bodies = await asyncio.gather(*(self._get(each, "/metrics", {}, 0.0) for each in addresses))
+        found = [float(match[1]) for body in bodies if (match := _IDLE.search(body))]
+        return min(found, default=None) if len(found) == len(addresses) else None
+
+    async def close(self) -> None:
+        """End all polls."""
+        for uid in list(self._polls):
+            self.follow(uid, ())
+        if self._session is not None:
+            await self._session.close()
+
+    async def _keep_polling(self, uid: str, address: str, poll: Poll) -> None:
+        while True:
+            before = poll.report, poll.has_failed
+            if poll.report is None:
+                body = await self._get(address, REPORT_PATH, {}, 0.0)
+            else:
+                body = await self._get(address, REPORT_PATH, {"seen": poll.report.encode()}, REPORT_SECONDS)
+            poll.report = Report.decode(body)
+            poll.failures = 0 if poll.report is not None else poll.failures + 1
+            has_changed = (poll.report, poll.has_failed) != before
+            if has_changed:
+                self._changed(uid)
+            retry_seconds = _RETRY_SECONDS if poll.failures < _QUICK_RETRIES else _SLOW_RETRY_SECONDS
+            await asyncio.sleep(retry_seconds if poll.failures else _PAUSE_SECONDS)
+
+    async def _get(self, address: str, path: str, params: Mapping[str, str], wait_seconds: float) -> bytes:
+        """Return the body of a response from an admin port, or nothing after any failure."""
+        url = f"http://{Address(address, ADMIN_PORT)}{path}"
+        timeout = ClientTimeout(total=wait_seconds + _REQUEST_SECONDS, sock_connect=_REQUEST_SECONDS)
+        with suppress(ClientError, OSError):
+            async with self._open().get(url, params=params, timeout=timeout, allow_redirects=False) as response:
+                body = b""
+                while len(body) < _MAX_BYTES and (chunk := await response.content.readany()):
+                    body += chunk
+                return body if response.status == 200 else b""
+        return b""
+
+    def _open(self) -> ClientSession:
+        if self._session is None:
+            # Each sleeping service takes a socket, and some container runtimes have a soft limit of 1,024.
+            _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+            with suppress(OSError, ValueError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+            connector = TCPConnector(limit=0)
+            self._session = ClientSession(connector=connector, cookie_jar=DummyCookieJar(), auto_decompress=False)
+        return self._session

@@ -1,0 +1,53 @@
+"""Combines the pods of a standby and their reports into the core's view. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from agentscaler.controller.observe.gate_client import Poll
+from agentscaler.core.estimators.startup import MIN_OVERDUE_SECONDS
+from agentscaler.core.model.target import Standby
+from agentscaler.kube.manifests.gate_peers import listen_port
+from agentscaler.kube.manifests.gate_sidecar import ADMIN_PORT
+from agentscaler.kube.manifests.standby import standby_name
+from agentscaler.kube.read.live_state import StandbyFacts
+from agentscaler.status.facts import Inputs
+
+
+def standby_of(inputs: Inputs, facts: StandbyFacts, polls: Mapping[str, Poll], write_problem: str) -> Standby:
+    """Return the standby, without the idle time of the agent's pods.
+
+    A poll without a result yet is no problem. Otherwise each new leader would wake every sleeping service.
+    """
+    if not facts.is_running:
+        return Standby(problem=write_problem)
+    reports = [poll.report for poll in polls.values() if poll.report is not None]
+    working = [pod for pod in facts.pods if pod.ready and pod.address in polls and not polls[pod.address].has_failed]
+    ready_at = min((pod.ready_at or inputs.now for pod in working), default=None)
+    return Standby(
+        is_running=True,
+        ready_at=ready_at,
+        problem=write_problem or ("" if working else _problem(inputs, facts, polls)),
+        request=next((each.request for each in reports if each.request), ""),
+        held_runs=sum(each.runs for each in reports),
+    )
+
+
+def _problem(inputs: Inputs, facts: StandbyFacts, polls: Mapping[str, Poll]) -> str:
+    """Return why no pod of the standby works, or an empty string while one is starting."""
+    name, workload = standby_name(inputs.record), inputs.live.workload
+    port = listen_port(workload.template.gate_args if workload is not None else ())
+    between_pods = f"Allow traffic between the pods of this service on port {port}."
+    from_operator = f"Allow traffic from the operator to the pods of this service on port {ADMIN_PORT}."
+    if any(pod.ready for pod in facts.pods):
+        return f"The operator cannot reach the standby. {from_operator}"
+    if any(poll.report is not None and poll.report.is_cut_off for poll in polls.values()):
+        return f"The standby cannot reach the agent's pods. {between_pods}"
+    if facts.deployment is not None and facts.deployment.failure:
+        return f"The standby does not start. Run `kubectl describe deployment {name}` for details."
+    for pod in facts.pods:
+        if pod.stuck is not None:
+            return f"The standby does not start ({pod.stuck.kind}). Run `kubectl describe pod {pod.name}` for details."
+        if inputs.now - pod.created_at > MIN_OVERDUE_SECONDS:
+            return f"The standby is not becoming ready. {between_pods} {from_operator}"
+    return ""

@@ -1,0 +1,135 @@
+"""The Deployment of the standby, derived from that of the agent. Pure.
+
+Its pod has the labels, the port name and the ServiceAccount of the agent's pods. Services, NetworkPolicies and a
+service mesh therefore treat it as one of them. It does not declare the admin port, so the PodMonitor leaves it out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from agentscaler.api.gate import Gate
+from agentscaler.kube.manifests.gate_limits import ignored_path_args
+from agentscaler.kube.manifests.gate_peers import listen_port, sidecar_of
+from agentscaler.kube.manifests.gate_sidecar import ADMIN_PORT, CONTAINER
+from agentscaler.kube.manifests.owned_objects import MANAGED_BY, NAME_LABEL, TEMPLATE_HASH, Body, owner_of
+from agentscaler.kube.watch.store import AgentDeploymentRecord
+
+LABEL: Final = "agentscaler.dev/standby"
+BACKENDS: Final = "agentscaler.dev/backends"
+"""The annotation of a standby's pod that lists the agent's pods."""
+_DIRECTORY: Final = "/etc/agentscaler-standby"
+_GRACE_SECONDS: Final = 3600
+"""A standby that has been replaced by pods keeps forwarding its streams and WebSockets for this long."""
+_MIN_HELD: Final = 100
+_POD_FIELDS: Final = ("serviceAccountName", "imagePullSecrets", "securityContext", "tolerations", "priorityClassName")
+"""Not the node selector or the affinity, which would keep an expensive node from scaling in."""
+_MESHES: Final = ("istio.io", "linkerd.io")
+_SHARED_FLAGS: Final = ("--run-method=", "--run-path=", "--drain-seconds=")
+_PROBES: Final = ("readinessProbe", "livenessProbe", "startupProbe")
+
+
+def standby_name(record: AgentDeploymentRecord) -> str:
+    """Return the name of the standby's Deployment."""
+    return f"{record.name}-standby"
+
+
+def standby_deployment(record: AgentDeploymentRecord, gate: Gate, template: Body, image: str, basis: str) -> Body:
+    """Build the Deployment, with one replica.
+
+    Args:
+        record: The AgentDeployment.
+        gate: Its `spec.gate`.
+        template: The live pod template of the agent, with the gate.
+        image: The image to use unless the spec names one. The agent's own gate may be too old to be a standby.
+        basis: A hash of the inputs, to be stored in an annotation.
+    """
+    metadata, pod, selector = template.get("metadata") or {}, template["spec"], {LABEL: record.name}
+    annotations = (metadata.get("annotations") or {}).items()
+    source = {"path": "backends", "fieldRef": {"fieldPath": f"metadata.annotations['{BACKENDS}']"}}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {
+            "name": standby_name(record),
+            "namespace": record.namespace,
+            "labels": {**MANAGED_BY, NAME_LABEL: record.name},
+            "annotations": {TEMPLATE_HASH: basis},
+            "ownerReferences": [owner_of(record)],
+        },
+        "spec": {
+            "replicas": 1,
+            "revisionHistoryLimit": 0,
+            "selector": {"matchLabels": selector},
+            "template": {
+                "metadata": {
+                    "labels": {**(metadata.get("labels") or {}), **selector},
+                    "annotations": {key: value for key, value in annotations if key.split("/")[0].endswith(_MESHES)},
+                },
+                "spec": {
+                    **{name: pod[name] for name in _POD_FIELDS if name in pod},
+                    "automountServiceAccountToken": False,
+                    "enableServiceLinks": False,
+                    "terminationGracePeriodSeconds": max(pod.get("terminationGracePeriodSeconds", 0), _GRACE_SECONDS),
+                    "containers": [_container(pod, gate, gate.image or image)],
+                    "volumes": [{"name": "backends", "downwardAPI": {"items": [source]}}],
+                },
+            },
+        },
+    }
+
+
+def bypassing_service(template: Body, services: Iterable[Body]) -> str:
+    """Return the name of a Service that sends the agent's requests past the gate, or an empty string."""
+    labels, args = (template.get("metadata") or {}).get("labels") or {}, sidecar_of(template["spec"]).get("args") or ()
+    agent_ports = {each.rpartition(":")[2] for each in args if each.startswith("--agent=")}
+    for service in services:
+        selector, ports = service["spec"].get("selector"), service["spec"].get("ports") or ()
+        if selector and selector.items() <= labels.items() and agent_ports & {str(x["targetPort"]) for x in ports}:
+            return str(service["metadata"]["name"])
+    return ""
+
+
+def _container(pod: Body, gate: Gate, image: str) -> Body:
+    sidecar = sidecar_of(pod)
+    port, hold_seconds = listen_port(sidecar["args"]), gate.sleep and gate.sleep.max_hold_seconds
+    declared = [each for container in pod["containers"] for each in container.get("ports") or ()]
+    args = [
+        *("gate", f"--standby={_DIRECTORY}/backends", f"--listen=:{port}", f"--admin=:{ADMIN_PORT}"),
+        f"--queue-size={max(gate.queue_size or 0, _MIN_HELD)}",
+        *([f"--max-hold-seconds={hold_seconds}"] if hold_seconds else ()),
+        *(each for each in sidecar["args"] if each.startswith(_SHARED_FLAGS)),
+        *ignored_path_args(gate),
+        *(f"--probe-path={path}" for path in sorted(set(_probe_paths(pod["containers"])))),
+    ]
+    return {
+        "name": CONTAINER,
+        "image": image,
+        "args": args,
+        "ports": [_without_host(each) for each in declared if each["containerPort"] == port],
+        "readinessProbe": {"httpGet": {"path": "/readyz", "port": ADMIN_PORT}, "timeoutSeconds": 5, "periodSeconds": 5},
+        "resources": gate.resources if gate.resources is not None else _resources(sidecar),
+        "securityContext": sidecar.get("securityContext") or {},
+        "volumeMounts": [{"name": "backends", "mountPath": _DIRECTORY}],
+    }
+
+
+def _probe_paths(containers: Iterable[Body]) -> Iterator[str]:
+    for container in containers:
+        for probe in _PROBES:
+            if get := (container.get(probe) or {}).get("httpGet"):
+                yield "/" + str(get.get("path") or "").partition("?")[0].removeprefix("/")
+
+
+def _without_host(port: Mapping[str, Any]) -> Body:
+    return {name: value for name, value in port.items() if not name.startswith("host")}
+
+
+def _resources(sidecar: Body) -> Body:
+    """Return the default resources. A quota that requires a CPU limit of the sidecar requires one here too."""
+    cpu = ((sidecar.get("resources") or {}).get("limits") or {}).get("cpu")
+    return {
+        "requests": {"cpu": "10m", "memory": "48Mi"},
+        "limits": {"memory": "128Mi", **({"cpu": cpu} if cpu else {})},
+    }
