@@ -67,8 +67,9 @@ class Running:
         return requests.get(f"http://127.0.0.1:{self.logged('serving')['port']}{path}", timeout=REQUEST_SECONDS)
 
     def metric(self, name: str) -> float:
+        """Return the sum of a metric's series. The name may be followed by all labels of one series."""
         lines = self.get("/metrics").text.splitlines()
-        return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith(name))
+        return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))
 
     def exit_code(self) -> int:
         return self.process.wait(SLOW_SECONDS)
