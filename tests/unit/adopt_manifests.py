@@ -56,10 +56,19 @@ QUEUES = [
         trigger("aws-sqs-queue", queueURL="https://sqs.eu-west-1.amazonaws.com/1/runs.fifo", awsRegion="eu-west-1"),
         demand("sqs-waiting", "sqs-running", 5, queue="runs.fifo"),
     ),
+    (
+        trigger("aws-sqs-queue", queueURL="runs", scaleOnInFlight="true"),
+        demand("sqs-waiting", "sqs-running", 5, queue="runs"),
+    ),
+    (trigger("redis", listName="bull:jobs:wait"), demand("bullmq-waiting", "bullmq-running", 5, queue="jobs")),
+    (
+        trigger("redis", listName="{bull}:jobs:wait"),
+        demand("bullmq-waiting", "bullmq-running", 5, queue="jobs", keyPrefix="{bull}"),
+    ),
     (trigger("kafka", consumerGroup="g", topic="1e3"), demand("kafka-lag", None, 10, group="g", topic="1e3")),
     (
-        trigger("temporal", taskQueue="agent-runs", namespace="a.b", targetQueueSize="3"),
-        demand("temporal-backlog", None, 3, taskQueue="agent_runs", temporalNamespace="a_b"),
+        trigger("temporal", taskQueue="agent-runs:v/2", namespace="a.b", targetQueueSize="3"),
+        demand("temporal-backlog", None, 3, taskQueue="agent_runs_v_2", temporalNamespace="a_b"),
     ),
 ]
 """Queue triggers, each with the externalDemand that it means."""
