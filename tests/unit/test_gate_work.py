@@ -41,13 +41,15 @@ class Pod:
         self.now += seconds
         return self.work.pending()
 
-    def open(self, target: str, *messages: Message, run: bool = False, kind: str = "", size: int = 0) -> Progress:
+    def open(
+        self, target: str, *messages: Message, run: bool = False, kind: str = "", size: int = 0, mcp: str = ""
+    ) -> Progress:
         request = Progress(self.work, self._sessions, target, lambda: self.closed.append(target))
         self._open[request] = stack = ExitStack()
         stack.enter_context(self.work.tracking(request))
         stack.callback(request.ended)
         request.classified(messages, is_run=run)
-        request.sending("POST" if run or messages or size else "GET", size)
+        request.sending("POST" if run or messages or size else "GET", size, mcp)
         if kind:
             request.responded(200, {"Content-Type": kind})
         return request
@@ -215,6 +217,14 @@ def test_an_mcp_call_continues_if_its_client_leaves_before_the_result(answered: 
         call.read(event({"jsonrpc": "2.0", "id": 1, "result": {}}))
     pod.leave(call)
     assert pod.after(0) == (not answered)
+
+
+@pytest.mark.parametrize(("version", "work"), [("2025-11-25", 1), ("2026-07-28", 0)])
+def test_a_closed_stream_cancels_an_mcp_call_only_in_newer_versions(version: str, work: int) -> None:
+    pod = Pod()
+    call = pod.open("/mcp", Message("tools/call", 1), run=True, kind=SSE, mcp=version)
+    pod.leave(call)
+    assert pod.after(0) == work
 
 
 def test_a_websocket_is_work_while_a_short_message_has_no_reply() -> None:
