@@ -7,7 +7,15 @@ from typing import Any
 import pytest
 
 from agentscaler.core.model.observation import SignalName
-from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, POD_DISRUPTION_BUDGETS, PODS
+from agentscaler.kube.client.errors import Unavailable
+from agentscaler.kube.client.paths import (
+    AGENT_DEPLOYMENTS,
+    CONFIG_MAPS,
+    DEPLOYMENTS,
+    POD_DISRUPTION_BUDGETS,
+    PODS,
+    access,
+)
 from agentscaler.kube.manifests.disruption_marks import PROTECTS_PODS, RECORD
 from tests.component.act_stage import RATES, Stage
 
@@ -156,3 +164,55 @@ async def test_the_budget_lets_a_drain_evict_an_unready_pod_and_goes_with_its_ob
     assert budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
     stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(stage.namespace, "one")).raise_for_status()
     await stage.until(lambda: not budgets(stage), "the removal of the budget")
+
+
+def refuse(monkeypatch, stage, method, resource):
+    """Make the operator's requests of one method for one resource fail."""
+    original = getattr(stage.api, method)
+
+    async def failing(path, *args, **options):
+        if f"/{resource}/" in path:
+            raise Unavailable("refused by the test", access=access(method.upper(), path))
+        return await original(path, *args, **options)
+
+    monkeypatch.setattr(stage.api, method, failing)
+
+
+async def test_the_budget_ends_at_the_time_limit_although_pods_cannot_be_written(stage, monkeypatch):
+    await with_budget(stage, maxSeconds=600)
+    refuse(monkeypatch, stage, "patch", "pods")
+    stage.now += 600
+    await stage.tick(3)
+    assert not budgets(stage)
+
+
+async def test_the_budget_ends_at_the_time_limit_of_a_blocked_object_after_a_failed_request(stage, monkeypatch):
+    busy, _ = await with_budget(stage, maxSeconds=600)
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"container": "missing"}})
+    await stage.until(lambda: stage.conditions().get("Stalled") == "True", "the blocked object")
+    with monkeypatch.context() as patch:
+        refuse(patch, stage, "delete", "poddisruptionbudgets")
+        stage.now += 600
+        await stage.until(lambda: not marks(stage, busy), "the end of the marks")
+    await stage.tick(8)
+    assert not budgets(stage)
+
+
+async def test_the_budget_does_not_keep_the_orphaned_pods_of_a_deleted_workload(stage):
+    await with_budget(stage)
+    path, orphan = DEPLOYMENTS.path(stage.namespace, "web"), {"propagationPolicy": "Orphan"}
+    stage.cluster.request("DELETE", path, params=orphan).raise_for_status()
+    await stage.until(lambda: stage.find(path) is None, "the deletion")
+    await stage.tick(3)
+    assert not budgets(stage)
+
+
+async def test_a_budget_whose_pods_are_gone_goes_with_its_option(stage):
+    busy, _ = await with_budget(stage)
+    stage.merge(PODS.path(stage.namespace, busy), {"metadata": {"annotations": dict.fromkeys((*PROTECTED, RECORD))}})
+    stage.agents.in_flight[busy] = 0.0
+    spec = {"disruptionProtection": {"podDisruptionBudget": False}}
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": spec})
+    stage.start()
+    await stage.tick(3)
+    assert not budgets(stage)

@@ -8,7 +8,7 @@ one label, with its own uid, and keeps it. The budget's selector changes instead
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -16,6 +16,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Conflict, NotFound
 from agentscaler.kube.client.paths import POD_DISRUPTION_BUDGETS, PODS
+from agentscaler.kube.manifests.disruption_marks import Marks
 from agentscaler.kube.manifests.owned_objects import MANAGED_BY, NAME_LABEL, PROTECTION_MANAGER, Body, owner_of
 from agentscaler.kube.read.live_state_parser import is_finished, pod_facts
 from agentscaler.kube.read.workload import Workload
@@ -25,6 +26,9 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.status.facts import Event
 
 UID_LABEL: Final = "agentscaler.dev/pod-uid"
+
+Expiry = Callable[[Marks], bool]
+"""Returns whether a protection has reached its time limit."""
 
 
 class Synced(NamedTuple):
@@ -41,8 +45,10 @@ class _Pod(NamedTuple):
     labels: Mapping[str, str]
 
 
-async def sync(api: KubeApi, record: AgentDeploymentRecord, workload: Workload) -> Synced:
-    """Make the budget select the pods whose protection is active.
+async def sync(api: KubeApi, record: AgentDeploymentRecord, workload: Workload, is_over: Expiry) -> Synced:
+    """Make the budget select the pods whose protection is active and within its time limit.
+
+    The limit does not depend on a write to a pod, which an admission webhook could keep refusing.
 
     Raises:
         KubeError: A request has failed.
@@ -54,16 +60,16 @@ async def sync(api: KubeApi, record: AgentDeploymentRecord, workload: Workload) 
         PODS.path(record.namespace),
         label_selector=workload.selector,
         resource_version="",
-        keep=lambda body: _protected(body, record.name),
+        keep=lambda body: _protected(body, record.name, is_over),
     )
     rivals = {pod.name: name for pod in pods if (name := _selecting(others, pod))}
     chosen = [pod for pod in pods if pod.name not in rivals]
+    written = await _write(api, record, live, sorted(pod.uid for pod in chosen))
     for pod in chosen:
         if pod.labels.get(UID_LABEL) != pod.uid:
             body = {"metadata": {"uid": pod.uid, "labels": {UID_LABEL: pod.uid}}}
             with suppress(NotFound, Conflict):  # The pod is gone.
                 await api.patch(PODS.path(record.namespace, pod.name), body, field_manager=PROTECTION_MANAGER)
-    written = await _write(api, record, live, sorted(pod.uid for pod in chosen))
     return Synced(bool(chosen), written, tuple(map(_left_out, sorted(set(rivals.values())))))
 
 
@@ -123,9 +129,15 @@ def _is_ours(budget: Body, owner: str) -> bool:
     return has_labels and metadata["name"] == f"agentscaler-protection-{owner}"
 
 
-def _protected(body: Body, owner: str) -> _Pod | None:
+def _protected(body: Body, owner: str, is_over: Expiry) -> _Pod | None:
     pod = pod_facts(body)
-    if is_finished(body) or pod.terminating or not pod.marks.is_active or pod.marks.owner != owner:
+    if (
+        is_finished(body)
+        or pod.terminating
+        or not pod.marks.is_active
+        or pod.marks.owner != owner
+        or is_over(pod.marks)
+    ):
         return None
     return _Pod(pod.name, pod.uid, body["metadata"].get("labels") or {})
 

@@ -16,7 +16,7 @@ from agentscaler.kube.client.api import APPLY, KubeApi
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, problem_of, sentence
 from agentscaler.kube.client.paths import CONFIG_MAPS, PODS
 from agentscaler.kube.manifests import disruption_marks
-from agentscaler.kube.manifests.disruption_marks import Annotations
+from agentscaler.kube.manifests.disruption_marks import Annotations, Marks
 from agentscaler.kube.manifests.owned_objects import PROTECTION_MANAGER
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.pods import pods_of
@@ -45,30 +45,35 @@ class Protector:
         """Return whether anything was written, and the events to emit. Never raises a `KubeError`."""
         workload = inputs.live.workload
         protection = inputs.spec.disruption_protection if inputs.spec is not None else None
-        if protection is None or workload is None:
+        if protection is None or (workload is None and not inputs.live.known):
             return False, ()
-        marked, expired = await self._mark(inputs, protection, workload)
-        is_protecting = any(pod.marks.is_active for pod in inputs.live.pods)
-        if protection.pod_disruption_budget:
+        marked, expired = await self._mark(inputs, protection, workload) if workload else (False, ())
+        # A deleted workload can leave its pods behind, and their marks no longer expire.
+        covered = workload if protection.pod_disruption_budget else None
+        is_due = progress.has_budget is not False
+        if covered is not None:
             # While pods are protected, each decision also looks for budgets that others have added.
-            is_due = marked or (inputs.is_new_decision and (is_protecting or progress.has_budget is not False))
-        else:
-            is_due = bool(progress.has_budget) or (progress.has_budget is None and is_protecting)
+            is_protecting = any(
+                pod.marks.is_active and pod.marks.owner == inputs.record.name for pod in inputs.live.pods
+            )
+            is_regular = inputs.is_new_decision or inputs.decision is None  # A blocked object has no decisions.
+            is_due = marked or (is_regular and (is_due or is_protecting))
         if not is_due:
             return marked, expired
-        written, events = await self._budget(
-            inputs, workload, progress, is_wanted=bool(protection.pod_disruption_budget)
-        )
+        written, events = await self._budget(inputs, protection, covered, progress)
         return marked or written, (*expired, *events)
 
     async def _budget(
-        self, inputs: Inputs, workload: Workload, progress: WriteProgress, *, is_wanted: bool
+        self, inputs: Inputs, protection: DisruptionProtection, workload: Workload | None, progress: WriteProgress
     ) -> tuple[bool, tuple[Event, ...]]:
+        """Make the budget cover the protected pods of a workload. Without one, remove the budget."""
         record = inputs.record
         try:
-            if is_wanted:
+            if workload is not None:
                 progress.has_budget = True  # until the result is known
-                progress.has_budget, written, events = await disruption_budget.sync(self._api, record, workload)
+                progress.has_budget, written, events = await disruption_budget.sync(
+                    self._api, record, workload, lambda marks: _is_over(marks, protection, inputs.now)
+                )
                 return written, events
             with suppress(Forbidden):  # Without this permission the operator cannot have created one.
                 await disruption_budget.remove(self._api, record.namespace, record.name)
@@ -125,7 +130,7 @@ def changes(
             due.append(Change(pod, disruption_marks.protect(marks, owner, now, for_budget=for_budget) if risk else {}))
         elif risk is False:
             due.append(Change(pod, disruption_marks.release(marks)))
-        elif marks.is_active and abs(now - marks.since) >= protection.limit_seconds:
+        elif marks.is_active and _is_over(marks, protection, now):
             due.append(Change(pod, disruption_marks.expire(marks), expires=True))
     return [change for change in due if change.annotations]
 
@@ -143,6 +148,10 @@ async def annotate(api: KubeApi, namespace: str, due: Sequence[Change]) -> None:
             await api.patch(PODS.path(namespace, change.pod.name), body, field_manager=PROTECTION_MANAGER)
 
     await asyncio.gather(*map(write, due))
+
+
+def _is_over(marks: Marks, protection: DisruptionProtection, now: float) -> bool:
+    return abs(now - marks.since) >= protection.limit_seconds
 
 
 def _warn(record: AgentDeploymentRecord, error: KubeError) -> None:
