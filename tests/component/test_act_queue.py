@@ -116,3 +116,15 @@ async def test_adopted_deployment_takes_the_variable_from_the_config_map(plain: 
     await plain.settle()
     live = plain.get(DEPLOYMENTS.path(plain.namespace, "theirs"))
     assert (revision(plain, "theirs"), live["spec"]["template"]["spec"]) == ("3", pod)
+
+
+async def test_a_worker_that_keda_left_at_zero_starts_after_its_dry_run(plain: Stage) -> None:
+    plain.foreign_deployment("theirs", 1)
+    plain.merge(DEPLOYMENTS.path(plain.namespace, "theirs", "scale"), {"spec": {"replicas": 0}}, "keda")
+    replicas = {"min": 1, "externalDemand": DEMAND}
+    plain.apply(scaleTargetRef=THEIRS, tuning={"replicas": {**replicas, "mode": "Recommend"}})
+    await plain.tick(3)
+    assert plain.deployment("theirs")["spec"]["replicas"] == 0
+    jobs(plain, 20, 0)
+    plain.apply(scaleTargetRef=THEIRS, tuning={"replicas": replicas})
+    await plain.until(lambda: plain.deployment("theirs")["spec"]["replicas"] > 1, "pods for the jobs")

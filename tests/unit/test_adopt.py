@@ -160,6 +160,11 @@ def test_cron_alone_scales_to_zero_outside_its_windows() -> None:
     assert replicas["schedules"][1:] == [{"name": "idle", "start": "00:00", "end": "24:00", "min": 0}]
 
 
+@pytest.mark.parametrize(("source", "can_stay_stopped"), [(trigger("prometheus", query="up"), True), (REDIS, False)])
+def test_a_zero_that_would_count_as_a_manual_stop_is_mentioned(source: Body, can_stay_stopped: bool) -> None:
+    assert ("counts as stopped by hand" in adopted(scaled_object(source))[1]) is can_stay_stopped
+
+
 def test_lists_and_documents_give_one_result_per_workload() -> None:
     generated = hpa() | {"metadata": {"name": "keda-hpa-web-so", "labels": {"scaledobject.keda.sh/name": "web-so"}}}
     stateful = {"metadata": {"name": "s"}, "spec": hpa(scaleTargetRef=TARGET | {"kind": "StatefulSet"})["spec"]}

@@ -392,10 +392,13 @@ def test_unknown_queue_is_reported_although_the_pods_report_their_own_load():
 
 
 @pytest.mark.parametrize(
-    ("policy", "by_keda", "replicas"), [(worker(), False, 5), (POLICY, True, 1), (POLICY, False, 0)]
+    ("policy", "has_autoscaler", "replicas"), [(worker(), False, 5), (POLICY, True, 1), (POLICY, False, 0)]
 )
-def test_a_workload_adopted_at_zero_starts_unless_only_a_user_can_have_stopped_it(policy, by_keda, replicas):
-    loop = Loop(policy, Target(0, 0, adopted=True, sized_by_keda=by_keda))
+def test_a_workload_adopted_at_zero_starts_unless_only_a_user_can_have_stopped_it(policy, has_autoscaler, replicas):
+    loop = Loop(policy, Target(0, 0, adopted=True, conflict=has_autoscaler))
+    if has_autoscaler:
+        assert loop.tick(seen(20)).settings.replicas == 0
+        loop.target = replace(loop.target, conflict=False)
     assert loop.tick(seen(20)).settings.replicas == replicas
 
 

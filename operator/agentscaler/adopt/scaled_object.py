@@ -130,6 +130,11 @@ def _scale_to_zero(draft: Draft, *, can_wake: bool) -> None:
         draft.carry_bound(origin, "min", 0)
         return
     draft.carry_bound(origin, "min", 1)
+    if "externalDemand" not in draft.replicas:
+        draft.next_steps.append(
+            "Apply this before you delete the ScaledObject. Otherwise a workload that KEDA has left at zero pods "
+            "counts as stopped by hand, and stays stopped until you scale it."
+        )
     if can_wake and schedules:
         # Where windows overlap, the highest min applies.
         draft.carry(origin, _SCHEDULES, [*schedules, {"name": "idle", "start": "00:00", "end": "24:00", "min": 0}])

@@ -28,9 +28,10 @@ def requested_replicas(policy: Policy, state: ControllerState) -> int | None:
 def track_replica_requests(ctx: DecisionContext) -> ControllerState:
     """Record `spec.replicas`, and whether the Deployment was scaled to zero by hand.
 
-    Zero counts as manual if the last decision kept pods and no schedule allows zero. A zero that the operator or KEDA
-    wrote does not count. A workload that is adopted at zero stays there, unless it has a queue: zero is then the
-    normal state that any autoscaler leaves behind.
+    Zero counts as manual if the last decision kept pods and no schedule allows zero. A zero that the operator wrote
+    does not count, nor one that appears while another autoscaler has the workload. A workload that is adopted at zero
+    stays there, unless it has a queue: zero is then the normal state that any autoscaler leaves behind. The API server
+    records no field manager for a zero that is written through `/scale`, so KEDA's looks like that of `kubectl scale`.
     """
     state = ctx.state
     policy = ctx.policy.replicas
@@ -39,7 +40,7 @@ def track_replica_requests(ctx: DecisionContext) -> ControllerState:
     last = state.settings if state.decided_at else None  # without a decision, they come from an earlier object
     had_pods = last.replicas > 0 if last else target.adopted and policy.queue is None
     manual = had_pods and policy.min > 0 and not target.sized_by_us and not target.conflict
-    stopped = ctx.current.replicas == 0 and (state.stopped or manual) and not target.sized_by_keda
+    stopped = ctx.current.replicas == 0 and (state.stopped or manual)
     state = replace(state, stopped=stopped)
     if requested is not None:
         state = replace(state, needs=(Sample(ctx.now, float(requested)),))

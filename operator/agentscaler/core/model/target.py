@@ -105,8 +105,6 @@ class Target:
 
     The operator checks this and `workers_pending` only when a decision would scale in, and then decides again.
     """
-    sized_by_keda: bool = False
-    """KEDA wrote the current replica count."""
     removal: Removal | None = None
     """None if the operator can choose the pods to remove. It is also set only when a decision would scale in."""
     standby: Standby | None = None

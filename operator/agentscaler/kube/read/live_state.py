@@ -217,7 +217,6 @@ class LiveState:
             remembered=bool(self.unread),
             may_grow=self.conflict is not None and self.conflict.may_grow,
             sized_by_us=workload.sized_by_us,
-            sized_by_keda=workload.sized_by_keda,
             image=workload.template.images.get(self.container, ""),
             worker_gate=not has_inbound(workload.template.gate_args),
             ignores_readiness=workload.removal_order is not RemovalOrder.DELETION_COST,

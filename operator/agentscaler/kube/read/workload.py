@@ -156,11 +156,6 @@ class Workload:
         return bool(self.scale_writers) and OUR_MANAGERS.issuperset(self.scale_writers)
 
     @property
-    def sized_by_keda(self) -> bool:
-        """Whether KEDA alone wrote the live replica count."""
-        return set(self.scale_writers) == {"keda"}
-
-    @property
     def changing(self) -> bool:
         """Whether pods are starting, unready or being replaced or removed."""
         return self.rolling_out or not self.replicas == self.status_replicas == self.ready
