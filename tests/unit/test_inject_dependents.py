@@ -144,6 +144,47 @@ def test_other_workloads_behind_the_service_keep_their_traffic(kind):
     assert f"{kind} x" not in warnings(BASE + other(kind, [{"name": "http", "containerPort": 8080}]))
 
 
+def test_a_port_name_that_means_another_port_in_another_workload_is_refused():
+    ports = [{"name": "http", "containerPort": 7000}, {"name": "api", "containerPort": 8080}]
+    result = run(BASE + other("Deployment", ports), *WEB)
+    assert (result.exit_code, "also selects Deployment x" in result.stderr) == (2, True)
+
+
+def test_an_istio_policy_that_also_selects_another_workload_is_named():
+    """All gates have the same port, so an exception for this one also exempts the other from the DENY rule."""
+    policy, shared = istio("DENY", to(notPorts=["8080"])), "AuthorizationPolicy x now treats port 15080 like 8080"
+    assert shared in warnings(BASE + other("Deployment", [{"name": "http", "containerPort": 15080}]) + policy)
+    assert shared not in warnings(BASE + policy)
+
+
+def test_a_deny_rule_of_another_namespace_is_named():
+    """The root namespace of a mesh is configurable, and its policies apply to all namespaces."""
+    policy = istio("DENY", to(ports=["8080"])).replace("  name: x", "  name: x\n  namespace: mesh")
+    result = run(policy + BASE.replace("  name: web", "  name: web\n  namespace: shop"), *WEB)
+    assert result.stdout.startswith(policy)
+    assert "AuthorizationPolicy mesh/x names port 8080" in result.stderr
+
+
+def claiming(kind, *modes):
+    volume = "      volumes: [{name: data, persistentVolumeClaim: {claimName: x}}]\n      containers:"
+    claim = document("v1", "PersistentVolumeClaim", {"accessModes": list(modes)})
+    return BASE.replace("kind: Deployment", f"kind: {kind}").replace("      containers:", volume) + claim
+
+
+@pytest.mark.parametrize(
+    ("text", "is_single"),
+    [
+        (claiming("Deployment", "ReadWriteOnce"), True),
+        (claiming("StatefulSet", "ReadWriteOncePod"), True),
+        (claiming("Deployment", "ReadWriteOnce", "ReadWriteMany"), False),
+        (claiming("Deployment", "ReadWriteOnce").replace("claimName: x", "claimName: other"), False),
+    ],
+    ids=["one node", "one pod", "many nodes", "another claim"],
+)
+def test_a_volume_that_replicas_cannot_share_is_named(text, is_single):
+    assert ("mount PersistentVolumeClaim x" in warnings(text)) is is_single
+
+
 def annotated(key, value):
     return DEPLOYMENT + SERVICE.replace("  name: web", f"  name: web\n  annotations: {{{key}: '{value}'}}")
 

@@ -24,6 +24,11 @@ def is_workload_policy(body: Body) -> bool:
     return is_istio and not (at(body, "spec", "targetRef") or at(body, "spec", "targetRefs"))
 
 
+def is_followed(policy: Body, workload: Body) -> bool:
+    """Return whether `follow` does all that an object needs. Any other namespace may be the mesh's root namespace."""
+    return is_workload_policy(policy) and (_is_in_scope(policy, workload) or not _selects(policy, workload))
+
+
 def follow(workload: Body, objects: Sequence[Body], old: int, new: int, *, only_tighten: bool) -> Iterator[str]:
     """Add the new port to each list that has the old one, and yield warnings.
 
@@ -44,7 +49,7 @@ def follow(workload: Body, objects: Sequence[Body], old: int, new: int, *, only_
             listed, tightens = list(map(str, ports)), is_negated == _allows(policy)
             if str(old) in listed and str(new) not in listed and (tightens or not only_tighten):
                 ports.append(str(new))
-                if not at(policy, "spec", "selector", "matchLabels"):
+                if _is_shared(policy, workload, objects):
                     yield f"{title(policy)} now treats port {new} like {old} for all its pods. Check other gated ones."
 
 
@@ -69,12 +74,25 @@ def _allows(policy: Body) -> bool:
 
 
 def _applying(workload: Body, objects: Sequence[Body]) -> list[Body]:
-    return [
-        policy
-        for policy in filter(is_workload_policy, objects)
-        if same_namespace(policy, workload) or namespace_of(policy) == _ROOT_NAMESPACE
-        if selects(at(policy, "spec", "selector") or {}, workload)
-    ]
+    return [each for each in filter(is_workload_policy, objects) if _applies(each, workload)]
+
+
+def _is_shared(policy: Body, workload: Body, objects: Sequence[Body]) -> bool:
+    """Return whether a policy covers other pods too. All gates have the same port, so a rule for it covers theirs."""
+    others = (each for each in objects if each is not workload and at(each, "spec", "template"))
+    return not at(policy, "spec", "selector", "matchLabels") or any(_applies(policy, each) for each in others)
+
+
+def _applies(policy: Body, workload: Body) -> bool:
+    return _is_in_scope(policy, workload) and _selects(policy, workload)
+
+
+def _is_in_scope(policy: Body, workload: Body) -> bool:
+    return same_namespace(policy, workload) or namespace_of(policy) == _ROOT_NAMESPACE
+
+
+def _selects(policy: Body, workload: Body) -> bool:
+    return selects(at(policy, "spec", "selector") or {}, workload)
 
 
 def _port_lists(policy: Body) -> Iterator[tuple[list[Any], bool]]:

@@ -1,4 +1,4 @@
-"""Refuses the gate for a port that it would break: that of a gRPC server, or the probe port of a queue worker."""
+"""Finds what the gate or scaling would break: a gRPC port, a queue worker's probe port, or a volume for one node."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from agentscaler.manifest_objects import Body, at, name_of, same_namespace, titl
 
 KINDS: Final = ("Ingress", "GRPCRoute")
 """The kinds that can declare the protocol of a Service."""
+CLAIM: Final = "PersistentVolumeClaim"
 
 _OPERATIONAL_PORT: Final = re.compile(r"metrics|probe|health|ready|liveness")
 _WORKER: Final = re.compile(r"(^|[-_.])workers?($|[-_.])")
@@ -50,6 +51,21 @@ def worker_sign(owner: Body, agent: Body, port: int | None, objects: Sequence[Bo
     ]
     is_named = any(_WORKER.search(name) for name in (name_of(owner), agent["name"]))
     return "is a worker to which no Service sends requests" if is_named or "worker" in words else ""
+
+
+def volume_warnings(owner: Body, objects: Sequence[Body]) -> Iterator[str]:
+    """Warn about each claim in the input that all replicas would mount, although only one node or pod can."""
+    volumes = at(owner, "spec", "template", "spec", "volumes") or ()
+    mounted = {at(each, "persistentVolumeClaim", "claimName") for each in volumes}
+    for claim in objects:
+        if claim["kind"] == CLAIM and name_of(claim) in mounted and same_namespace(claim, owner):
+            modes = at(claim, "spec", "accessModes") or ()
+            if modes and all(each.startswith("ReadWriteOnce") for each in modes):
+                yield (
+                    f"All pods of {title(owner)} mount {title(claim)}, which is {modes[0]}. A second replica may not "
+                    "start, or may share files that are meant for one. Move that state out of the pod, or set "
+                    "tuning.replicas.max to 1."
+                )
 
 
 def _declaring_http2(service: Body, port: Body, objects: Sequence[Body]) -> Iterator[Body]:

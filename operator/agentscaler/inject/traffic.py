@@ -75,7 +75,7 @@ def _follow_in_policies(workload: Body, objects: Sequence[Body], agent_port: int
         yield from network_policies.follow(workload, objects, old, new)
     yield from mesh_policies.follow(workload, objects, old, new, only_tighten=not has_moved)
     for each in objects:
-        is_understood = network_policies.is_network_policy(each) or mesh_policies.is_workload_policy(each)
+        is_understood = network_policies.is_network_policy(each) or mesh_policies.is_followed(each, workload)
         if each["kind"] in POLICY_KINDS and not is_understood and _names(each, old) and not _names(each, new):
             yield f"{title(each)} names port {old}. If it applies to {title(workload)}, give it port {new} too."
     what = "receives requests on" if has_moved else "can also be reached, past the gate, on"
@@ -95,9 +95,10 @@ def _check_other_pods(service: Body, objects: Sequence[Body], port: int, name: s
         if not at(other, "spec", "template") or not serves(service, other):
             continue
         ports = pod_ports(other)
-        if any(each.get("name") == name for each in ports):
+        named = {each["containerPort"] for each in ports if each.get("name") == name}
+        if named & {port, LISTEN_PORT}:
             continue
-        if not ports or any(each["containerPort"] == port for each in ports):
+        if named or not ports or any(each["containerPort"] == port for each in ports):
             raise InjectError(
                 f"{title(service)} must target the port name {name} to reach the gate, but it also selects "
                 f"{title(other)}, whose port {port} does not have that name: declare it with the same name in both, "

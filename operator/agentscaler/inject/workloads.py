@@ -30,7 +30,16 @@ GRACE_SECONDS: Final = 600
 
 _KUBERNETES_GRACE_SECONDS: Final = 30
 _AUTOSCALERS: Final = ("HorizontalPodAutoscaler", "ScaledObject")
-_KINDS: Final = (*WORKLOADS, *_AUTOSCALERS, KIND, "Service", "DaemonSet", *POLICY_KINDS, *suitability.KINDS)
+_KINDS: Final = (
+    *WORKLOADS,
+    *_AUTOSCALERS,
+    KIND,
+    "Service",
+    "DaemonSet",
+    *POLICY_KINDS,
+    *suitability.KINDS,
+    suitability.CLAIM,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +167,7 @@ def _inject(workload: Body, record: AgentDeploymentRecord, objects: Sequence[Bod
         yield from route_to_gate(owner, objects, was_named=True)
     else:
         yield from _equip(owner, record, objects, options)
+    yield from suitability.volume_warnings(owner, objects)
     if warning := short_grace_warning(pod):
         yield f"{title(owner)}: {warning} The option --grace-seconds does that."
     for each in objects:
