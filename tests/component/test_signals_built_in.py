@@ -32,6 +32,7 @@ CASES = [
     ("agents", "redis-list", {"key": "j.bs"}, NO_SERIES),
     ("agents", "redis-list", {"key": "drained", "db": "1"}, Unknown("Add db1=drained to --check-single-keys")),
     ("agents", "redis-list", {"key": "bull:jobs:wait"}, Unknown("Use the templates bullmq-waiting")),
+    ("agents", "redis-list", {"key": "{bull}:idle:wait"}, Unknown("Use the templates bullmq-waiting")),
     ("no-exporter", "redis-list", {"key": "jobs"}, NO_SERIES),
     ("redis-down", "redis-list", {"key": "jobs"}, Unknown("cannot reach its Redis")),
     ("exporter-down", "redis-list", {"key": "jobs"}, Unknown("cannot be scraped")),

@@ -85,7 +85,7 @@ _UNKNOWN_LAG: Final = Doubt(
     "XDEL of an unread entry until the group has read past it. Avoid XDEL on unread entries.",
 )
 _PART_OF_BULLMQ: Final = Doubt(
-    f"{_size('${key}')} and on (key) {_size('bull:.+:wait')}",
+    f"{_size('${key}')} and on (key) {_size('(bull|[{]bull[}]):.+:wait')}",
     Reason.SIGNALS_PARTIAL,
     "The list ${key} lacks BullMQ's prioritized and delayed jobs, so they would not start a pod. Use the templates "
     "bullmq-waiting and bullmq-running.",

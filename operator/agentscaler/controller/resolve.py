@@ -9,7 +9,7 @@ from typing import Final
 
 from agentscaler.controller.tracked_object import TrackedObject
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.policy import Policy, ReplicaPolicy
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy import choices
 from agentscaler.policy.resolve import Resolved, resolve
@@ -46,6 +46,11 @@ def _shared(resolved: Resolved) -> Resolved:
     return replace(resolved, spec=resolved.spec.model_copy(update=blocks), policy=policy, effective=first.effective)
 
 
+def _can_idle(replicas: ReplicaPolicy) -> bool:
+    """Return whether the service ever waits for a job without pods. A schedule with a maximum of zero stops it."""
+    return replicas.min == 0 or any(each.min == 0 and each.max != 0 for each in replicas.schedules)
+
+
 def _request(record: AgentDeploymentRecord, policy: Policy, known_container: str) -> SignalRequest:
     assert record.spec is not None
     wait, latency = policy.objectives.queue_wait, policy.objectives.latency
@@ -66,7 +71,7 @@ def _request(record: AgentDeploymentRecord, policy: Policy, known_container: str
         overrides=overrides_of(record.spec.signals),
         external_template=template,
         external_target=policy.replicas.external_target or inf,
-        has_min_zero=policy.replicas.min == 0,
+        has_min_zero=_can_idle(policy.replicas),
         running_template="" if running == template else running,
         external_parameters=tuple(sorted((external.parameters or {}).items())) if external is not None else (),
         gated=record.spec.gate is not None,

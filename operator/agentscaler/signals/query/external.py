@@ -137,7 +137,7 @@ def _render(server: Server, request: SignalRequest, name: str, promql: str) -> s
     if template is not BUILT_IN.get(name):
         return render(promql, _values(template, request))
     exporter = _exporter(server, request.namespace, dict(request.external_parameters))
-    return render(promql.replace(TARGET, f"{request.external_target:f}"), _values(template, request), exporter)
+    return render(promql.replace(TARGET, repr(request.external_target)), _values(template, request), exporter)
 
 
 def _of_object(server: Server, request: SignalRequest, number: str) -> str:
