@@ -24,11 +24,16 @@ def helm(request: pytest.FixtureRequest, tmp_path: Path) -> Helm:
 def test_every_setting_of_the_operator_has_a_value() -> None:
     elsewhere = {"prometheus", "namespaces", "kubeconfig", "default_server", "gate_image"}
     elsewhere |= {"leader_election", "lease_namespace", "lease_name", "shards", "peer_address"}
+    timings = {"lease_duration_seconds", "renew_deadline_seconds", "retry_period_seconds"}
+    elsewhere |= timings
     offered = set(chart_values.schema(CHART)["properties"]["settings"]["properties"])
     fields = OperatorSettings.model_fields
     assert offered == {str(fields[name].alias) for name in fields.keys() - elsewhere}
-    defaults = yaml.safe_load((CHART / "values.yaml").read_text())["settings"]
-    assert defaults == {str(field.alias): field.default for name, field in fields.items() if name not in elsewhere}
+    values = yaml.safe_load((CHART / "values.yaml").read_text())
+    defaults = {str(field.alias): field.default for name, field in fields.items() if name not in elsewhere}
+    assert values["settings"] == defaults
+    election = {str(fields[name].alias): fields[name].default for name in timings}
+    assert values["leaderElection"] == {"enabled": True, **election}
 
 
 @pytest.mark.parametrize(
