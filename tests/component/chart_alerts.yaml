@@ -332,3 +332,156 @@ tests:
               summary: The pods of agents/researcher do not use the current settings.
               description: The Delivered or NativeSettings condition names the cause.
       - {alertname: AgentscalerServiceSettingsNotApplied, eval_time: 27m, exp_alerts: []}
+
+  - name: a rollout at minute 70 doubles the duration of runs
+    interval: 1m
+    input_series:
+      - {series: 'agent_requests_total{namespace="agents", pod="deep-research-5b6c7d8f9-aaaaa", status="success"}', values: 0+20x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="deep-research-5b6c7d8f9-aaaaa", status="error"}', values: 0+0x70 stale}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="deep-research-5b6c7d8f9-aaaaa", status="success"}', values: 0+100x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="deep-research-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+20x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="deep-research-7f7f7f7f7-bbbbb", status="error"}', values: _x70 0+0x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="deep-research-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+200x80}
+    alert_rule_test:
+      - {alertname: AgentscalerServiceRolloutRegressed, eval_time: 80m, exp_alerts: []}
+      - alertname: AgentscalerServiceRolloutRegressed
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: agents, name: deep-research, revision: 7f7f7f7f7, detail: latency}
+            exp_annotations:
+              summary: The latency of agents/deep-research has risen after a rollout.
+              description: The pods with the template hash 7f7f7f7f7 do worse than the service did an hour ago. Check the change and the model provider, and consider a rollback.
+      - alertname: AgentscalerServiceRolloutRegressed
+        eval_time: 125m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: agents, name: deep-research, revision: 7f7f7f7f7, detail: latency}
+            exp_annotations:
+              summary: The latency of agents/deep-research has risen after a rollout.
+              description: The pods with the template hash 7f7f7f7f7 do worse than the service did an hour ago. Check the change and the model provider, and consider a rollback.
+      - {alertname: AgentscalerServiceRolloutRegressed, eval_time: 135m, exp_alerts: []}
+
+  - name: every run of a canary fails until it is rolled back at minute 100
+    interval: 1m
+    input_series:
+      - {series: 'agent_requests_total{namespace="agents", pod="researcher-5b6c7d8f9-aaaaa", status="success"}', values: 0+20x150}
+      - {series: 'agent_requests_total{namespace="agents", pod="researcher-5b6c7d8f9-aaaaa", status="error"}', values: 0+0x150}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="researcher-5b6c7d8f9-aaaaa", status="success"}', values: 0+100x150}
+      - {series: 'agent_requests_total{namespace="agents", pod="researcher-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+0x30 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="researcher-7f7f7f7f7-bbbbb", status="error"}', values: _x70 0+20x30 stale}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="researcher-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+0x30 stale}
+    alert_rule_test:
+      - {alertname: AgentscalerServiceRolloutRegressed, eval_time: 80m, exp_alerts: []}
+      - alertname: AgentscalerServiceRolloutRegressed
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: agents, name: researcher, revision: 7f7f7f7f7, detail: errorRatio}
+            exp_annotations:
+              summary: The errorRatio of agents/researcher has risen after a rollout.
+              description: The pods with the template hash 7f7f7f7f7 do worse than the service did an hour ago. Check the change and the model provider, and consider a rollback.
+      - {alertname: AgentscalerServiceRolloutRegressed, eval_time: 102m, exp_alerts: []}
+
+  - name: changes at minute 70 that are no regression after a rollout
+    interval: 1m
+    input_series:
+      # A little slower, and a few more failures.
+      - {series: 'agent_requests_total{namespace="agents", pod="similar-5b6c7d8f9-aaaaa", status="success"}', values: 0+20x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="similar-5b6c7d8f9-aaaaa", status="error"}', values: 0+0x70 stale}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="similar-5b6c7d8f9-aaaaa", status="success"}', values: 0+100x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="similar-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+20x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="similar-7f7f7f7f7-bbbbb", status="error"}', values: _x70 0+1x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="similar-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+140x80}
+      # As many failures as before.
+      - {series: 'agent_requests_total{namespace="agents", pod="flaky-5b6c7d8f9-aaaaa", status="success"}', values: 0+20x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="flaky-5b6c7d8f9-aaaaa", status="error"}', values: 0+5x70 stale}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="flaky-5b6c7d8f9-aaaaa", status="success"}', values: 0+100x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="flaky-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+20x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="flaky-7f7f7f7f7-bbbbb", status="error"}', values: _x70 0+6x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="flaky-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+100x80}
+      # Little traffic after the rollout.
+      - {series: 'agent_requests_total{namespace="agents", pod="quiet-5b6c7d8f9-aaaaa", status="success"}', values: 0+20x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="quiet-5b6c7d8f9-aaaaa", status="error"}', values: 0+0x70 stale}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="quiet-5b6c7d8f9-aaaaa", status="success"}', values: 0+100x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="quiet-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+3x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="quiet-7f7f7f7f7-bbbbb", status="error"}', values: _x70 0+3x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="quiet-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+150x80}
+      # Little traffic before it.
+      - {series: 'agent_requests_total{namespace="agents", pod="woken-5b6c7d8f9-aaaaa", status="success"}', values: 0+3x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="woken-5b6c7d8f9-aaaaa", status="error"}', values: 0+0x70 stale}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="woken-5b6c7d8f9-aaaaa", status="success"}', values: 0+15x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="woken-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+20x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="woken-7f7f7f7f7-bbbbb", status="error"}', values: _x70 0+20x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="woken-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+1000x80}
+      # A scale-out: the slow and failing pod has the same template.
+      - {series: 'agent_requests_total{namespace="agents", pod="scaled-5b6c7d8f9-aaaaa", status="success"}', values: 0+20x150}
+      - {series: 'agent_requests_total{namespace="agents", pod="scaled-5b6c7d8f9-aaaaa", status="error"}', values: 0+0x150}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="scaled-5b6c7d8f9-aaaaa", status="success"}', values: 0+100x150}
+      - {series: 'agent_requests_total{namespace="agents", pod="scaled-5b6c7d8f9-bbbbb", status="success"}', values: _x70 0+20x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="scaled-5b6c7d8f9-bbbbb", status="error"}', values: _x70 0+20x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="scaled-5b6c7d8f9-bbbbb", status="success"}', values: _x70 0+1000x80}
+      # A first deployment.
+      - {series: 'agent_requests_total{namespace="agents", pod="first-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+20x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="first-7f7f7f7f7-bbbbb", status="error"}', values: _x70 0+20x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="first-7f7f7f7f7-bbbbb", status="success"}', values: _x70 0+1000x80}
+      # The pod names of a StatefulSet show no revision.
+      - {series: 'agent_requests_total{namespace="agents", pod="stateful-0", status="success"}', values: 0+20x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="stateful-0", status="error"}', values: 0+0x70 stale}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="stateful-0", status="success"}', values: 0+100x70 stale}
+      - {series: 'agent_requests_total{namespace="agents", pod="stateful-1", status="success"}', values: _x70 0+20x80}
+      - {series: 'agent_requests_total{namespace="agents", pod="stateful-1", status="error"}', values: _x70 0+20x80}
+      - {series: 'agent_request_duration_seconds_sum{namespace="agents", pod="stateful-1", status="success"}', values: _x70 0+1000x80}
+    alert_rule_test:
+      - {alertname: AgentscalerServiceRolloutRegressed, eval_time: 90m, exp_alerts: []}
+      - {alertname: AgentscalerServiceRolloutRegressed, eval_time: 110m, exp_alerts: []}
+      - {alertname: AgentscalerServiceRolloutRegressed, eval_time: 125m, exp_alerts: []}
+
+  - name: caches with few hits, in a Deployment and in a StatefulSet
+    interval: 1m
+    input_series:
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="researcher-5b6c7d8f9-24567"}', values: 0+4x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="researcher-5b6c7d8f9-24567"}', values: 0+6x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="researcher-5b6c7d8f9-24567"}', values: 1000x90}
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="researcher-5b6c7d8f9-bbbbb"}', values: 0x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="researcher-5b6c7d8f9-bbbbb"}', values: 0+10x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="researcher-5b6c7d8f9-bbbbb"}', values: 1000x90}
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="stateful-0"}', values: 0+2x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="stateful-0"}', values: 0+18x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="stateful-0"}', values: 1000x90}
+    alert_rule_test:
+      - {alertname: AgentscalerServiceCacheHitRatioLow, eval_time: 40m, exp_alerts: []}
+      - alertname: AgentscalerServiceCacheHitRatioLow
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: info, namespace: agents, name: researcher}
+            exp_annotations:
+              summary: The cache of agents/researcher serves only 20% of its lookups.
+              description: Raise the maximum size or TTL in spec.tuning.cache. If the calls do not repeat, turn the cache off.
+          - exp_labels: {severity: info, namespace: agents, name: stateful}
+            exp_annotations:
+              summary: The cache of agents/stateful serves only 10% of its lookups.
+              description: Raise the maximum size or TTL in spec.tuning.cache. If the calls do not repeat, turn the cache off.
+
+  - name: caches that need no alert
+    interval: 1m
+    input_series:
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="useful-5b6c7d8f9-aaaaa"}', values: 0+7x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="useful-5b6c7d8f9-aaaaa"}', values: 0+13x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="useful-5b6c7d8f9-aaaaa"}', values: 1000x90}
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="quiet-5b6c7d8f9-aaaaa"}', values: 0x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="quiet-5b6c7d8f9-aaaaa"}', values: 0+5x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="quiet-5b6c7d8f9-aaaaa"}', values: 1000x90}
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="unused-5b6c7d8f9-aaaaa"}', values: 0x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="unused-5b6c7d8f9-aaaaa"}', values: 0x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="unused-5b6c7d8f9-aaaaa"}', values: 1000x90}
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="off-5b6c7d8f9-aaaaa"}', values: 0x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="off-5b6c7d8f9-aaaaa"}', values: 0+50x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="off-5b6c7d8f9-aaaaa"}', values: 0x90}
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="warming-5b6c7d8f9-aaaaa"}', values: 0x15 20+20x74}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="warming-5b6c7d8f9-aaaaa"}', values: 0+20x15 300x74}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="warming-5b6c7d8f9-aaaaa"}', values: 1000x90}
+      - {series: 'agent_cache_hits_total{namespace="agents", pod="bare"}', values: 0x90}
+      - {series: 'agent_cache_misses_total{namespace="agents", pod="bare"}', values: 0+50x90}
+      - {series: 'agent_cache_limit_bytes{namespace="agents", pod="bare"}', values: 1000x90}
+    alert_rule_test:
+      - {alertname: AgentscalerServiceCacheHitRatioLow, eval_time: 45m, exp_alerts: []}
+      - {alertname: AgentscalerServiceCacheHitRatioLow, eval_time: 60m, exp_alerts: []}
+      - {alertname: AgentscalerServiceCacheHitRatioLow, eval_time: 90m, exp_alerts: []}

@@ -166,3 +166,66 @@ groups:
         annotations:
           summary: "The pods of {{ $labels.namespace }}/{{ $labels.name }} do not use the current settings."
           description: The Delivered or NativeSettings condition names the cause.
+      # The remaining rules read the agents' own series. A pod's name gives its workload and, in a Deployment or an Argo
+      # Rollout, the hash of its template. `and` leaves out pods that are gone, so a rollback ends the alert at once.
+      - record: agentscaler:revision_runs:increase15m
+        expr: |-
+          sum by (namespace, name, revision, status) (label_replace(label_replace(
+            sum by (namespace, pod, status) (increase(agent_requests_total[15m]) and agent_requests_total),
+            "name", "$1", "pod", "(.+)-[4-9bcdf]{5,10}-[a-z0-9]{5}"), "revision", "$1", "pod", ".+-([4-9bcdf]{5,10})-[a-z0-9]{5}"
+          ))
+      - record: agentscaler:revision_success_seconds:increase15m
+        expr: |-
+          sum by (namespace, name, revision) (label_replace(label_replace(
+            sum by (namespace, pod) (
+              increase(agent_request_duration_seconds_sum{status="success"}[15m]) and agent_request_duration_seconds_sum{status="success"}
+            ),
+            "name", "$1", "pod", "(.+)-[4-9bcdf]{5,10}-[a-z0-9]{5}"), "revision", "$1", "pod", ".+-([4-9bcdf]{5,10})-[a-z0-9]{5}"
+          ))
+      - alert: AgentscalerServiceRolloutRegressed
+        # Compares a revision that had no pods an hour ago with the whole service at that time. Each side needs 100 runs.
+        expr: |-
+          (
+            label_replace(
+              agentscaler:revision_success_seconds:increase15m{revision!=""}
+                / ignoring (status) (agentscaler:revision_runs:increase15m{status="success"} >= 100)
+              > on (namespace, name) group_left ()
+              1.5 * sum by (namespace, name) (agentscaler:revision_success_seconds:increase15m offset 1h)
+                / (sum by (namespace, name) (agentscaler:revision_runs:increase15m{status="success"} offset 1h) >= 100),
+              "detail", "latency", "", ""
+            )
+            or label_replace(
+              sum without (status) (agentscaler:revision_runs:increase15m{revision!="", status="error"})
+                / (sum without (status) (agentscaler:revision_runs:increase15m) >= 100)
+              > on (namespace, name) group_left ()
+              0.05 + 2 * sum by (namespace, name) (agentscaler:revision_runs:increase15m{status="error"} offset 1h)
+                / (sum by (namespace, name) (agentscaler:revision_runs:increase15m offset 1h) >= 100),
+              "detail", "errorRatio", "", ""
+            )
+          )
+          unless on (namespace, name, revision) agentscaler:revision_runs:increase15m offset 1h
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.detail }} of {{ $labels.namespace }}/{{ $labels.name }} has risen after a rollout."
+          description: The pods with the template hash {{ $labels.revision }} do worse than the service did an hour ago. Check the change and the model provider, and consider a rollback.
+      - alert: AgentscalerServiceCacheHitRatioLow
+        # A cache of size 0 is switched off, but may still count misses. The last line drops pods without a workload name.
+        expr: |-
+          sum by (namespace, name) (label_replace(
+            sum by (namespace, pod) (increase(agent_cache_hits_total[30m]) and on (namespace, pod) agent_cache_limit_bytes > 0),
+            "name", "$1", "pod", "(.+?)-([4-9bcdf]{5,10}-[a-z0-9]{5}|[0-9]+)"
+          ))
+          / (sum by (namespace, name) (label_replace(
+            sum by (namespace, pod) (
+              increase(agent_cache_hits_total[30m]) + increase(agent_cache_misses_total[30m])
+              and on (namespace, pod) agent_cache_limit_bytes > 0
+            ),
+            "name", "$1", "pod", "(.+?)-([4-9bcdf]{5,10}-[a-z0-9]{5}|[0-9]+)"
+          )) >= 300) < 0.3
+          unless on (name) vector(0)
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "The cache of {{ $labels.namespace }}/{{ $labels.name }} serves only {{ $value | humanizePercentage }} of its lookups."
+          description: Raise the maximum size or TTL in spec.tuning.cache. If the calls do not repeat, turn the cache off.
