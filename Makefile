@@ -24,7 +24,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-control bench-live clean
+.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-gitops search e2e e2e-frameworks e2e-capacity check format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -112,8 +112,11 @@ bench-wake: tools ## Measure the first response after sleep and the cost of a st
 bench-gate: linux setup ## Measure the gate's overhead against a direct connection and Go's reverse proxy (BASELINE=ref adds other commits, JSON=file saves the results)
 	$(BIN)/python -m benchmarks.gate $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
 
-bench-control: setup ## Compare scaling quality with other autoscalers on recorded loads (JSON=file saves the results, FULL=1 runs all variants)
-	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full)
+bench-traces: setup ## Download the public traces (330 MB) and derive the loads of bench-control (MIRROR=url replaces GitHub)
+	$(BIN)/python -m benchmarks.traces $(if $(MIRROR),--mirror $(MIRROR))
+
+bench-control: setup ## Compare scaling quality with other autoscalers on the loads of bench-traces (JSON=file saves the results, FULL=1 runs all variants, SYNTHETIC=1 needs no traces)
+	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full) $(if $(SYNTHETIC),--synthetic)
 
 bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 23 minutes on an idle machine; BASELINE=ref runs another commit, OUTAGE=1 a provider outage)
 	$(BIN)/python -m benchmarks.live $(if $(OUTAGE),--outage) $(if $(BASELINE),--baseline $(BASELINE))

@@ -12,8 +12,8 @@ from rich.console import Console
 from rich.progress import Progress
 
 from agentscaler.simulate.score import Row
-from agentscaler.simulate.traces import suite
-from benchmarks.control import bars, plot, scenario_report, step, table
+from agentscaler.simulate.traces.suite import Load
+from benchmarks.control import bars, data, plot, scenario_report, step, table
 from benchmarks.control.bench import Bench, Only
 from benchmarks.control.cells import PROCESSES, Entry
 from benchmarks.control.loads import loads
@@ -88,6 +88,7 @@ def _arguments() -> argparse.Namespace:
         "--seeds", type=int, help=f"number of random seeds (default: {SEEDS}, and {SCENARIO_SEEDS} for agent scenarios)"
     )
     add("--full", action="store_true", help="run all parts, and add two weeks of the mlarge trace")
+    add("--synthetic", action="store_true", help="use synthetic loads instead of the public traces")
     add("--json", type=Path, help="write the result rows to this file")
     add("--trace", action="append", help="run only this trace, bursty load or scenario (repeatable); no report")
     add("--part", action="append", choices=names, help="run only this part (repeatable); writes no report")
@@ -96,10 +97,18 @@ def _arguments() -> argparse.Namespace:
     add("--processes", type=int, default=PROCESSES, help="number of worker processes")
     add("--out", type=Path, default=FOLDER, help="directory for control.md and its plots")
     arguments = parser.parse_args()
-    known = [*(load.name for load in (*loads(full=arguments.full), *NATURES)), *SCENARIOS]
+    usual = loads(full=arguments.full, synthetic_only=arguments.synthetic)
+    known = [*(load.name for load in (*usual, *NATURES)), *SCENARIOS]
     if unknown := [name for name in arguments.trace or () if name not in known]:
         parser.error(f"unknown trace or scenario {unknown[0]!r}; choose from {', '.join(known)}")
     arguments.part = arguments.part or (names if arguments.full else [AGENTS, *(part.name for part in PARTS)])
+    named = arguments.trace
+    arguments.loads = tuple(each for each in (*usual, *NATURES) if each.name in named) if named else usual
+    # Scenarios and bursty loads have their own durations. The step draws them from the measured calls.
+    needed = set(arguments.part) != {AGENTS} and any(isinstance(each, Load) for each in arguments.loads)
+    arguments.data = data.choose(parser, synthetic=arguments.synthetic, needed=needed)
+    if needed or arguments.synthetic:
+        print(f"Using {arguments.data}.")
     return arguments
 
 
@@ -122,11 +131,8 @@ def main() -> None:
     arguments, console, begun = _arguments(), Console(), monotonic()
     only, findings, seeds = arguments.only, Findings(console), range(arguments.seeds or SEEDS)
     complete = {AGENTS, *(part.name for part in PARTS)} <= set(arguments.part) and not (arguments.trace or only)
-    chosen = tuple(each for each in loads(full=arguments.full) if not arguments.trace or each.name in arguments.trace)
-    chosen += tuple(each for each in NATURES if each.name in (arguments.trace or ()))
+    chosen = arguments.loads
     scenarios = [each for each in SCENARIOS.values() if not arguments.trace or each.name in arguments.trace]
-    if suite.folder() is None:
-        findings.show("No traces found in AGENTSCALER_TRACES or ../shared/traces. Using synthetic loads instead.")
     with Progress(console=console) as progress:
         bench = Bench(chosen, seeds, arguments.processes, progress, tuple(arguments.beside))
         if AGENTS in arguments.part and scenarios and only is not Only.BASELINES:
@@ -144,18 +150,17 @@ def main() -> None:
     if arguments.json:
         arguments.json.write_text(json.dumps([row.published() for row in findings.rows], indent=1) + "\n")
     if complete:
-        _write(arguments.out, findings, monotonic() - begun)
+        _write(arguments.out, findings, arguments.data, monotonic() - begun)
     met = sum(line.met for line in findings.lines)
     findings.show(f"{met} of {len(findings.lines)} targets met; {monotonic() - begun:.0f} s")
 
 
-def _write(folder: Path, findings: Findings, seconds: float) -> None:
+def _write(folder: Path, findings: Findings, used: str, seconds: float) -> None:
     first = findings.headlines[0]
     (folder / "control.svg").write_text(plot.pareto(first))
     (folder / "control-one.svg").write_text(plot.pareto(first, "r1_1d" if "r1_1d" in first.traces else first.traces[0]))
     headline = table.headline(findings.headlines)
     findings.show(headline)
-    used = "the public traces" if suite.folder() is not None else "**synthetic loads**, because no traces were found"
     head = f"# Control quality\n\n{HOW_TO_READ}\nThis run used {used}. It took {seconds / 60:.0f} minutes"
     head += f", not counting cached results.\n\n## Summary\n\n{headline}"
     rows = [table.table_row(["met" if x.met else "**missed**", x.text, x.measured]) for x in findings.lines]

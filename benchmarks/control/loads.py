@@ -1,4 +1,4 @@
-"""The loads of the benchmark: the public traces, or synthetic loads if the traces are not available."""
+"""The loads of the benchmark: the public traces, or synthetic loads on request."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ class Synthetic:
 AnyLoad = Load | Synthetic | Nature | Profile
 
 
-def loads(*, full: bool) -> tuple[AnyLoad, ...]:
-    if suite.folder() is None:
+def loads(*, full: bool, synthetic_only: bool) -> tuple[AnyLoad, ...]:
+    if synthetic_only:
         return tuple(Synthetic(name) for name in synthetic.SHAPES)
     return (*suite.SUITE, suite.FOURTEEN_DAYS) if full else suite.SUITE
 

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from argparse import ArgumentTypeError
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-
-from agentscaler.simulate.traces import suite
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,9 +27,7 @@ class Version:
 
     @contextmanager
     def in_new_processes(self) -> Iterator[None]:
-        """Make processes that are spawned inside the block import this version and read the same traces."""
-        if (traces := suite.folder()) is not None:
-            os.environ["AGENTSCALER_TRACES"] = str(traces)
+        """Make processes that are spawned inside the block import this version."""
         before = sys.path[:]
         sys.path[:0] = [str(self.folder / "operator"), str(self.folder)]
         try:

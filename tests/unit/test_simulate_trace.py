@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import os
 from pathlib import Path
 
 import numpy as np
@@ -11,9 +10,10 @@ import pytest
 
 from agentscaler.simulate.traces import synthetic
 from agentscaler.simulate.traces.trace import TraceError, load, read
+from benchmarks.traces import collection
 
-TRACES = Path(os.environ.get("AGENTSCALER_TRACES", Path(__file__).parents[3] / "shared" / "traces"))
-needs_traces = pytest.mark.skipif(not TRACES.is_dir(), reason="the trace collection is not here")
+TRACES = collection.cache_folder()
+needs_traces = pytest.mark.skipif(bool(collection.missing(TRACES)), reason="run `make bench-traces` first")
 
 
 def write(folder: Path, text: str, name: str = "load.csv") -> Path:
@@ -221,11 +221,10 @@ def test_a_scale_that_leaves_no_request_or_far_too_many_is_refused(tmp_path: Pat
     [
         ("azure_llm_conv_2023", 1, 19_366, 0.97),
         ("mooncake_conversation", 1, 12_031, 0.98),
-        ("servegen_deepseek_r1_ramp2h", 1, 199_769, 2),
-        ("agent_day_tasks", 1, 15_038, 24),
+        ("servegen_deepseek_r1_ramp2h", 1, 199_742, 2),
+        ("agent_day_tasks", 1, 15_583, 24),
         ("agent_calls", 1, 32_357, 24),
-        ("agent_tasks", 1, 3_007, 24),
-        ("servegen_deepseek_r1_1d_1s", 0.25, 345_197, 24),
+        ("servegen_deepseek_r1_1d_1s", 0.25, 345_140, 24),
         ("servegen_mlarge_14d_10min", 0.02, 4_738_000, 336),
         ("twit_24h_1s", 0.1, 362_885, 24.61),
     ],

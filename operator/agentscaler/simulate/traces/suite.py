@@ -11,6 +11,7 @@ from agentscaler.simulate.traces.recording import Recording, Trace
 from agentscaler.simulate.traces.trace import read
 
 TWO_DAYS_SECONDS = 172_800.0
+VARIABLE = "AGENTSCALER_TRACES"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +47,9 @@ FOURTEEN_DAYS = Load("mlarge_14d", "servegen_mlarge_14d_10min.csv.gz", 0.02)
 
 
 def folder() -> Path | None:
-    """Return the trace collection, `AGENTSCALER_TRACES` or `../shared/traces`, or None if it does not exist."""
-    found = Path(os.environ.get("AGENTSCALER_TRACES", "../shared/traces"))
-    return found if (found / "agent_calls.csv.gz").exists() else None
+    """Return the trace collection that `AGENTSCALER_TRACES` names, or None if it names none."""
+    named = os.environ.get(VARIABLE)
+    return Path(named) if named and (Path(named) / "agent_calls.csv.gz").exists() else None
 
 
 @cache
