@@ -31,6 +31,7 @@ class Window:
     cv: float
     """The coefficient of variation of the gaps between requests."""
     distribution: str
+    """`Gamma` or `Weibull`."""
     shape: float
 
 
@@ -95,8 +96,9 @@ def _windows(folder: Path, client: int) -> list[Window]:
 def _arrivals(window: Window, rng: np.random.RandomState) -> Floats:
     """Draw gaps of the recorded shape, and stretch them to fill the window, as the authors' generator does."""
     count = max(round(window.rate * WINDOW_SECONDS), 1)
-    draw = {"Gamma": rng.standard_gamma, "Weibull": rng.weibull}[window.distribution]
-    ends = np.cumsum(np.maximum(draw(window.shape, count), np.finfo(np.float64).tiny))
+    is_gamma = window.distribution == "Gamma"
+    gaps = rng.standard_gamma(window.shape, count) if is_gamma else rng.weibull(window.shape, count)
+    ends = np.cumsum(np.maximum(gaps, np.finfo(np.float64).tiny))
     # The last gap ends with the window, so its request belongs to none.
     times: Floats = window.begin_seconds + WINDOW_SECONDS * (ends[:-1] / ends[-1])
     return np.minimum(times, window.begin_seconds + WINDOW_SECONDS - 0.001)
