@@ -37,7 +37,7 @@ from agentscaler.core.sizing.workers import background_runs_per_pod, effective_w
 
 RESERVE, RESERVE_WITHOUT_QUEUE = 0.03, 0.12
 """Scale-out starts when spare capacity is less than this share of the load. The first value makes fewer runs late,
-especially in outages, for about 1 % more pods. The second applies without a queue metric. It is then the only reason
+especially in outages, for slightly more pods. The second applies without a queue metric. It is then the only reason
 for a full service to grow, so it exceeds the HPA's tolerance."""
 SPARE, MAX_SPARE = 1.0, 0.25
 """Headroom after a scale-out, in standard deviations of the load. Scale-in leaves twice as much, so that noise moves no
