@@ -89,6 +89,8 @@ class Setting:
     feed: Feed
     optional: bool = False
     """Written only if the user's file has its section, because not every agent uses that provider or module."""
+    optional_with: tuple[tuple[str, ...], ...] = ()
+    """Keys that identify a file for a strict loader. If the user's file has them all, the setting is optional."""
     ratio: float = 1.0
     """The factor between the native value and the value from which it is derived."""
     note: str = ""

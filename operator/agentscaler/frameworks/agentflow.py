@@ -25,6 +25,16 @@ def _declared(path: str, unit: Unit, default: Value | None, **more: Any) -> Sett
     return _agent(path, unit, default, optional=True, **more)
 
 
+def _memory(name: str, unit: Unit, default: Value, **more: Any) -> Setting:
+    """Describe a key of the guide's `[memory]` section.
+
+    The `v1beta` loader rejects that section without a `provider`. Adding one would change how the agent remembers
+    earlier runs, so a file with the keys that this loader requires never gains the section.
+    """
+    required = (("name",), ("llm", "provider"), ("llm", "model"))
+    return _agent(f"memory.{name}", unit, default, hot=True, optional_with=required, **more)
+
+
 def _code(path: str, unit: Unit, default: Value | None = None, **more: Any) -> Setting:
     """Describe a field or a constant of the guide's types."""
     place, path_ = Place.CODE, tuple(path.split("."))
@@ -43,8 +53,17 @@ SETTINGS: Final = (
         ratio=2,
         note="The worker pool in the framework's guide has a queue twice as long as its number of workers.",
     ),
-    _agent("memory.state_cache_size", Unit.COUNT, 10_000, hot=True, feed=Feed.CACHE_ENTRIES),
-    _agent("memory.state_cache_ttl", Unit.GO_DURATION, 3600, hot=True, feed=Feed.CACHE_TTL),
+    _memory(
+        "state_cache_size",
+        Unit.COUNT,
+        10_000,
+        feed=Feed.CACHE_ENTRIES,
+        note=(
+            "If your base file sets `name`, `llm.provider` and `llm.model`, the two `memory` settings are written "
+            "only if it already has that section."
+        ),
+    ),
+    _memory("state_cache_ttl", Unit.GO_DURATION, 3600, feed=Feed.CACHE_TTL),
     _agent("performance.pool_size", Unit.COUNT, 50, optional=True, hot=True, feed=Feed.POOL),
     _agent("llm.azure.max_connections", Unit.COUNT, 50, optional=True, hot=True, feed=Feed.POOL),
     _agent("llm.openai.max_connections", Unit.COUNT, 30, optional=True, hot=True, feed=Feed.POOL),

@@ -62,7 +62,7 @@ def _render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float,
     changes: list[tuple[Setting, Value]] = []
     withheld: list[Setting] = []
     for setting in adapter.settings:
-        if not setting.written or (setting.optional and not document.has(setting.path[:-1])):
+        if not setting.written or (_is_optional(document, setting) and not document.has(setting.path[:-1])):
             continue
         if derive.value(setting, settings, entry_bytes, None) is None:
             continue  # Not tuned, so the value in the file does not matter.
@@ -109,6 +109,16 @@ def entry_bytes_of(adapter: Adapter, text: str, max_bytes: int | None, *, restar
         if max_bytes and present is not None and low < present < high:
             return max_bytes / (present / setting.ratio)
     return None
+
+
+def _is_optional(document: files.Document, setting: Setting) -> bool:
+    """Return whether the setting's section must not be added to this file."""
+    if not setting.optional_with:
+        return setting.optional
+    try:
+        return all(document.get(path) is not None for path in setting.optional_with)
+    except BrokenFile:  # One of the keys is a table or a list, so the file is for another loader.
+        return False
 
 
 def _present(adapter: Adapter, document: files.Document, setting: Setting, text: str) -> float | None:
