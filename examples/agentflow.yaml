@@ -1,7 +1,7 @@
-# An AgentFlow (now AgenticGoKit, Go) agent behind the gate sidecar, which limits and measures its runs without code
-# changes.
+# An AgentFlow (now AgenticGoKit, Go) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and
+# circuit breaker. For what the agent must do, see docs/how-to/frameworks/agentflow.md. Add your API key to `env`.
 #
-# `framework`, `delivery` and the ConfigMap are needed only if your code acts on a settings file. The operator applies
+# `framework`, `delivery` and the ConfigMap are needed only if your code loads the settings file. The operator applies
 # the tuned values to a copy of your file and writes it as agentflow.toml, next to tuning.json, into the ConfigMap
 # `planner-settings`. That ConfigMap is mounted at /etc/agentscaler, where the Go client (clients/go) reloads it on
 # change. The operator never modifies the ConfigMap below.
@@ -11,20 +11,27 @@ metadata:
   name: planner-base
 data:
   settings.toml: |
-    [runner]
-    worker_pool_size = 50     # tuned
+    name = "planner"
+    timeout = "5m"                   # Build() fails without it
 
-    [memory]
-    state_cache_size = 10000  # tuned
-    state_cache_ttl = "1h"    # tuned
-    enable_state_compression = true
+    [llm]
+    provider = "openai"              # for the loader only: your code must change it to "vllm"
+    model = "gpt-4o"
+    max_tokens = 1000
+    base_url = "${OPENAI_BASE_URL}"
+    api_key = "${OPENAI_API_KEY}"
+
+    [runner]
+    worker_pool_size = 50            # tuned
 ---
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
   name: planner
 spec:
-  gate: {}                                 # sidecar proxy that limits, queues and measures runs
+  gate:                                    # sidecar proxy that limits, queues and measures runs
+    providers: [openai]                    # egress proxy with a circuit breaker
+    cache: {calls: All}                    # identical prompts get the same answer; remove it if they must not
   framework: agentflow
   delivery:
     mode: Hot
@@ -36,6 +43,7 @@ spec:
         - name: agent
           image: registry.example/planner:1.0        # replace with your image
           env:
+            - {name: OPENAI_BASE_URL, value: "https://api.openai.com/v1"}  # the operator points it at the proxy
             - {name: GOMEMLIMIT, value: 920MiB}  # about 90% of the limit, so Go collects before an OOM kill
           ports:
             - {name: http, containerPort: 8080}  # the port on which your server listens

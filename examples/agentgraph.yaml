@@ -1,17 +1,21 @@
-# An AgentGraph (Rust) agent behind the gate sidecar, which limits and measures its runs without code changes. For
-# further tuning options, see docs/how-to/frameworks/agentgraph.md.
+# An AgentGraph (Rust) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and circuit
+# breaker. For what the agent must do, see docs/how-to/frameworks/agentgraph.md. Add your API key to `env`.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
   name: weaver
 spec:
-  gate: {}                                 # sidecar proxy that limits, queues and measures runs
+  gate:                                    # sidecar proxy that limits, queues and measures runs
+    providers: [openai]                    # egress proxy with a circuit breaker
+    cache: {}                              # answers repeated calls with temperature 0
   template:
     spec:
       terminationGracePeriodSeconds: 300     # longer than your longest run, so that it can finish
       containers:
         - name: agent
           image: registry.example/weaver:1.0        # replace with your image
+          env:
+            - {name: OPENAI_BASE_URL, value: "https://api.openai.com/v1"}  # the operator points it at the proxy
           ports:
             - {name: http, containerPort: 8080}  # the port on which your server listens
           readinessProbe:

@@ -1,17 +1,21 @@
-# An AIAgentSharp (C#) agent behind the gate sidecar, which limits and measures its runs without code changes. For
-# further tuning options, see docs/how-to/frameworks/aiagentsharp.md.
+# An AIAgentSharp (C#) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and circuit
+# breaker. For what the agent must do, see docs/how-to/frameworks/aiagentsharp.md. Add your API key to `env`.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
   name: scout
 spec:
-  gate: {}                                 # sidecar proxy that limits, queues and measures runs
+  gate:                                    # sidecar proxy that limits, queues and measures runs
+    providers: [openai]                    # egress proxy with a circuit breaker
+    cache: {calls: All}                    # identical prompts get the same answer; remove it if they must not
   template:
     spec:
       terminationGracePeriodSeconds: 300     # longer than your longest run, so that it can finish
       containers:
         - name: agent
           image: registry.example/scout:1.0        # replace with your image
+          env:
+            - {name: OPENAI_BASE_URL, value: "https://api.openai.com/v1"}  # the operator points it at the proxy
           ports:
             - {name: http, containerPort: 8080}  # the port on which your server listens
           readinessProbe:

@@ -25,7 +25,11 @@ AGENTS = {
     "genericagents": "csharp",
     "aiagentsharp": "csharp",
 }
-"""AIECS is the published package. The others are not in public registries, so agents in their languages stand in."""
+"""AIECS is the published package. Agents in their languages stand in for the other four.
+
+AgenticGoKit is a Go module, the C# frameworks are NuGet packages, and AgentGraph is unpublished. This scenario installs
+none of them. The page of each one in ``docs/how-to/frameworks`` says what was run with the real framework.
+"""
 
 
 def test_gated_frameworks_scale_and_aiecs_applies_its_native_settings(installed: KindCluster, namespace: str) -> None:
@@ -44,8 +48,14 @@ def test_gated_frameworks_scale_and_aiecs_applies_its_native_settings(installed:
 
 
 def example(framework: str) -> list[dict[str, Any]]:
-    """Return the manifests of a framework's example."""
-    return list(yaml.safe_load_all((ROOT / "examples" / f"{framework}.yaml").read_text()))
+    """Return the manifests of a framework's example, without the egress proxy and its cache.
+
+    The agents repeat one prompt, so a cache would remove their load. It also does not fit into the small gate.
+    """
+    documents = list(yaml.safe_load_all((ROOT / "examples" / f"{framework}.yaml").read_text()))
+    (gate,) = (each["spec"]["gate"] for each in documents if each["kind"] == "AgentDeployment")
+    del gate["providers"], gate["cache"]
+    return documents
 
 
 def check_native_settings(cluster: KindCluster, namespace: str, aiecs: Gated) -> None:
