@@ -9,7 +9,9 @@ from harness import environments
 
 HERE = Path(__file__).parent
 OFFLINE = {
+    "DO_NOT_TRACK": "true",
     "GRADIO_ANALYTICS_ENABLED": "False",
+    "HAYSTACK_TELEMETRY_ENABLED": "False",
     "HF_HUB_DISABLE_TELEMETRY": "1",
     "HF_HUB_OFFLINE": "1",
     "LANGGRAPH_CLI_NO_ANALYTICS": "1",
