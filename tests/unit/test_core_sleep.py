@@ -171,6 +171,12 @@ def test_a_lost_standby_starts_a_pod(loss):
     assert loop.tick(blind()).settings.replicas == 1
 
 
+def test_a_wake_is_named_while_prometheus_still_has_the_last_pod():
+    loop = asleep()
+    tell(loop, request="GET /")
+    assert loop.tick(**UNUSED).summary == "replicas 0 -> 1: GET / woke the service"
+
+
 def test_no_policy_blocks_the_first_pod():
     loop = asleep(with_replicas(behavior=Behavior(ScalingRules(select_policy=SelectPolicy.DISABLED), ScalingRules())))
     tell(loop, request="GET /")

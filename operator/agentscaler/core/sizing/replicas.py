@@ -77,7 +77,7 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         max(_replicas_for(max(required_slots, work.ahead), workers), external),
         _replicas_for(required_slots, each),
     )
-    if need > external or need == 1:
+    if need > external or (need == 1 and outside is not Reason.WAKING):
         why = _explain_need(work, need, workers, max(required_slots, work.ahead))
     reason = Reason.BURST if work.surge or work.jumped else outside if need == external else Reason.DEMAND
     if reason is Reason.BACKGROUND_RUNS and need == 1:  # any load needs the first replica
