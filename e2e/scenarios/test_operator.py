@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
 NAME = "kept"
 RATE, MORE = 1.0, 12.0  # The first rate is so low that noise adds no workers, which would later be removed.
-FIRST_TICK_SECONDS = 15.0
 KILLED_LEADERS = 3
 """The most attempts for a standby to take over in time. A busy machine can be late once."""
 LEASE_SECONDS = 15.0
+FIRST_TICK_SECONDS = LEASE_SECONDS + 7.0
 ASLEEP_SECONDS = 1.5 * LEASE_SECONDS
 WATCH_SECONDS = 8.0  # several ticks
 CALM_SECONDS = 600.0
