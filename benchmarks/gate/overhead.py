@@ -58,7 +58,7 @@ class Way:
 
 
 def measure(way: Way, rounds: int, seconds: float) -> None:
-    """Measure latency and CPU over several rounds, and then the throughput once."""
+    """Measure latency and CPU over several rounds."""
     row, latencies, cpu = way.row, [], []
     for _ in range(rounds):
         before = way.cpu_seconds
@@ -67,7 +67,13 @@ def measure(way: Way, rounds: int, seconds: float) -> None:
     row.p50_ms = 1000 * median(each[len(each) // 2] for each in latencies)
     row.p99_ms = 1000 * median(each[int(0.99 * len(each))] for each in latencies)
     row.cpu_ms_a_run = 1000 * median(cpu)
-    row.most_runs_a_second = asyncio.run(client.at_most(way.port, seconds))
+
+
+def saturate(ways: Sequence[Way], rounds: int, seconds: float) -> None:
+    """Measure the throughput. The paths take turns, because the machine's speed drifts by more than they differ."""
+    results = [[asyncio.run(client.at_most(way.port, seconds)) for way in ways] for _ in range(rounds)]
+    for way, rates in zip(ways, zip(*results, strict=True), strict=True):
+        way.row.most_runs_a_second = median(rates)
 
 
 def follow(way: Way, seconds: float) -> None:
@@ -129,6 +135,7 @@ def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequenc
             way.row.start_cpu_seconds, way.row.rest_mebibytes = way.cpu_seconds, way.mebibytes
         for way in ways:
             measure(way, rounds, seconds)
+        saturate(ways, rounds, seconds)
         for way in ways:
             follow(way, seconds)
     return [way.row for way in ways]
