@@ -95,6 +95,12 @@ nav:
       - reference/signals.md
       - reference/demand-templates.md
       - reference/agent-contract.md
+      - reference/gate.md
+      - reference/shared-queue.md
+      - reference/egress-proxy.md
+      - reference/response-cache.md
+      - reference/inject.md
+      - reference/simulation.md
   - Development:
       - development/architecture.md
       - development/recipes.md
