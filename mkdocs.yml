@@ -101,6 +101,7 @@ nav:
       - reference/response-cache.md
       - reference/inject.md
       - reference/simulation.md
+      - reference/demo.md
   - Development:
       - development/architecture.md
       - development/recipes.md
