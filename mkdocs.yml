@@ -48,6 +48,7 @@ nav:
       - how-to/adopt-a-deployment.md
       - how-to/scale-other-workloads.md
       - how-to/protect-long-runs.md
+      - how-to/manage-pod-memory.md
       - how-to/gitops.md
       - how-to/migrate-from-hpa-or-keda.md
       - how-to/dry-run.md

@@ -551,6 +551,12 @@ spec:
                 type: string
                 description: 'Whether pods hold state that is lost when they terminate. With inMemory, the operator scales
                   in only when spec.replicas, a maximum or a schedule requires it. Effective default: none.'
+              replaceLeakingPods:
+                type: boolean
+                description: 'If true, the operator replaces a pod whose memory grows with its age before the pod is OOMKilled.
+                  It adds a replica within tuning.replicas.max, waits until that is ready, and then drains the old pod. It
+                  has no effect with statefulness inMemory, or on a StatefulSet. Effective default: false; the MemoryLeak
+                  condition only reports the leak.'
               jobs:
                 description: What happens to running jobs when their pod terminates. It matters for pods that export no job
                   durations, such as most queue workers.

@@ -33,6 +33,7 @@ spec:
   replicas: 2
 
   statefulness: none        # inMemory: pods hold state, so the operator does not scale in on its own
+  replaceLeakingPods: true  # replace a pod whose memory grows with its age, before it is OOMKilled
   disruptionProtection:                       # keep node autoscalers from evicting pods with long runs
     maxSeconds: 3600
     podDisruptionBudget: true                 # and node drains

@@ -21,10 +21,12 @@ from agentscaler.cli.manifest import policy_of
 from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, MAX_SPEED, Cohort, Level
 from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.leak import PodMemory
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import QuantileObjective
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
+from agentscaler.core.sizing.replacement import pod_memory_lookback
 from agentscaler_runtime.cohorts import MAX_WAIT_SHARE
 
 MIB, EPOCH, HOUR = 2**20, 1_800_000_000.0, 3600.0
@@ -88,6 +90,8 @@ class Replica:
     served: int = 0
     sampled_mib: float = 0.0
     next_sample: float = 0.0
+    scraped_mib: list[tuple[float, float]] = field(default_factory=list)
+    """The time and the memory of each scrape."""
 
 
 class Ended(NamedTuple):
@@ -326,6 +330,7 @@ class Service:
         }
         self._scrapes.append(Scrape(self.now, gauges, Counter(self._counters)))
         for pod in up:
+            pod.scraped_mib.append((self.now, pod.sampled_mib))
             self._count_cohort(pod)
 
     def _count_cohort(self, pod: Replica) -> None:
@@ -353,6 +358,7 @@ class Service:
             grace_seconds=agent.grace,
             pods=listed,
             image=agent.image,
+            pod_memory=self._pod_memory(),
         )
         decision = decide(self.policy, target, self._observe(), self.state, self.epoch + now)
         self.state, size = decision.state, decision.settings.replicas
@@ -366,10 +372,25 @@ class Service:
             self._created += 1
             ready_at = now + self.start_up if number < self.node_capacity else inf
             self.pods.append(Replica(f"pod-{self._created}", now, ready_at))
-        first_to_go = sorted(staying, key=lambda pod: (pod.ready <= now, len(pod.running), -pod.created))
+        first_to_go = sorted(
+            staying,
+            key=lambda pod: (pod.ready <= now, pod.name != decision.leaving_pod, len(pod.running), -pod.created),
+        )
         for pod in first_to_go[: max(len(staying) - size, 0)]:
             pod.terminating = now
         self.decisions.append((now, decision))
+
+    def _pod_memory(self) -> tuple[PodMemory, ...] | None:
+        def lowest(pod: Replica, until: float) -> float | None:
+            return min((held * MIB for at, held in pod.scraped_mib if until - 60 < at <= until), default=None)
+
+        now, lookback = self.now, pod_memory_lookback(self.policy, self.state)
+        if lookback is None:
+            return None
+        return tuple(
+            PodMemory(pod.name, pod.ready <= now, bool(pod.terminating), lowest(pod, now), lowest(pod, now - lookback))
+            for pod in self.pods
+        )
 
     def _describe(self, pod: Replica) -> Pod:
         return Pod(

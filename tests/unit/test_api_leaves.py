@@ -46,6 +46,7 @@ SUDDEN: Ticks = ((30, {}), (40, LOADED))
 SLOW: Ticks = ((40, {"latency": 40.0, "queue_wait": 0.1}),)
 ERRORS: Ticks = ((10, LOADED | {"error_ratio": 0.02}), (160, IDLE | {"error_ratio": 0.02}))
 PRESSURE: Ticks = ((5, {}), (30, {"memory_max_bytes": mebibytes(700), "memory_mean_bytes": mebibytes(690)}))
+LEAK: Ticks = tuple((6, {"memory_max_bytes": mebibytes(size)}) for size in range(300, 800, 20))
 OUTAGE: Ticks = ((3, {}), (60, {"upstream_5xx_rate": 4.0, "error_ratio": 0.9, "breaker_state": 2.0}))
 LONG_OUTAGE: Ticks = (OUTAGE[0], (300, OUTAGE[1][1]))
 BLIND: Ticks = ((3, {}), (3, {"in_flight": Health.EMPTY}))
@@ -169,6 +170,7 @@ LEAVES: dict[str, Check] = {
     "spec.tuning.circuitBreaker.waitDurationInOpenStateSeconds.max": Decides(40, 300, LONG_OUTAGE),
     "spec.tuning.circuitBreaker.waitDurationInOpenStateSeconds.initial": Decides(10, 20, EASY),
     "spec.statefulness": Decides("none", "inMemory", LULL),
+    "spec.replaceLeakingPods": Decides(True, False, LEAK, owned(signals={"windowSeconds": 60})),
     "spec.paused": Decides(True, False, BURST),
     "spec.pausedScaleIn": Decides(True, False, LULL),
     "spec.pausedScaleOut": Decides(True, False, BURST),

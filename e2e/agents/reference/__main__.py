@@ -9,6 +9,7 @@ from aiohttp import ClientSession, ClientTimeout, TCPConnector, web
 
 from agentscaler_runtime import CacheSettings, Runtime, Settings, WorkerSettings
 from e2e.agents.reference.agent import TunedAgent
+from e2e.agents.reference.block import Block
 from e2e.agents.reference.server import Server
 from e2e.agents.reference.shape import Shape
 
@@ -32,6 +33,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--memory-scale", type=float, default=0.05)
     parser.add_argument("--memory-limit-bytes", type=int, help="default: the container's limit")
     parser.add_argument("--memory-tail-quantile", type=float, default=0.9, help="cap memory peaks at this quantile")
+    parser.add_argument("--leak-bytes-per-second", type=int, default=0, help="memory that is never freed, not scaled")
     parser.add_argument("--run-seconds", type=float, help="fixed run duration before scaling (default: random)")
     parser.add_argument("--workers", type=int, default=8, help="worker limit, unless tuning.json sets one")
     parser.add_argument("--queue-size", type=int, default=500)
@@ -39,6 +41,11 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--drain-linger-seconds", type=float, default=1.0)
     parser.add_argument("--seed", type=int)
     return parser.parse_args()
+
+
+def leak(bytes_per_second: int, held: list[Block]) -> None:
+    held.append(Block(bytes_per_second))
+    asyncio.get_running_loop().call_later(1.0, leak, bytes_per_second, held)
 
 
 async def serve(arguments: argparse.Namespace) -> None:
@@ -68,6 +75,8 @@ async def serve(arguments: argparse.Namespace) -> None:
     )
     async with runtime, session:
         asyncio.get_running_loop().add_signal_handler(signal.SIGINT, runtime.drain)
+        if arguments.leak_bytes_per_second:
+            leak(arguments.leak_bytes_per_second, [])
         server = Server(runtime, TunedAgent(runtime, session), shape)
         # handler_cancellation: a run must release its worker when its client disconnects.
         runner = web.AppRunner(server.application(), access_log=None, handler_cancellation=True, shutdown_timeout=1.0)

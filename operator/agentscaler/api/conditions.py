@@ -54,6 +54,10 @@ class ConditionType(StrEnum):
     UNEVEN_LOAD = "UnevenLoad"
     """True when runs stay queued at some pods while other pods are idle. The operator does not add pods that would get
     no traffic. It emits a Warning event when the condition becomes True and a Normal event when it clears."""
+    MEMORY_LEAK = "MemoryLeak"
+    """True when the memory of the pods grows with their age and not with their load. The message gives the expected
+    time until a pod reaches its memory limit. The operator emits a Warning event when it becomes True. Absent while no
+    leak is known."""
     BYPASSED = "Bypassed"
     """True when clients connect to the agent directly instead of through the gate (the sidecar proxy). Present only
     when `spec.gate` is set."""
@@ -418,6 +422,9 @@ class Reason(StrEnum):
     HOLDING_CONFLICT = "HoldingConflict"
     """On `AbleToScale` (False), and on decisions. Something else also controls the replica count. The `Conflict`
     condition names it and the fix."""
+    MEMORY_LEAK = "MemoryLeak"
+    """On `MemoryLeak` (True), and on decisions that add a replica to replace a leaking pod or that remove that pod. Fix
+    the leak. Until then, set `spec.replaceLeakingPods`, or follow the message if pods cannot be replaced."""
     MEMORY_PRESSURE = "MemoryPressure"
     """On `ScalingLimited` (True), and on decisions. Pods were OOMKilled, memory use is above `spec.objectives.memory`,
     or not even the minimum number of workers fits into a pod. The operator shrinks the cache and holds or lowers the

@@ -255,6 +255,11 @@ class AgentDeploymentSpec(Model):
     statefulness: Literal["none", "inMemory"] | None = None
     """Whether pods hold state that is lost when they terminate. With inMemory, the operator scales in only when
     spec.replicas, a maximum or a schedule requires it. Effective default: none."""
+    replace_leaking_pods: bool | None = None
+    """If true, the operator replaces a pod whose memory grows with its age before the pod is OOMKilled. It adds a
+    replica within tuning.replicas.max, waits until that is ready, and then drains the old pod. It has no effect with
+    statefulness inMemory, or on a StatefulSet. Effective default: false; the MemoryLeak condition only reports the
+    leak."""
     jobs: Jobs | None = None
     """What happens to running jobs when their pod terminates. It matters for pods that export no job durations, such as
     most queue workers."""

@@ -152,6 +152,7 @@ class Loop:
             self._scheduler.retry(item, now)  # The cache does not show the operator's last write yet.
             return
         inputs = await observer.inspect_standby(tracked, inputs, reading)
+        inputs = await observer.inspect_memory(item, inputs)
         inputs = decisions.propose(item, inputs)
         self._scheduler.decided(item, inputs)
         outcome = await actuator.configure(inputs, progress)

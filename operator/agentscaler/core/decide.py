@@ -39,6 +39,7 @@ from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.breaker import tune_breaker
 from agentscaler.core.sizing.cache import tune_cache
 from agentscaler.core.sizing.proposal import Proposal, apply_limits
+from agentscaler.core.sizing.replacement import replace_leaking_pod
 from agentscaler.core.sizing.replicas import compute_replicas, slots
 from agentscaler.core.sizing.workers import compute_workers, effective_workers
 
@@ -66,6 +67,7 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
     proposal = apply_limits(compute_workers(ctx, proposal), SettingName.WORKERS, found)
     proposal = apply_limits(tune_cache(ctx, proposal), SettingName.CACHE, found)
     proposal = apply_limits(compute_replicas(ctx, proposal), SettingName.REPLICAS, found)
+    ctx, proposal = replace_leaking_pod(ctx, proposal)
     return _conclude(ctx, tune_breaker(ctx, proposal))
 
 
@@ -103,6 +105,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         horizon_seconds=state.capacity.horizon_seconds,
         preferred_runs=harmless if (harmless := harmless_runs(ctx)) < (settings.workers or 0) else None,
         standby=sleep.needs_standby(ctx, settings.replicas) or None,
+        leaving_pod=proposal.leaving_pod,
     )
 
 

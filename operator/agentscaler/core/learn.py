@@ -12,6 +12,7 @@ from agentscaler.core.estimators.capacity import gather_cohort, learn_capacity
 from agentscaler.core.estimators.fit import learn_kills
 from agentscaler.core.estimators.footprint import learn_footprint, watch_growth
 from agentscaler.core.estimators.latency import learn_latency_limit
+from agentscaler.core.estimators.leak import learn_leak, watch_climb
 from agentscaler.core.estimators.load import measure_work
 from agentscaler.core.estimators.objectives import count_ended, count_late
 from agentscaler.core.estimators.provider import watch_provider
@@ -44,7 +45,8 @@ def build_context(
     ctx = replace(ctx, state=_after_gap(gap, ctx))
     for field, update in UPDATES:
         result = update(ctx)
-        ctx = replace(ctx, state=replace(ctx.state, **{field: result}) if field else result)
+        if not field or result is not getattr(ctx.state, field):  # most passes leave several parts as they are
+            ctx = replace(ctx, state=replace(ctx.state, **{field: result}) if field else result)
     return ctx
 
 
@@ -112,6 +114,8 @@ UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
     ("", _note_knowledge),
     ("reporting_image", queue.reporting_image),
     ("pod_limit", learn_kills),
+    ("climb", watch_climb),
+    ("leak", learn_leak),
     ("ended", count_ended),
     ("", track_replica_requests),
     ("", watch_provider),

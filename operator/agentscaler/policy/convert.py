@@ -43,6 +43,7 @@ def to_policy(spec: AgentDeploymentSpec) -> Policy:
         cache=_cache(settings.cache, in_sidecar=spec.gate is not None and spec.gate.cache is not None),
         breaker=_breaker(settings.circuit_breaker),
         state_in_memory=spec.statefulness == "inMemory",
+        replaces_leaking_pods=bool(spec.replace_leaking_pods),
         paused_scale_in=_set(spec.paused_scale_in),
         paused_scale_out=_set(spec.paused_scale_out),
     )

@@ -25,6 +25,7 @@ from agentscaler.signals.evaluation.slow import SlowResults
 from agentscaler.signals.evaluation.tick import Tick
 from agentscaler.signals.history import Past
 from agentscaler.signals.intervals import ScrapeIntervals
+from agentscaler.signals.pod_memory import lowest_memory
 from agentscaler.signals.query import batches, templates
 from agentscaler.signals.query.parts import Parts, divided
 from agentscaler.signals.query.plan import Plan, plan
@@ -266,6 +267,16 @@ class Collector:
             return {}
         late = any(each.in_flight is not None and each.in_flight.late for each in metrics.chain)
         return derived.work_by_pod(found, late=late)
+
+    async def memory_by_pod(self, request: SignalRequest, at: float) -> dict[str, float]:
+        """Return the lowest memory of each pod in the minute before `at`, in Unix seconds. Unknown pods are omitted."""
+        if not self._grouped([request], at)[0]:
+            return {}
+        endpoint, intervals = self._endpoints[request.server], self._intervals[request.server]
+        scraped = replace(endpoint.server, scrape_interval_seconds=intervals.of(request))
+        metrics = self._presets[request.preset].metrics
+        query_plan = plan(scraped, metrics, [request], endpoint.capabilities, intervals.container_seconds)
+        return await lowest_memory(endpoint, query_plan, request, at)
 
     async def agent_names(self, request: SignalRequest, now: float) -> frozenset[str] | None:
         """Return the names of the application metrics that an object's pods export, or None if the query fails.

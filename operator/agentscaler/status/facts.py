@@ -12,6 +12,7 @@ from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.leak import PodMemory
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.settings import Settings
@@ -77,6 +78,8 @@ class Inputs:
     standby: Standby | None = None
     """None for a service that does not sleep."""
     inspection: Inspection = _NOT_INSPECTED
+    pod_memory: tuple[PodMemory, ...] | None = None
+    """None unless a leaking pod may have to be replaced."""
     hold: Cause | None = None
     """Why the proposed scale-in may not remove pods yet."""
     at_risk: Mapping[str, bool] = field(default_factory=dict)

@@ -56,8 +56,7 @@ def propose(item: WorkItem, inputs: Inputs) -> Inputs:
     if not item.is_decision_due and tracked.decision is not None:
         return values.replace(inputs, previous_state=state, decision=tracked.decision)
     target = _target(inputs.record, resolved, inputs.live, state)
-    if inputs.standby is not None:
-        target = replace(target, standby=inputs.standby)
+    target = values.replace(target, standby=inputs.standby, pod_memory=inputs.pod_memory)
     decision = decide(resolved.policy, target, inputs.observation, state, inputs.now)
     return values.replace(inputs, previous_state=state, target=target, decision=decision, is_new_decision=True)
 

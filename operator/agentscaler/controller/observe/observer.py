@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from agentscaler.controller.observe import blockers
 from agentscaler.controller.observe.gate_checks import GateHistory, with_gate_problems
 from agentscaler.controller.observe.gate_client import GateClient
+from agentscaler.controller.observe.pod_memory import with_pod_memory
 from agentscaler.controller.observe.pod_names import PodNames
 from agentscaler.controller.observe.standby import standby_of
 from agentscaler.controller.observe.wrong_framework import FrameworkCheck
@@ -135,6 +136,13 @@ class Observer:
         if standby.ready_at is not None and is_heard and not standby.request and pods and all(pods):
             standby = replace(standby, idle_seconds=await self._gate_client.idle_seconds(pods))
         return values.replace(inputs, standby=standby)
+
+    async def inspect_memory(self, item: WorkItem, inputs: Inputs) -> Inputs:
+        """Add the memory of each pod, if a due decision may have to replace a leaking one."""
+        request = item.tracked.request
+        if request is None or not item.is_decision_due:
+            return inputs
+        return await with_pod_memory(inputs, request, self._api, self._collector)
 
     async def inspect_pods(self, tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> Inputs:
         """Add the single pods and their runs, if a due scale-in or disruption protection needs them."""

@@ -26,6 +26,7 @@ WARNING_STATUS = {
     ConditionType.METRICS_AVAILABLE: "False",
     ConditionType.OBJECTIVE_UNREACHABLE: "True",
     ConditionType.UNEVEN_LOAD: "True",
+    ConditionType.MEMORY_LEAK: "True",
     ConditionType.QUEUE_SHARED: "False",
     ConditionType.SESSIONS_AT_RISK: "True",
     ConditionType.DRAIN_AT_RISK: "True",

@@ -93,15 +93,15 @@ def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
     cap, line, budget = ctx.state.pod_limit.most_workers, _current_line(ctx), tolerated_bytes(ctx)
     if budget is None or line is None:
         return _fit_without_line(ctx)
-    free, initial_workers = budget - _min_cache_bytes(ctx), ctx.policy.workers.initial
+    free, initial_workers = budget - min_cache_bytes(ctx), ctx.policy.workers.initial
     lines = (line, steepest_line(ctx, line)) if conservative else (line,)
     fits = min((free - base) / run for base, run in lines)
-    if (ctx.memory_budget_bytes or 0.0) - _min_cache_bytes(ctx) - line.base < line.run:
+    if (ctx.memory_budget_bytes or 0.0) - min_cache_bytes(ctx) - line.base < line.run:
         # No number of runs meets the objective, so fewer runs can only keep a pod below its memory limit.
         left = (
             (ctx.target.memory_limit_bytes or 0)
             - line.base
-            - min(_min_cache_bytes(ctx), ctx.amount(SignalName.CACHE_BYTES))
+            - min(min_cache_bytes(ctx), ctx.amount(SignalName.CACHE_BYTES))
         )
         fits = max(fits, initial_workers / 2 if initial_workers else min(ctx.applied_workers, left / line.run), 1.0)
     cap = min(cap, fits)
@@ -140,7 +140,7 @@ def fit_with_outlier(ctx: DecisionContext) -> int | None:
     footprint, line, limit = ctx.state.footprint, _current_line(ctx), ctx.target.memory_limit_bytes
     if line is None or limit is None or ctx.memory_budget_bytes is None:
         return None
-    free = limit - line.base - _min_cache_bytes(ctx)
+    free = limit - line.base - min_cache_bytes(ctx)
     seen, largest = footprint.excess_bytes, TAIL_SHARE * free
     unseen = largest * (1.0 - footprint.moments.n * ctx.policy.interval_seconds / TAIL_WARM_UP_SECONDS)
     return int(max(free - max(seen, min(TAIL_FACTOR * seen, largest), unseen), 0.0) / line.run)
@@ -165,7 +165,7 @@ def _current_line(ctx: DecisionContext) -> Line | None:
     return line and Line(line.base, max(line.run, grown_run_bytes(ctx)))
 
 
-def _min_cache_bytes(ctx: DecisionContext) -> float:
+def min_cache_bytes(ctx: DecisionContext) -> float:
     """Return the cache memory that cannot be freed for workers."""
     if ctx.policy.cache.in_sidecar:
         return 0.0

@@ -80,7 +80,7 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
     """Update the memory model with the current memory use of the pods."""
     mean, worst = ctx.value(SignalName.MEMORY_MEAN_BYTES), ctx.value(SignalName.MEMORY_MAX_BYTES)
     running, busiest = ctx.value(SignalName.IN_FLIGHT), ctx.value(SignalName.IN_FLIGHT_MAX)
-    footprint, pods, cache = ctx.state.footprint, ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
+    footprint, pods, cache = ctx.state.footprint, ctx.amount(SignalName.PODS_REPORTING), cache_bytes(ctx)
     if mean is None or worst is None or running is None or busiest is None or cache is None or pods < 1:
         return footprint
     x, y = running / pods, max(mean - cache, 0.0)
@@ -155,7 +155,7 @@ def _rotate_line(footprint: Footprint, runs: float, held: float) -> Footprint:
     return replace(footprint, moments=sums, run_bytes=line.run + more)
 
 
-def _cache_bytes(ctx: DecisionContext) -> float | None:
+def cache_bytes(ctx: DecisionContext) -> float | None:
     """Return the cache size, 0 without a cache, or None if it is not reported and would be charged to the runs."""
     if ctx.policy.cache.in_sidecar:
         return 0.0
@@ -169,7 +169,7 @@ def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
     growth too.
     """
     mean, running = ctx.amount(SignalName.MEMORY_MEAN_BYTES), ctx.amount(SignalName.IN_FLIGHT)
-    pods, cache = ctx.amount(SignalName.PODS_REPORTING), _cache_bytes(ctx)
+    pods, cache = ctx.amount(SignalName.PODS_REPORTING), cache_bytes(ctx)
     if cache is None or not 1 <= pods <= running:
         return line.run
     worst = ctx.value(SignalName.MEMORY_MAX_BYTES) or mean

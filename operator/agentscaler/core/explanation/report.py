@@ -13,6 +13,7 @@ from agentscaler.core.estimators.capacity import worker_cap
 from agentscaler.core.estimators.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.provider import hides_demand
 from agentscaler.core.estimators.startup import late_pod
+from agentscaler.core.explanation.leak import memory_leak
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Diagnosis, Step
 from agentscaler.core.model.observation import SignalName
@@ -99,7 +100,7 @@ def conditions(
         _scaling_limited(ctx, proposal, state),
     )
     found += (_objective_unreachable(ctx), _uneven_load(ctx))
-    found += tuple(filter(None, (queue.grace_period(ctx), sleep.sleeping(ctx, replicas))))
+    found += tuple(filter(None, (queue.grace_period(ctx), memory_leak(ctx), sleep.sleeping(ctx, replicas))))
     if late := late_pod(ctx):
         why = f"Requested pods are not becoming ready ({late.problem_kind}). Run `kubectl describe pod` for details."
         return *found, Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)

@@ -94,6 +94,8 @@ class Decision:
     """The concurrency from which a pod should offer new runs to its peers; None if that is its number of workers."""
     standby: bool | None = None
     """True if the standby must run."""
+    leaving_pod: str | None = None
+    """The leaking pod that this scale-in is to remove, instead of the idlest one."""
 
     @property
     def changed(self) -> bool:

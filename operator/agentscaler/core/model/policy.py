@@ -240,6 +240,7 @@ class Policy:
     breaker: BreakerPolicy = BreakerPolicy()
     state_in_memory: bool = False
     """Pods hold state that is lost when they terminate, so automatic scale-in is disabled."""
+    replaces_leaking_pods: bool = False
     paused_scale_in: bool = False
     """No setting changes toward less capacity, except to protect memory."""
     paused_scale_out: bool = False

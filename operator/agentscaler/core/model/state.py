@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agentscaler.core.model.cohort import Cohort
+from agentscaler.core.model.leak import Climb, Leak, Replacement
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.values import replace
 
@@ -235,6 +236,8 @@ class ControllerState:
     footprint: Footprint = Footprint()
     lateness: Lateness = Lateness()
     pod_limit: PodLimit = PodLimit()
+    leak: Leak | None = None
+    replacement: Replacement | None = None
     capacity: Capacity = Capacity()
     latency_limit: LatencyLimit | None = None
     backlog: Backlog | None = None
@@ -279,6 +282,7 @@ class ControllerState:
     """When a call to the provider last completed."""
     grown: Sample | None = None
     """Since when pods have used more memory than their runs explain, and the bytes per run (0 until confirmed)."""
+    climb: Climb = Climb()
     starting_pods: tuple[str, ...] = ()
     """Names of the pods that had never been ready at the last decision."""
     cohort: Cohort | None = None
@@ -293,6 +297,7 @@ TRANSIENT_FIELDS = (
     "needs",
     "called_at",
     "grown",
+    "climb",
     "starting_pods",
     "cohort",
 )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from agentscaler.core.model.leak import PodMemory
+
 
 @dataclass(frozen=True)
 class Pod:
@@ -109,3 +111,5 @@ class Target:
     """None if the operator can choose the pods to remove. It is also set only when a decision would scale in."""
     standby: Standby | None = None
     """None for a service that does not sleep."""
+    pod_memory: tuple[PodMemory, ...] | None = None
+    """All pods, including terminating ones. They are read only while a leaking pod may have to be replaced."""

@@ -20,6 +20,12 @@ def rounded(number: float) -> str:
     return f"{number:.0f}" if abs(number) >= 10 else f"{number:.2g}"
 
 
+def duration(seconds: float) -> str:
+    """Format a time in its largest whole unit, such as `15 minutes` or `3 days`."""
+    size, unit = (86_400, "day") if seconds >= 86_400 else (3600, "hour") if seconds >= 3600 else (60, "minute")
+    return counted(seconds // size, unit)
+
+
 def pluralized(text: str) -> str:
     """Resolve each `(s)` of a filled-in template by the number before it: `1 busy pod(s)` becomes `1 busy pod`."""
     return _COUNTED.sub(lambda found: f"{found[1]}{found[2]}{'' if found[1] == '1' else 's'}", text)

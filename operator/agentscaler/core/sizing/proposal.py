@@ -25,6 +25,7 @@ class Proposal:
     kept: tuple[BindingLimit, ...] = ()
     limiting: tuple[Limit, ...] = ()
     """The limits that have changed a setting."""
+    leaving_pod: str | None = None
 
     def set(
         self, rule: str, setting: SettingName, value: int | Cache | Breaker, reason: Reason, message: str

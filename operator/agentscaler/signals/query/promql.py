@@ -222,6 +222,10 @@ class Dialect:
         """Apply a range function to each series of a metric, under whichever of its spellings exists."""
         return _spelled(metric, lambda one: f"{function}({self.select(one, suffix)}[{window}s])")
 
+    def lowest(self, metric: Metric, window: int) -> str:
+        """Return the lowest value of a gauge over the window."""
+        return _scaled(metric, self.over("min_over_time", metric, window))
+
     def rate(self, metric: Metric, window: int) -> str:
         """Return the rate of a counter, the observation rate of a histogram, or the mean of a gauge over the window."""
         if metric.kind is MetricKind.GAUGE:

@@ -1,0 +1,52 @@
+"""An agent that leaks memory is replaced under load, before the kernel kills it."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from e2e.kind import workload
+from e2e.kind.load import PodLoad
+from e2e.scenarios.steps import condition, other_than_ok, restarts, wait_ready
+from e2e.scenarios.together import long_side_by_side
+from harness.process import wait_until
+
+if TYPE_CHECKING:
+    from e2e.kind.cluster import KindCluster
+
+LIMIT_BYTES = 512 * 2**20
+LEAK_BYTES_PER_SECOND = LIMIT_BYTES * 0.08 / 60
+"""The pod would be OOMKilled after about 11 minutes. With a window of 60 s, a leak is confirmed after 6 or 7."""
+LIFETIME_SECONDS = LIMIT_BYTES / LEAK_BYTES_PER_SECOND
+
+
+@long_side_by_side
+def test_leaking_pod_is_replaced_without_a_kill_or_a_failed_run(cluster: KindCluster, namespace: str) -> None:
+    name = "leaking"
+    arguments = (f"--leak-bytes-per-second={LEAK_BYTES_PER_SECOND:.0f}", "--memory-tail-quantile=0.5")
+    agd = workload.agent_deployment(
+        name,
+        workload.agent_pod(memory_scale=0.005, memory_limit=f"{LIMIT_BYTES}", arguments=arguments),
+        replaceLeakingPods=True,
+        tuning={
+            "replicas": {"min": 1, "max": 3},
+            "workers": {"mode": "Off", "initial": 8},
+            "cache": {"min": "1Mi", "max": "1Mi"},
+        },
+    )
+    cluster.apply(workload.in_namespace(namespace, *workload.upstream(), workload.service(name), agd))
+    (first,) = wait_ready(cluster, namespace, name, 1)
+    began, path = time.monotonic(), f"/api/v1/namespaces/{namespace}/pods/{first}"
+
+    def is_gone() -> bool:
+        assert restarts(cluster, namespace, name) == 0
+        assert cluster.ready_pods_of(namespace, name)
+        return cluster.request("GET", path).status_code == 404
+
+    with PodLoad(cluster, namespace, name, rate_per_second=1.0, max_duration_seconds=1800, timeout_seconds=60) as load:
+        wait_until(is_gone, LIFETIME_SECONDS, "the replacement of the first pod", every_seconds=2.0)
+        print(f"the first pod was gone after {time.monotonic() - began:.0f} s")
+        assert other_than_ok(load) == {}
+    assert "replaces pods" in condition(cluster, namespace, name, "MemoryLeak")["message"]
+    summaries = [each["summary"] for each in cluster.agent_deployment(namespace, name)["status"]["records"]]
+    assert any(f"pod {first} leaks memory and the other pods are ready" in each for each in summaries)

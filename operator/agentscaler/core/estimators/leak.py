@@ -1,0 +1,157 @@
+"""A memory leak: the largest pod's memory climbs toward its limit at a steady pace, and its load does not explain it.
+
+The evidence is a distance in memory, not a length of time, so the same rule finds a leak of minutes and one of weeks.
+It needs only signals that every pass reads anyway. Growth that is not a leak fails one of the checks:
+
+- a fixed heap, or a model that is loaded late, rises in one step;
+- a cache that warms up slows down, and the size of a cache that the agent reports is subtracted;
+- garbage collection returns to its floor, which erases the climb;
+- memory that follows the load rises at most in proportion to the runs.
+"""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from agentscaler.core.estimators.fit import min_cache_bytes
+from agentscaler.core.estimators.footprint import cache_bytes
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.leak import Climb, Floor, Leak
+from agentscaler.core.model.observation import RATE_SECONDS, Health, SignalName
+from agentscaler.core.model.values import replace
+
+STEP_SHARE = 0.025
+"""The climb of a pod's memory is recorded in steps of this share of the memory limit."""
+SUSPECT_SHARE, CERTAIN_SHARE = 0.6, 0.85
+"""Growth below the first share of the memory limit is not a leak, because a cache of fixed size looks the same until it
+is full. Above the second share, growth is a leak even if it slows down."""
+RISE_SHARE, MIN_RISE_SHARE, MIN_WINDOWS = 0.25, 0.1, 5
+"""A leak has climbed by the first share of the memory limit, or by as much as is left but at least the second share.
+That took at least this many metrics windows, which is longer than most cycles of garbage collection."""
+MIN_PACE, MAX_PACE, SLOWING = 0.5, 1.6, 0.85
+"""Each third of a leak's climb has between the first two multiples of its mean pace. The climb is slowing down if the
+last third has less than the third multiple of the pace of the first."""
+REPLACE_SHARE = 0.75
+"""A leaking pod should be gone at this share of its memory limit, or at the memory objective if that is lower. Above
+it, the leak would take the memory that workers are sized for."""
+TIMES_LEFT = (300, 900, 1800, 3600, 3 * 3600, 6 * 3600, 12 * 3600, 86_400, 3 * 86_400, 7 * 86_400, 30 * 86_400)
+"""The time until a leak reaches the memory limit is rounded up to one of these, or to a multiple of the last."""
+
+
+def watch_climb(ctx: DecisionContext) -> Climb:
+    """Add the current memory to the window in progress, and a complete window to the steps."""
+    climb, limit, held = ctx.state.climb, ctx.target.memory_limit_bytes, _held_bytes(ctx)
+    runs = ctx.value(SignalName.IN_FLIGHT_MAX)
+    if runs is None:
+        runs = ctx.value(SignalName.IN_FLIGHT)
+    if not limit or held is None or runs is None:
+        return climb
+    window = climb.window
+    if window is None:
+        return Climb(climb.steps, Floor(ctx.now, held, runs))
+    if ctx.now - window.at < ctx.policy.window_seconds:
+        mean = window.runs + (runs - window.runs) / (window.samples + 1)
+        return Climb(climb.steps, Floor(window.at, min(window.held_bytes, held), mean, window.samples + 1))
+    step = STEP_SHARE * limit
+    steps = tuple(each for each in climb.steps if each.held_bytes <= window.held_bytes + step / 2)
+    if window.held_bytes <= limit and (not steps or window.held_bytes >= steps[-1].held_bytes + step):
+        steps = (*steps, window)
+    return Climb(steps, Floor(ctx.now, held, runs))
+
+
+def learn_leak(ctx: DecisionContext) -> Leak | None:
+    """Return the leak that the climb shows, or the known one until it is disproved. New pods would leak as well."""
+    leak, window, room = ctx.state.leak, ctx.state.climb.window, _room_bytes(ctx)
+    if window is None or window.at != ctx.now or room <= 0:  # only a complete window brings new evidence
+        return _with_urgency(ctx, leak) if leak is not None and leak.image == ctx.target.image else None
+    leak = _measured(ctx, room) or leak
+    if leak is None or _is_disproved(ctx, leak, room):
+        return None
+    steps = ctx.state.climb.steps
+    if steps:
+        left = (room - steps[-1].held_bytes) / leak.bytes_per_second
+        longest = TIMES_LEFT[-1] * (int(left / TIMES_LEFT[-1]) + 1)
+        leak = replace(leak, seconds_left=next((each for each in TIMES_LEFT if left <= each), longest))
+    return _with_urgency(ctx, leak)
+
+
+def lookback_seconds(leak: Leak) -> float:
+    """Return the time over which a single pod has to show the leak before it is replaced."""
+    return leak.seconds / 2
+
+
+def is_due(ctx: DecisionContext, leak: Leak, pod_bytes: float, turn: int) -> bool:
+    """Return whether replacements must begin now for a pod with this memory to be gone in time.
+
+    Args:
+        ctx: The context of the decision.
+        leak: The leak.
+        pod_bytes: The memory of the pod, including its cache.
+        turn: Its place in line, from 1. Pods of one rollout fill up together, but are replaced one at a time.
+    """
+    each = ctx.state.startup.seconds + RATE_SECONDS + min(ctx.amount(SignalName.SERVICE_TIME), ctx.target.grace_seconds)
+    share = min(ctx.policy.objectives.memory_ratio or REPLACE_SHARE, REPLACE_SHARE)
+    return pod_bytes - (cache_bytes(ctx) or 0.0) + leak.bytes_per_second * each * turn >= share * _room_bytes(ctx) > 0
+
+
+def _with_urgency(ctx: DecisionContext, leak: Leak) -> Leak:
+    worst = ctx.value(SignalName.MEMORY_MAX_BYTES)
+    return replace(leak, is_urgent=worst is not None and is_due(ctx, leak, worst, ctx.target.replicas))
+
+
+def _held_bytes(ctx: DecisionContext) -> float | None:
+    worst, cache = ctx.value(SignalName.MEMORY_MAX_BYTES), cache_bytes(ctx)
+    if cache is None and ctx.observation.signal(SignalName.CACHE_BYTES).health is Health.EMPTY:
+        cache = 0.0  # the agent reports no cache
+    return None if not worst or cache is None else max(worst - cache, 0.0)
+
+
+def _room_bytes(ctx: DecisionContext) -> float:
+    """Return the memory that a leak can fill before the pod is OOMKilled."""
+    return (ctx.target.memory_limit_bytes or 0) - min_cache_bytes(ctx)
+
+
+def _measured(ctx: DecisionContext, room: float) -> Leak | None:
+    """Return the leak that the climb shows, if its last step is new."""
+    steps, window_seconds = ctx.state.climb.steps, ctx.policy.window_seconds
+    if not steps or ctx.target.rolling_out:
+        return None
+    last = steps[-1]
+    if last.held_bytes < SUSPECT_SHARE * room or ctx.now - last.at > 2 * window_seconds + ctx.policy.interval_seconds:
+        return None
+    below = last.held_bytes - max(min(RISE_SHARE * room, room - last.held_bytes), MIN_RISE_SHARE * room)
+    before = last.at - MIN_WINDOWS * window_seconds
+    # A short climb leaves out what came before the leak, such as the pod's startup. A long one has less noise.
+    for start, first in reversed(list(enumerate(steps))):
+        is_long = first.held_bytes <= below and first.at <= before
+        if is_long and _is_leak(steps[start:], may_slow=last.held_bytes >= CERTAIN_SHARE * room):
+            seconds = last.at - first.at
+            return Leak((last.held_bytes - first.held_bytes) / seconds, seconds, ctx.now, ctx.target.image)
+    return None
+
+
+def _is_leak(steps: tuple[Floor, ...], *, may_slow: bool) -> bool:
+    first, last = steps[0], steps[-1]
+    rise, seconds = last.held_bytes - first.held_bytes, last.at - first.at
+    # The memory model cannot tell what a run uses, because a leak distorts it. So all memory is charged to the runs.
+    if first.held_bytes * (max(last.runs, 1.0) / max(first.runs, 1.0) - 1.0) > rise / 2:
+        return False
+    if any(after.held_bytes - before.held_bytes > rise / 2 for before, after in pairwise(steps)):
+        return False
+    levels = (first.held_bytes, *(_bytes_at(steps, first.at + seconds * part / 3) for part in (1, 2)), last.held_bytes)
+    paces = [3 * (after - before) / rise for before, after in pairwise(levels)]
+    return all(MIN_PACE <= pace <= MAX_PACE for pace in paces) and (may_slow or paces[-1] >= SLOWING * paces[0])
+
+
+def _bytes_at(steps: tuple[Floor, ...], at: float) -> float:
+    before, after = next(pair for pair in pairwise(steps) if pair[1].at >= at)
+    return before.held_bytes + (after.held_bytes - before.held_bytes) * (at - before.at) / (after.at - before.at)
+
+
+def _is_disproved(ctx: DecisionContext, leak: Leak, room: float) -> bool:
+    """Return whether the code has changed, memory has stopped growing, or a whole pod's life passed without a sign."""
+    steps = ctx.state.climb.steps
+    is_flat = bool(steps) and ctx.now - max(steps[-1].at, leak.seen_at) > leak.seconds
+    quiet_seconds = ctx.now - max(leak.seen_at, ctx.state.pod_limit.killed_at)
+    is_old = leak.bytes_per_second <= 0 or quiet_seconds * leak.bytes_per_second > room
+    return leak.image != ctx.target.image or is_old or (is_flat and quiet_seconds > leak.seconds)

@@ -1,0 +1,67 @@
+"""The state of leak detection, and of the replacement of a leaking pod."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Floor:
+    """The lowest memory of the largest pod during one metrics window, without its cache."""
+
+    at: float
+    """The start of the window."""
+    held_bytes: float
+    runs: float
+    """The mean concurrency of the busiest pod."""
+    samples: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Climb:
+    """How the largest pod has reached its current memory."""
+
+    steps: tuple[Floor, ...] = ()
+    """Rising floors that memory has stayed above since. They are spaced by memory, so they cover any length of time."""
+    window: Floor | None = None
+    """The window in progress."""
+
+
+@dataclass(frozen=True)
+class Leak:
+    """Steady growth of memory that the load does not explain."""
+
+    bytes_per_second: float
+    seconds: float
+    """The time over which the growth was measured."""
+    seen_at: float
+    """When it was last confirmed."""
+    image: str = ""
+    seconds_left: int = 0
+    """The time until the largest pod reaches its limit, rounded up coarsely so that the condition rarely changes."""
+    is_urgent: bool = False
+    """Whether a pod may be due for replacement, so that the next decision needs the memory of each pod."""
+
+
+@dataclass(frozen=True)
+class Replacement:
+    """The replacement of one pod. Its current step follows from the live pods, so a restart can resume it."""
+
+    pod: str
+    held_bytes: float
+    """The memory of that pod when the replacement began."""
+    replicas: int
+    """The replica count without that pod."""
+    draining_since: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PodMemory:
+    """One pod, and the lowest memory of its agent container during a minute. None is unknown."""
+
+    name: str
+    ready: bool
+    terminating: bool
+    held_bytes: float | None = None
+    earlier_bytes: float | None = None
+    """The same value at the earlier time that `estimators.leak.lookback_seconds` gives."""
