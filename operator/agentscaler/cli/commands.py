@@ -32,7 +32,8 @@ from agentscaler.cli.gate_patch import print_patch
 from agentscaler.cli.handover import handover
 from agentscaler.cli.history import history
 from agentscaler.cli.inject import inject
-from agentscaler.cli.operator_records import overviews, records
+from agentscaler.cli.operator_records import Found, overviews, records
+from agentscaler.cli.pod_size import print_size, size_json, size_of
 from agentscaler.cli.replay import replay
 from agentscaler.cli.run import LogFormat, run_operator
 from agentscaler.cli.simulate import TakesSeveralValues, simulate
@@ -136,8 +137,9 @@ def status(
 ) -> None:
     """Show the readiness, settings and last decision of AgentDeployments.
 
-    With a name, also show the signals (metrics) of that object. --watch reads the current load from the operator, and
-    falls back to the status if it cannot reach the operator's Service.
+    With a name, also show the signals (metrics) of that object and its recommended pod size, which comes from the
+    operator. --watch reads the current load from the operator, and falls back to the status if it cannot reach the
+    operator's Service.
     """
     if name is not None and all_namespaces:
         fail(CliError("a name cannot be combined with --all-namespaces: select the namespace with -n", exit_code=2))
@@ -157,19 +159,36 @@ def status(
                 watch(refresh, interval_seconds, with_namespace=all_namespaces, as_json=output is Output.JSON)
                 return
             objects = read()
+            if output is not Output.JSON:
+                _print_status(objects, place, with_signals=name is not None)  # first, because the operator may be slow
+            found = None if name is None else _latest(cluster, place, name, operator_url, operator_service)
     except CliError as error:
         fail(error)
+    size = None if found is None else size_of(found.newest)
     if output is Output.JSON:
-        print(json.dumps([row(each) for each in objects], indent=2))
-        return
+        more = {} if found is None else {"podSize": size and size_json(size)}
+        print(json.dumps([row(each) | more for each in objects], indent=2))
+    elif found is not None:
+        print_size(size, found.problem)
+
+
+def _print_status(objects: list[dict[str, Any]], namespace: str, *, with_signals: bool) -> None:
     if not objects:
-        print(f"No AgentDeployments found{f' in namespace {place}' if place else ''}.")
+        print(f"No AgentDeployments found{f' in namespace {namespace}' if namespace else ''}.")
         return
     screen = console()
-    screen.print(table(objects, with_namespace=all_namespaces))
-    if name is not None:
+    screen.print(table(objects, with_namespace=not namespace))
+    if with_signals:
         screen.print()
         screen.print(signal_table(objects[0]))
+
+
+def _latest(cluster: Cluster, namespace: str, name: str, url: str | None, service: str) -> Found:
+    """Fetch the records of an object. `status` is useful without them, so a failure is not an error."""
+    try:
+        return records(cluster, namespace, name, url=url, service=service)
+    except CliError as error:
+        return Found(None, problem=str(error))
 
 
 @app.command()

@@ -15,8 +15,10 @@ from rich.text import Text
 from agentscaler.catalog.signals import ESSENTIAL
 from agentscaler.cli.explain_capacity import capacity_rows, curve_chart
 from agentscaler.cli.formatting import DASH, age, clock, coloured, only_status, plain_table, quantity, sentence, unix
+from agentscaler.cli.pod_size import TITLE, size_lines, size_of
 from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
 from agentscaler.core.estimators.routing import SEPARATE_QUEUES
+from agentscaler.core.explanation.pod_size import PodSize
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import ControllerState, PodLimit
 from agentscaler.core.model.wording import counted
@@ -105,6 +107,8 @@ class Explanation:
     """Why the decided replica count was not applied; empty if it was."""
     state: ControllerState | None = None
     """The controller state, which holds the learned values; None before the first decision."""
+    size: PodSize | None = None
+    """None without a decision record, because the status is not updated while a service is at rest."""
 
 
 def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
@@ -178,6 +182,7 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         last_move=from_record(body, moved) if moved is not None and moved["now"] != record["now"] else None,
         held=str(record.get("held") or ""),
         state=stored_memory.decode({**decision["memory"], "version": record.get("memory_version")}),
+        size=size_of(record),
     )
 
 
@@ -197,6 +202,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
         "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e), *_provider(e)]),
         "Learned": _labelled(_learned(e.state)) if e.state is not None else [],
         "Run time by concurrency": curve_chart(e.state.capacity) if e.state is not None else [],
+        TITLE: size_lines(e.size) if e.size is not None else [],
         "Conditions": [_conditions(e, full=full)],
         "Recent changes": [_changes(e, moment, full=full)] if e.moves else [],
         "Effective configuration": [Text(line) for line in _configuration(e.effective, full=full)],

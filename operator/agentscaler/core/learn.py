@@ -18,6 +18,7 @@ from agentscaler.core.estimators.objectives import count_ended, count_late
 from agentscaler.core.estimators.provider import watch_provider
 from agentscaler.core.estimators.routing import learn_routing
 from agentscaler.core.estimators.startup import learn_startup
+from agentscaler.core.estimators.usage import learn_usage
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import RATE_SECONDS, Health, Observation, SignalName
 from agentscaler.core.model.policy import Policy
@@ -113,6 +114,7 @@ UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
     ("capacity", learn_capacity),
     ("", _note_knowledge),
     ("reporting_image", queue.reporting_image),
+    ("usage", learn_usage),  # before `learn_kills` marks new kills as counted
     ("pod_limit", learn_kills),
     ("climb", watch_climb),
     ("leak", learn_leak),

@@ -27,6 +27,9 @@ class Climb:
     """The window in progress."""
 
 
+NO_CLIMB = Climb()
+
+
 @dataclass(frozen=True)
 class Leak:
     """Steady growth of memory that the load does not explain."""

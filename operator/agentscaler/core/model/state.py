@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agentscaler.core.model.cohort import Cohort
-from agentscaler.core.model.leak import Climb, Leak, Replacement
+from agentscaler.core.model.leak import NO_CLIMB, Climb, Leak, Replacement
 from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.usage import UNMEASURED, Usage
 from agentscaler.core.model.values import replace
 
 RECENT_SECONDS, LASTING_SECONDS = 900.0, 3600.0
@@ -238,6 +239,7 @@ class ControllerState:
     pod_limit: PodLimit = PodLimit()
     leak: Leak | None = None
     replacement: Replacement | None = None
+    usage: Usage = UNMEASURED
     capacity: Capacity = Capacity()
     latency_limit: LatencyLimit | None = None
     backlog: Backlog | None = None
@@ -282,7 +284,7 @@ class ControllerState:
     """When a call to the provider last completed."""
     grown: Sample | None = None
     """Since when pods have used more memory than their runs explain, and the bytes per run (0 until confirmed)."""
-    climb: Climb = Climb()
+    climb: Climb = NO_CLIMB
     starting_pods: tuple[str, ...] = ()
     """Names of the pods that had never been ready at the last decision."""
     cohort: Cohort | None = None

@@ -113,3 +113,6 @@ class Target:
     """None for a service that does not sleep."""
     pod_memory: tuple[PodMemory, ...] | None = None
     """All pods, including terminating ones. They are read only while a leaking pod may have to be replaced."""
+    cpu_request_cores: float | None = None
+    memory_request_bytes: int | None = None
+    """The requests in the pod template. They are only compared with the recommended size."""

@@ -202,6 +202,7 @@ class LiveState:
                 0, 0, restart_delivery=restart_delivery, adopted=self.adopted, conflict=self.conflict is not None
             )
         limits = self.limits.get(self.container) or workload.template.limits.get(self.container, Limits())
+        requests = workload.template.requests.get(self.container) or Limits()
         return Target(
             replicas=workload.replicas,
             ready_replicas=self.ready_replicas,
@@ -209,6 +210,8 @@ class LiveState:
             rolling_out=workload.rolling_out,
             memory_limit_bytes=limits.memory_bytes,
             cpu_limit_cores=limits.cpu_cores,
+            cpu_request_cores=requests.cpu_cores,
+            memory_request_bytes=requests.memory_bytes,
             grace_seconds=workload.template.grace_seconds,
             pods=tuple(pod.pod(self.container) for pod in self.pods if pod.current and not pod.terminating),
             restart_delivery=restart_delivery,

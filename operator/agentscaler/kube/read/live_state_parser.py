@@ -70,6 +70,7 @@ def template_of(template: Body, *, inferred: bool = False) -> Template:
         annotations=MappingProxyType(dict(annotations)),
         containers=tuple(container["name"] for container in containers),
         limits=MappingProxyType({container["name"]: limits(container, pod_spec) for container in containers}),
+        requests=MappingProxyType({container["name"]: _requests(container) for container in containers}),
         images=MappingProxyType({container["name"]: container.get("image") or "" for container in containers}),
         mounts=frozenset(_mounts(pod_spec)),
         grace_seconds=grace_seconds(pod_spec),
@@ -194,6 +195,15 @@ def limits(container: Body, *others: Body) -> Limits:
     stated: dict[str, Any] = {}
     for each in (container, *others):
         stated = {**((each.get("resources") or {}).get("limits") or {}), **stated}
+    return _amounts(stated)
+
+
+def _requests(container: Body) -> Limits:
+    resources = container.get("resources") or {}
+    return _amounts({**(resources.get("limits") or {}), **(resources.get("requests") or {})})
+
+
+def _amounts(stated: Body) -> Limits:
     memory, cpu = _quantity(str(stated.get("memory", ""))), _quantity(str(stated.get("cpu", "")))
     return Limits(None if memory is None else int(memory), cpu)
 

@@ -36,6 +36,8 @@ class Template:
     containers: tuple[str, ...] = ()
     limits: Mapping[str, Limits] = field(default_factory=dict)
     """By container. The actual limits of pods may differ."""
+    requests: Mapping[str, Limits] = field(default_factory=dict)
+    """By container. A request that is not set equals the container's limit, as in a pod."""
     images: Mapping[str, str] = field(default_factory=dict)
     """By container."""
     mounts: frozenset[tuple[str, str]] = frozenset()

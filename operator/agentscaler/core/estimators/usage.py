@@ -1,0 +1,40 @@
+"""The peaks of memory and CPU that a recommended pod size has to cover."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.usage import Usage
+
+PEAK_HALF_LIFE_SECONDS = 14 * 86_400.0
+"""Half-life of the peaks behind a recommended pod size. A quiet weekend lowers them by a tenth."""
+CPU_SMOOTHING_SECONDS = 300.0
+"""CPU use is averaged over about this time, so that a pod's startup does not set its request."""
+
+
+def learn_usage(ctx: DecisionContext) -> Usage:
+    """Add the current memory and CPU use. A new image starts without evidence."""
+    old, target = ctx.state.usage, ctx.target
+    if old.image != target.image:
+        old = Usage(target.image)
+    worst, cores = ctx.value(SignalName.MEMORY_MAX_BYTES), ctx.value(SignalName.CPU_CORES)
+    # A kill counts without metrics too, because a pod that is killed at startup is never scraped.
+    is_killed = any(pod.killed_at is not None and pod.killed_at > ctx.state.pod_limit.killed_at for pod in target.pods)
+    killed = float(target.memory_limit_bytes or 0) if is_killed else old.killed_bytes
+    if not worst or not target.ready_replicas or target.rolling_out:  # old pods say nothing about the new image
+        return old if killed == old.killed_bytes else replace(old, killed_bytes=killed)
+    elapsed, decay = ctx.elapsed, 0.5 ** (ctx.elapsed / PEAK_HALF_LIFE_SECONDS)
+    smoothed = old.cores
+    if cores is not None:
+        smoothed += (cores / target.ready_replicas - smoothed) * min(elapsed / CPU_SMOOTHING_SECONDS, 1.0)
+    return Usage(
+        old.image,
+        old.seconds + elapsed,
+        old.runs + ctx.amount(SignalName.REQUEST_RATE_60) * elapsed,
+        max(old.peak_bytes * decay, worst),
+        smoothed,
+        max(old.peak_cores * decay, smoothed),
+        killed,
+    )
