@@ -17,6 +17,7 @@ from typer.testing import CliRunner
 from agentscaler.api import crd
 from agentscaler.cli import app
 from agentscaler.cli.explain import explained, from_record, from_status
+from agentscaler.cli.pod_size import TITLE
 from agentscaler.cli.status import row, signal_table, table
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
@@ -173,7 +174,7 @@ def test_explain_shows_the_binding_constraint_and_the_next_one() -> None:
 def test_explain_starts_with_the_decision_and_ends_with_the_signals() -> None:
     text = printed(explained(from_record(dict(BODY), a_record(a_decision())), full=False, now=NOW), width=80)
     titles = [line for line in text.splitlines()[1:] if line[:1].isalpha()]
-    assert titles == ["Decision", "Load", "Learned", "Conditions", "Recent changes", "Signals"]
+    assert titles == ["Decision", "Load", "Learned", TITLE, "Conditions", "Recent changes", "Signals"]
     assert "…" not in text
 
 
@@ -182,11 +183,11 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
     state = ControllerState(startup=Startup(12.0, NOW), footprint=footprint, pod_limit=PodLimit(most_workers=17.4))
     body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
     record = a_record(replace(a_decision(), state=state))
-    for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
+    for explanation, after in ((from_record(dict(BODY), record), TITLE), (from_status(body, missing=""), "Conditions")):
         text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
         assert "Memory per run: 2.5Mi Memory spike: up to 40Mi more" in text
         assert "Worker cap: 17 per pod, because pods were OOMKilled" in text
-        assert "Pod startup: 12 s Conditions" in text
+        assert f"Pod startup: 12 s {after}" in text
 
 
 @pytest.mark.parametrize(

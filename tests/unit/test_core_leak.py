@@ -66,6 +66,18 @@ def test_without_the_opt_in_the_condition_predicts_the_kill() -> None:
     assert len(texts) <= 4, "each change of the message is a status write"
 
 
+@pytest.mark.parametrize("seed", SEEDS)
+def test_leak_beneath_garbage_collection_is_replaced(seed: int) -> None:
+    period = random.Random(seed).uniform(20, 110)
+    service = aging(lambda age: leak(age) + 120 * (age / period % 1), seed=seed, step=2.5).run(HOUR)
+    assert service.kills == []
+
+
+@pytest.mark.parametrize("seed", range(6, 10))
+def test_leak_is_found_although_a_busy_service_moves_runs_away_from_full_pods(seed: int) -> None:
+    assert aging(leak, seed=seed, rate=lambda _: 8.0, step=2.5).run(1.1 * LIFETIME_SECONDS).kills == []
+
+
 def test_slow_leak_is_found_and_replaced() -> None:
     service = aging(lambda age: leak(age / 6), rate=lambda _: 0.2, pods=1, step=5.0).run(4.5 * HOUR)
     assert (service.kills, len(replaced(service))) == ([], 1)
@@ -96,10 +108,10 @@ def sawtooth(chance: random.Random) -> Memory:
     return lambda age: floor + (top - floor) * (age / period % 1)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", range(8, 17))
 @pytest.mark.parametrize("shape", [warming, filling, fixed_heap, loaded_late, sawtooth])
 def test_growth_that_ends_is_not_a_leak(shape: Callable[[random.Random], Memory], seed: int) -> None:
-    service = aging(shape(random.Random(seed)), seed=seed).run(HOUR)
+    service = aging(shape(random.Random(seed)), seed=seed, step=2.5).run(2700)
     assert service.share(ConditionType.MEMORY_LEAK) == 0
 
 

@@ -161,10 +161,11 @@ OF_GATES = {
     "SessionsAtRisk",
 }
 OF_QUEUES = {"GracePeriodTooShort"}
+OF_LEAKS = {"MemoryLeak"}
 
 
 def test_every_condition_is_there_from_the_first_write() -> None:
-    assert set(held(build(inputs()))) == {str(kind) for kind in ConditionType} - OF_GATES - OF_QUEUES
+    assert set(held(build(inputs()))) == {str(kind) for kind in ConditionType} - OF_GATES - OF_QUEUES - OF_LEAKS
 
 
 def with_occasional_condition(made: Inputs, *, reported: bool) -> Inputs:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
+from agentscaler.core.model.leak import NO_CLIMB
 from agentscaler.core.model.state import Change, ControllerState
 from agentscaler.stored import stored_memory
 from tests.worlds import START, Loop
@@ -17,7 +18,7 @@ def test_state_round_trips_without_transient_fields() -> None:
     back = stored_memory.decode(json.loads(json.dumps(stored_memory.encode(memory))))
     assert memory.work
     assert memory.peaks
-    assert back == replace(memory, needs=(), known_since=None, work=(), peaks=(), called_at=0.0)
+    assert back == replace(memory, needs=(), known_since=None, work=(), peaks=(), called_at=0.0, climb=NO_CLIMB)
 
 
 def test_long_change_history_is_merged_and_keeps_its_total() -> None:

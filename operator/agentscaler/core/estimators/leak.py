@@ -5,12 +5,13 @@ It needs only signals that every pass reads anyway. Growth that is not a leak fa
 
 - a fixed heap, or a model that is loaded late, rises in one step;
 - a cache that warms up slows down, and the size of a cache that the agent reports is subtracted;
-- garbage collection returns to its floor, which erases the climb;
+- garbage collection makes memory fall again;
 - memory that follows the load rises at most in proportion to the runs.
 """
 
 from __future__ import annotations
 
+import dataclasses
 from itertools import pairwise
 
 from agentscaler.core.estimators.fit import min_cache_bytes
@@ -31,6 +32,12 @@ That took at least this many metrics windows, which is longer than most cycles o
 MIN_PACE, MAX_PACE, SLOWING = 0.5, 1.6, 0.85
 """Each third of a leak's climb has between the first two multiples of its mean pace. The climb is slowing down if the
 last third has less than the third multiple of the pace of the first."""
+MAX_FALL, MIN_PEAK_RISE = 0.25, 0.25
+"""Memory never fell by more than the first share of a leak's climb, and the peaks of its second half exceed those of
+the first by the second share. Otherwise the climb may be a sawtooth."""
+RELIEVED_SHARE, RELIEVED_RUNS = 0.7, 0.65
+"""Above the first share of the memory limit, a leak may also slow down if the runs per pod have fallen to the second
+share. The operator moves runs away from full pods, which hides a part of the growth."""
 REPLACE_SHARE = 0.75
 """A leaking pod should be gone at this share of its memory limit, or at the memory objective if that is lower. Above
 it, the leak would take the memory that workers are sized for."""
@@ -48,15 +55,19 @@ def watch_climb(ctx: DecisionContext) -> Climb:
         return climb
     window = climb.window
     if window is None:
-        return Climb(climb.steps, Floor(ctx.now, held, runs))
+        return Climb(climb.steps, Floor(ctx.now, held, runs, held))
     if ctx.now - window.at < ctx.policy.window_seconds:
         mean = window.runs + (runs - window.runs) / (window.samples + 1)
-        return Climb(climb.steps, Floor(window.at, min(window.held_bytes, held), mean, window.samples + 1))
+        low, high = min(window.held_bytes, held), max(window.peak_bytes, held)
+        return Climb(climb.steps, Floor(window.at, low, mean, high, window.samples + 1))
     step = STEP_SHARE * limit
     steps = tuple(each for each in climb.steps if each.held_bytes <= window.held_bytes + step / 2)
+    if steps and (erased := climb.steps[len(steps) :]):
+        fall = max(erased[-1].held_bytes - window.held_bytes, *(each.fall_bytes for each in (steps[-1], *erased)))
+        steps = (*steps[:-1], dataclasses.replace(steps[-1], fall_bytes=fall))
     if window.held_bytes <= limit and (not steps or window.held_bytes >= steps[-1].held_bytes + step):
         steps = (*steps, window)
-    return Climb(steps, Floor(ctx.now, held, runs))
+    return Climb(steps, Floor(ctx.now, held, runs, held))
 
 
 def learn_leak(ctx: DecisionContext) -> Leak | None:
@@ -124,19 +135,28 @@ def _measured(ctx: DecisionContext, room: float) -> Leak | None:
     # A short climb leaves out what came before the leak, such as the pod's startup. A long one has less noise.
     for start, first in reversed(list(enumerate(steps))):
         is_long = first.held_bytes <= below and first.at <= before
-        if is_long and _is_leak(steps[start:], may_slow=last.held_bytes >= CERTAIN_SHARE * room):
+        if is_long and _is_leak(steps[start:], room):
             seconds = last.at - first.at
             return Leak((last.held_bytes - first.held_bytes) / seconds, seconds, ctx.now, ctx.target.image)
     return None
 
 
-def _is_leak(steps: tuple[Floor, ...], *, may_slow: bool) -> bool:
+def _is_leak(steps: tuple[Floor, ...], room: float) -> bool:
     first, last = steps[0], steps[-1]
     rise, seconds = last.held_bytes - first.held_bytes, last.at - first.at
     # The memory model cannot tell what a run uses, because a leak distorts it. So all memory is charged to the runs.
     if first.held_bytes * (max(last.runs, 1.0) / max(first.runs, 1.0) - 1.0) > rise / 2:
         return False
     if any(after.held_bytes - before.held_bytes > rise / 2 for before, after in pairwise(steps)):
+        return False
+    if any(each.fall_bytes > MAX_FALL * rise for each in steps):
+        return False
+    is_relieved = max(last.runs, 1.0) < RELIEVED_RUNS * first.runs
+    may_slow = last.held_bytes >= (RELIEVED_SHARE if is_relieved else CERTAIN_SHARE) * room
+    # Pods that collect garbage at different times raise the floor of the largest one, but not its peaks.
+    early, late = steps[: len(steps) // 2], steps[len(steps) // 2 :]
+    peak_rise = max(each.peak_bytes for each in late) - max(each.peak_bytes for each in early)
+    if not may_slow and peak_rise < MIN_PEAK_RISE * rise:
         return False
     levels = (first.held_bytes, *(_bytes_at(steps, first.at + seconds * part / 3) for part in (1, 2)), last.held_bytes)
     paces = [3 * (after - before) / rise for before, after in pairwise(levels)]

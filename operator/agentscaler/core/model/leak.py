@@ -14,7 +14,11 @@ class Floor:
     held_bytes: float
     runs: float
     """The mean concurrency of the busiest pod."""
+    peak_bytes: float
+    """The highest memory in the same window."""
     samples: int = 1
+    fall_bytes: float = 0.0
+    """For a step, the largest fall of memory between it and the next step."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,9 +21,9 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.proposal import Proposal
 
-MIN_OWN_GROWTH = 1 / 3
+MIN_OWN_GROWTH = 0.3
 """A pod is replaced only if its own memory has grown by this share of what the leak predicts."""
-RECOVERED_SHARE = 2 / 3
+RECOVERED_SHARE = 0.7
 """A replacement is canceled if the pod's memory falls to this share, for example because its container restarted."""
 _RULE = "replace-leaking-pod"
 
