@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 
-from agentscaler.gate.protocols.standby import Backends, Report
+from agentscaler.gate.standby_messages import Backends, Report
 from agentscaler.gate.transport.address import Address
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
 from tests.component.test_gate import ROOT, until

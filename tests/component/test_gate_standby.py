@@ -9,7 +9,7 @@ from io import BytesIO
 import pytest
 from aiohttp import ClientTimeout
 
-from agentscaler.gate.protocols.standby import Report
+from agentscaler.gate.standby_messages import Report
 from tests.component.peers_stage import MCP, READY, eventually, stage  # noqa: F401 - a fixture
 from tests.component.standby_stage import Standby
 from tests.component.test_gate import until

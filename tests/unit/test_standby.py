@@ -9,7 +9,7 @@ import pytest
 
 from agentscaler.controller.observe.gate_client import Poll
 from agentscaler.controller.observe.standby import standby_of
-from agentscaler.gate.protocols.standby import Backends, Report
+from agentscaler.gate.standby_messages import Backends, Report
 from agentscaler.gate.transport.address import Address
 from agentscaler.kube.manifests.owned_objects import deployment
 from agentscaler.kube.manifests.standby import bypassing_service, standby_deployment

@@ -7,7 +7,7 @@ from typing import Final
 
 from agentscaler.api.gate import Gate
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.gate.protocols.standby import Backends
+from agentscaler.gate.standby_messages import Backends
 from agentscaler.gate.transport.address import Address
 from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, problem_of, sentence

@@ -12,7 +12,7 @@ from typing import Final
 
 from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar, TCPConnector
 
-from agentscaler.gate.protocols.standby import IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, Report
+from agentscaler.gate.standby_messages import IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, Report
 from agentscaler.gate.transport.address import Address
 from agentscaler.kube.manifests.gate_sidecar import ADMIN_PORT
 

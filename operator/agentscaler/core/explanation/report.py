@@ -152,7 +152,7 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
         return Condition(
             kind, False, Reason.SCALED_TO_ZERO, "The idle service is scaled to zero, as a schedule allows."
         )
-    if ctx.is_load_unknown:
+    if ctx.is_load_unknown and not sleep.is_unscraped(ctx):
         return Condition(kind, False, Reason.HOLDING_UNKNOWN, "Load metrics are missing, so capacity is not reduced.")
     return Condition(kind, True, Reason.SIGNALS_FRESH, f"Settings in Auto mode are tuned from metrics.{size}")
 

@@ -12,6 +12,7 @@ from typing import Final, cast
 
 from aiohttp import ClientError, ClientResponse, web
 
+from agentscaler.gate import standby_messages
 from agentscaler.gate.inbound.cancellations import CanceledInQueueError, Cancellations
 from agentscaler.gate.inbound.exchange import Exchange
 from agentscaler.gate.inbound.progress import Progress
@@ -24,7 +25,6 @@ from agentscaler.gate.peers.offers import Grant
 from agentscaler.gate.peers.protocol import Forwarded
 from agentscaler.gate.peers.readiness import is_probe
 from agentscaler.gate.peers.sessions import Kind, Sessions, names_sse_session
-from agentscaler.gate.protocols import standby
 from agentscaler.gate.protocols.quiet import QuietRequests
 from agentscaler.gate.protocols.socket_activity import SocketActivity
 from agentscaler.gate.transport.agent import Agent, AgentAwayError
@@ -83,8 +83,8 @@ class InboundProxy:
         group = self._group
         if group is not None and (reply := await group.endpoint.intercept(request)) is not None:
             return self._last(reply)
-        if request.method == standby.CHECK_METHOD and request.path == standby.CHECK_PATH:
-            return web.Response(status=204, headers={standby.CHECK_HEADER: "1"})
+        if request.method == standby_messages.CHECK_METHOD and request.path == standby_messages.CHECK_PATH:
+            return web.Response(status=204, headers={standby_messages.CHECK_HEADER: "1"})
         # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
         exchange = Exchange(request, RequestBody(request), socket)

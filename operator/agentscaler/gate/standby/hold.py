@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from agentscaler.gate.protocols.standby import Backends, Report
+from agentscaler.gate.standby_messages import Backends, Report
 from agentscaler.gate.transport.address import Address
 
 _SKIP_SECONDS: Final = 0.25

@@ -19,8 +19,8 @@ from aiohttp import ClientConnectorError, ClientError, ClientResponse, ClientSes
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.sessions import names_sse_session
 from agentscaler.gate.protocols.quiet import Quiet, QuietRequests
-from agentscaler.gate.protocols.standby import printable
 from agentscaler.gate.standby.hold import Hold, HoldError
+from agentscaler.gate.standby_messages import printable
 from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import pass_interim_responses, upstream_headers, upstream_url
 from agentscaler.gate.transport.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal

@@ -13,8 +13,8 @@ from typing import Final
 from aiohttp import ClientError, ClientSession, web
 from prometheus_client import CollectorRegistry
 
+from agentscaler.gate import standby_messages
 from agentscaler.gate.listener_limits import ADMIN, INBOUND, enforced_budgets
-from agentscaler.gate.protocols import standby
 from agentscaler.gate.protocols.quiet import QuietRequests
 from agentscaler.gate.standby.hold import Hold
 from agentscaler.gate.standby.proxy import StandbyProxy
@@ -83,7 +83,7 @@ async def _follow(file: Path, hold: Hold) -> None:
     while True:
         with suppress(OSError, UnicodeError):
             text = file.read_text()  # noqa: ASYNC240 (the volume is in memory)
-            hold.backends = standby.Backends.decode(text) or hold.backends
+            hold.backends = standby_messages.Backends.decode(text) or hold.backends
         hold.refresh()
         await asyncio.sleep(_POLL_SECONDS if hold.is_empty else _BUSY_POLL_SECONDS)
 
@@ -103,13 +103,13 @@ async def _check_path_to_pods(client: ClientSession, hold: Hold) -> None:
 
 async def _reaches(client: ClientSession, pod: Address) -> bool:
     """Ask the gate itself. The proxy of a service mesh accepts every connection, whatever its policies say."""
-    url = f"http://{pod}{standby.CHECK_PATH}"
+    url = f"http://{pod}{standby_messages.CHECK_PATH}"
     try:
         async with (
             asyncio.timeout(2 * _CONNECT_SECONDS),
-            client.request(standby.CHECK_METHOD, url, allow_redirects=False) as response,
+            client.request(standby_messages.CHECK_METHOD, url, allow_redirects=False) as response,
         ):
-            return standby.CHECK_HEADER in response.headers
+            return standby_messages.CHECK_HEADER in response.headers
     except (ClientError, OSError):
         return False
 
@@ -121,10 +121,12 @@ class _Admin:
     terminating: asyncio.Event
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        if request.path == standby.REPORT_PATH:
+        if request.path == standby_messages.REPORT_PATH:
             return web.Response(text=await self._report(request.query.get("seen")), content_type="application/json")
         if request.path != "/readyz":
-            return web.Response(status=404, text=f"Not found. The paths are /readyz and {standby.REPORT_PATH}.\n")
+            return web.Response(
+                status=404, text=f"Not found. The paths are /readyz and {standby_messages.REPORT_PATH}.\n"
+            )
         if self.terminating.is_set():
             return web.Response(status=503, text="draining\n")
         if not self.checked.done():
@@ -132,9 +134,9 @@ class _Admin:
         return web.Response(text="ok\n")
 
     async def _report(self, seen: str | None) -> str:
-        known = standby.Report.decode(seen or "")
+        known = standby_messages.Report.decode(seen or "")
         with suppress(TimeoutError):
-            async with asyncio.timeout(standby.REPORT_SECONDS):
+            async with asyncio.timeout(standby_messages.REPORT_SECONDS):
                 while self.hold.report == known and not self.terminating.is_set():
                     await self.hold.changed()
         return self.hold.report.encode()

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from prometheus_client import CollectorRegistry, Gauge
 
-from agentscaler.gate.protocols.standby import IDLE_METRIC
+from agentscaler.gate.standby_messages import IDLE_METRIC
 from agentscaler.gate.work.tracker import Work
 
 
