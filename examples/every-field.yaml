@@ -1,4 +1,4 @@
-# Shows most fields of an AgentDeployment; gate.yaml, adopt.yaml and agentflow.yaml show the rest. Start from
+# Shows most fields of an AgentDeployment, and the other examples show the rest. Start from
 # minimal.yaml and add only what you need. docs/reference/api.md has the meaning, unit, bounds and default of each
 # field.
 apiVersion: agentscaler.dev/v1alpha1

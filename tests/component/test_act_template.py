@@ -157,7 +157,8 @@ class Bench:
         self.now += 100
         response = self.cluster.request("GET", self.path)
         facts = deployment_of(response.json()) if response.ok else None
-        inputs = SimpleNamespace(record=self.record(template), now=self.now, live=SimpleNamespace(workload=facts))
+        live = SimpleNamespace(workload=facts)
+        inputs = SimpleNamespace(record=self.record(template), now=self.now, live=live, gate=None)
         delivered = Delivered(DeliveryState.REPORTED)
         built = await self.deployment_writer.ensure(cast("Inputs", inputs), delivered, 0, self.progress)
         return built.problem.message if built.problem is not None else ""

@@ -87,6 +87,15 @@ def test_a_standby_that_stops_responding_starts_a_pod(service):
     assert service.replicas() == 1
 
 
+def test_a_sleeping_service_stays_ready_and_unwritten_without_prometheus(service):
+    before = service.status()
+    for number in range(3):  # Each change of the standby's pod causes a decision.
+        body, name = {"metadata": {"annotations": {BACKENDS: str(number)}}}, service.standby_pod()["metadata"]["name"]
+        service.cluster.request("PATCH", PODS.path(service.namespace, name), body, "application/merge-patch+json")
+        service.until(lambda: isinstance(service.backends(), dict), "the repaired annotation")
+    assert service.status()["conditions"] == before["conditions"]
+
+
 def test_a_stopped_service_loses_its_standby(service):
     path = AGENT_DEPLOYMENTS.path(service.namespace, "one")
     service.cluster.request("PATCH", path, {"spec": {"replicas": 0}}, "application/merge-patch+json").raise_for_status()

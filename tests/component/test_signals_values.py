@@ -41,6 +41,7 @@ def url() -> Iterator[str]:
         for direction in ("sent", "received"):
             stage.counter("agent_peer_runs_total", 0.375, {**at, "direction": direction})
         stage.counter("agent_sessions_created_total", 0.75, at)
+        stage.gauge("agent_idle_seconds", 40 if pod == PODS[0] else 70, at)
         stage.gauge("agent_sessions", 2 * (pod == PODS[0]), at)
     stage.gauge("agent_background_work", 5, at)  # only the second pod has a gate that exports it
     prometheus = Prometheus()
@@ -98,6 +99,7 @@ EXPECTED = {
     SignalName.SHARED_RUN_RATE: 0.75,
     SignalName.SESSIONS: 2.0,
     SignalName.SESSION_RATE: 1.5,
+    SignalName.IDLE_TIME: 40.0,
     SignalName.MEMORY_MAX_BYTES: 4e8,
     SignalName.MEMORY_MEAN_BYTES: 3e8,
     SignalName.CPU_CORES: 1.0,

@@ -159,6 +159,7 @@ OF_GATES = {
     "RunsInBackground",
     "QueueShared",
     "SessionsAtRisk",
+    "Sleeping",
 }
 OF_QUEUES = {"GracePeriodTooShort"}
 OF_LEAKS = {"MemoryLeak"}

@@ -93,8 +93,7 @@ class Loop:
         self._subscriptions = [
             store.subscribe(self._leftover_marks.object_changed),
             store.subscribe(self._scheduler.object_changed),
-            targets.subscribe(self._scheduler.target_changed),
-            targets.subscribe(self._hurry),
+            targets.subscribe(self._target_changed),
         ]
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -195,6 +194,10 @@ class Loop:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+    def _target_changed(self, uid: str) -> None:
+        self._scheduler.target_changed(uid)
+        self._hurry(uid)
 
     def _hurry(self, uid: str) -> None:
         tracked = self._scheduler.objects.get(uid)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason
+from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.estimators.queue import is_waking
 from agentscaler.status.facts import Inputs, Outcome
 
@@ -17,8 +17,11 @@ def ready_without_pods(inputs: Inputs, outcome: Outcome, metrics: Condition | No
     kind, live, decision = ConditionType.READY, inputs.live, inputs.decision
     replicas = inputs.policy.replicas if inputs.policy is not None else None
     idles = replicas is not None and (replicas.sleep is not None or bool(replicas.queue and replicas.queue.idles))
-    if not idles or decision is None or metrics is None or live.workload is None:
+    if not idles or live.workload is None:
         return None
+    if decision is None or metrics is None:  # Status does not show a brief outage of Prometheus.
+        stored = find_condition(inputs.stored_conditions, kind, Reason.AVAILABLE)
+        return stored if stored is not None and stored.reason is Reason.IDLE and not live.workload.replicas else None
     if live.workload.replicas and (live.ready_replicas or live.workload.available):
         return None
     is_failing = any(pod.stuck or pod.was_ready for pod in live.pods if not pod.terminating)
