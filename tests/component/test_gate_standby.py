@@ -103,6 +103,14 @@ async def test_quiet_requests_do_not_keep_a_gate_awake(pod):
     assert await pod.value(IDLE) < before + 0.2
 
 
+async def test_a_slow_probe_is_no_work(pod):
+    probe = pod.later("/busy", method="GET", headers={"User-Agent": "kube-probe/1.34"})
+    await eventually(lambda: pod.agent.count("/busy"))
+    assert await pod.value("agent_background_work") == 0
+    pod.agent.release.set()
+    await probe
+
+
 async def test_a_gate_is_not_idle_with_a_run_a_socket_a_session_or_a_job(pod, standby):
     run = await pod.occupy()
     assert await pod.value(IDLE) == 0

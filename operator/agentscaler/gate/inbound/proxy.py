@@ -92,13 +92,17 @@ class InboundProxy:
             exchange.from_peer = Forwarded.read(request.headers)
         progress = exchange.progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
         is_use = False
-        with self._work.tracking(progress):
+        # A probe is no work. An idle pod whose probe is slow would otherwise count as busy, and be protected.
+        is_probed = request.method == "GET" and is_probe(request.method, request.headers)
+        with nullcontext() if is_probed else self._work.tracking(progress):
             try:
                 selected = self._runs.include(request.method, request.path, socket=socket)
                 if selected:
                     exchange.messages = await exchange.body.messages(mcp=names_sse_session(request.raw_path))
                 messages = exchange.messages
-                if is_use := self._is_use(request, messages):
+                if is_probed:
+                    self._quiet.probed(request.path)
+                elif is_use := self._quiet.kind(request.method, request.path, request.headers, messages) is None:
                     self._activity.began()
                 # During a rollout, the gate that offered a run can have other rules for what a run is.
                 offered = exchange.from_peer is not None and bool(exchange.from_peer.ticket)
@@ -115,12 +119,6 @@ class InboundProxy:
                 progress.ended()
                 if is_use:
                     self._activity.ended()
-
-    def _is_use(self, request: web.BaseRequest, messages: Sequence[json_rpc.Message]) -> bool:
-        """Return whether a request keeps the service awake."""
-        if request.method == "GET" and is_probe(request.method, request.headers):
-            self._quiet.probed(request.path)
-        return self._quiet.kind(request.method, request.path, request.headers, messages) is None
 
     async def _pass_at_once(self, exchange: Exchange) -> web.StreamResponse:
         if exchange.session is not None:
