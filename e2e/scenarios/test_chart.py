@@ -38,7 +38,7 @@ SMALL = {"template": workload.agent_pod(), "tuning": {"replicas": {"min": 2, "ma
 
 def commands() -> list[str]:
     """Return the README's commands that install the chart and create the first object."""
-    install, first, *_ = blocks("README.md", "console")
+    install, first = (each for each in blocks("README.md", "console") if each.startswith(("$ helm", "$ kubectl")))
     text = (install + first).replace("\\\n", "")
     for placeholder, here in PLACEHOLDERS.items():
         assert placeholder in text
