@@ -50,7 +50,7 @@ def show(rows: Sequence[Row], console: Console) -> None:
         table.add_row(field.name, *("" if value is None else f"{value:g}" for value in values))
     console.print(table)
     by_phase = {row.phase: row for row in rows}
-    for target in targets:
+    for target in (each for each in targets if each.phase in by_phase):
         value = getattr(by_phase[target.phase], target.field)
         verdict = "[green]met[/green]" if value <= target.maximum else "[red]missed[/red]"
         console.print(f"{verdict}: {target.phase}: {target.field} is {value:g}, the limit is {target.maximum:g}")
