@@ -15,7 +15,7 @@ from tests.component.standby_stage import Standby
 from tests.component.test_gate import until
 
 IDLE = "agent_idle_seconds"
-OPTIONS = ("--ignore-path=/status/*", "--probe-path=/health")
+OPTIONS = ("--ignore-path=/status/*", "--probe-path=/health", "--probe-path=/.well-known/agent-card.json")
 LISTEN = {"jsonrpc": "2.0", "id": 1, "method": "subscriptions/listen"}
 QUIET = [
     ("GET", "/", {"headers": {"User-Agent": "kube-probe/1.34"}}, 200),
@@ -23,6 +23,7 @@ QUIET = [
     ("GET", "/health?status=200", {}, 200),
     ("GET", "/metrics", {}, 200),
     ("HEAD", "/status/a", {}, 200),
+    ("GET", "/status/a", {"headers": {"Connection": "Upgrade", "Upgrade": "h2c"}}, 200),  # Java's HttpClient
     ("POST", "/status/a", {}, 503),
     ("GET", "/mcp", {"headers": {MCP: "old", "Accept": "text/event-stream"}}, 405),
     ("POST", "/who", {"json": LISTEN}, 503),
@@ -92,6 +93,25 @@ async def test_quiet_requests_are_answered_and_wake_nothing(standby):
     assert await standby.report() == Report()
 
 
+@pytest.mark.parametrize(
+    ("path", "headers"),
+    [
+        ("/.well-known/agent-card.json", {}),
+        ("/.well-known/oauth-protected-resource", {"MCP-Protocol-Version": "2025-06-18"}),
+    ],
+    ids=["a document that is also probed", "an MCP client's OAuth discovery"],
+)
+async def test_a_client_that_needs_the_agents_response_wakes_the_service(standby, pod, path, headers):
+    await asleep(standby)
+    read = asyncio.create_task(standby.request(path, "GET", headers=headers))
+    woken = asyncio.create_task(standby.reports(lambda report: report.request))
+    await asyncio.wait([read, woken], return_when=asyncio.FIRST_COMPLETED)
+    woken.cancel()
+    assert not read.done(), read.result()
+    standby.name(pod)
+    assert (await read)[:2] == (200, "GET ")
+
+
 async def test_quiet_requests_do_not_keep_a_gate_awake(pod):
     await pod.request("/health?status=200", "GET", headers={"User-Agent": "kube-probe/1.34"})
     await pod.exceeds(IDLE, 0.5)
@@ -122,7 +142,7 @@ async def test_a_gate_is_not_idle_with_a_run_a_socket_a_session_or_a_job(pod, st
     await pod.exceeds(IDLE, 0)
 
     session = (await pod.request("/mcp")).headers[MCP]
-    async with standby.client.get(f"{pod.url}/events", headers={MCP: session}):  # an idle MCP stream
+    async with standby.client.get(f"{pod.url}/events", headers={MCP: session, "Accept": "text/event-stream"}):
         await pod.exceeds(IDLE, 0)
         assert await pod.value(IDLE) >= 3  # The session was live until then.
     await pod.request("/mcp", "DELETE", headers={MCP: session})

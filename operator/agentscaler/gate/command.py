@@ -277,7 +277,8 @@ def build_parser() -> ArgumentParser:
     option(
         "--probe-path",
         "PATH",
-        "Path of a probe of the agent, which --standby answers itself. Can be repeated.",
+        "Path of a probe of the agent. --standby answers it itself if it is named like a health check. Can be "
+        "repeated.",
         action="append",
     )
     parser.add_argument(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto
 from typing import Final
@@ -16,6 +17,11 @@ _MONITORS: Final = (
 """How the user agents of probes, scrapers and the health checks of load balancers begin."""
 _READS: Final = ("GET", "HEAD")
 _MAX_PROBE_PATHS: Final = 4
+_HEALTH: Final = re.compile(
+    r"health|ready|readiness|live|startup|status|ping|heartbeat|probe|/(ok|up)/?$", re.IGNORECASE
+)
+"""The probe paths that exist only for checks. Agents are also probed at `/`, `/v1/models` or their A2A agent card,
+whose content clients need."""
 
 
 class Quiet(Enum):
@@ -49,11 +55,11 @@ class QuietRequests:
     def kind(self, method: str, path: str, headers: Mapping[str, str], messages: Sequence[Message]) -> Quiet | None:
         """Return why a request is quiet, or None if it is not."""
         is_ignored = self._ignored is not None and self._ignored.include(method, path, socket=True)
-        if method not in _READS or "Upgrade" in headers:
+        if method not in _READS or headers.get("Upgrade", "").lower() == "websocket":
             listens = len(messages) == 1 and messages[0].method == "subscriptions/listen"
             return Quiet.OTHER if is_ignored or listens else None
-        if method == "GET" and is_mcp(headers.get):
+        # Clients also send MCP's headers when they read the server's OAuth metadata.
+        if method == "GET" and is_mcp(headers.get) and "text/event-stream" in headers.get("Accept", ""):
             return Quiet.MCP_STREAM
-        # An agent that is probed at `/` may serve its user interface there.
-        is_check = path == "/metrics" or (path in self._probe_paths and path != "/")
+        is_check = path == "/metrics" or (path in self._probe_paths and _HEALTH.search(path) is not None)
         return Quiet.CHECK if is_ignored or is_check or headers.get("User-Agent", "").startswith(_MONITORS) else None
