@@ -171,6 +171,24 @@ def test_a_lost_standby_starts_a_pod(loss):
     assert loop.tick(blind()).settings.replicas == 1
 
 
+@pytest.mark.parametrize("mode", [Mode.AUTO, Mode.OFF])
+def test_another_autoscaler_takes_over_a_sleeping_service_with_one_pod(mode):
+    loop = asleep()
+    loop.policy, loop.target = with_replicas(mode=mode), replace(loop.target, conflict=True)
+    started = loop.tick(blind())  # An HPA is inactive at zero.
+    assert (started.settings.replicas, started.standby) == (1, True)
+
+    loop.target = replace(loop.target, replicas=0, ready_replicas=0)  # KEDA's zero is not contested.
+    left = loop.tick(blind())
+    assert (left.settings.replicas, left.standby, sleeping(left)) == (0, None, (False, Reason.SCALED_TO_ZERO))
+
+
+def test_no_standby_holds_the_requests_of_a_service_that_another_autoscaler_keeps_at_zero():
+    decision = Loop(SLEEPS, Target(0, 0, conflict=True, adopted=True, standby=Standby())).tick(blind())
+    assert (decision.settings.replicas, decision.standby) == (0, None)
+    assert sleeping(decision) == (False, Reason.SCALED_TO_ZERO)
+
+
 def test_a_wake_is_named_while_prometheus_still_has_the_last_pod():
     loop = asleep()
     tell(loop, request="GET /")

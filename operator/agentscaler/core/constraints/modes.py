@@ -68,11 +68,11 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
     )
     if policy.replicas.mode is not Mode.AUTO:
         replicas = policy.replicas.manual if ctx.state.manual_is_law else live.replicas
-    if not replicas and policy.replicas.max and sleep.standby(ctx).is_running and not sleep.may_wake(ctx):
-        replicas = 1  # A sleeping service is available, and stays so when the user stops the autoscaling.
     if ctx.target.conflict:
         # Another controller also sets the count. Never scale in, and scale out only when the conflict allows it.
         replicas = max(replicas, live.replicas) if ctx.target.may_grow else live.replicas
+    if not replicas and policy.replicas.max and _ends_sleep(ctx):
+        replicas = 1
     workers = recommended.workers if policy.workers.mode is Mode.AUTO else policy.workers.initial or live.workers
     cache = recommended.cache if policy.cache.mode is Mode.AUTO else map_values(live.cache, policy.cache, _configured)
     breaker = (
@@ -81,6 +81,15 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
         else map_values(live.breaker, policy.breaker, _configured)
     )
     return replace(recommended, replicas=replicas, workers=workers, cache=cache, breaker=breaker)
+
+
+def _ends_sleep(ctx: DecisionContext) -> bool:
+    """Return whether a sleeping service needs a pod to stay available, because the operator may no longer wake it.
+
+    This also holds in a conflict, because an HPA is inactive at zero. A zero that another controller wrote is kept.
+    """
+    is_foreign = ctx.target.conflict and ctx.state.settings is not None and ctx.state.settings.replicas > 0
+    return sleep.standby(ctx).is_running and not sleep.may_wake(ctx) and not is_foreign
 
 
 def manual_overrides(

@@ -70,9 +70,10 @@ def _obstacle_in_pods(ctx: DecisionContext) -> str:
 
 
 def may_wake(ctx: DecisionContext) -> bool:
-    """Return whether the user lets the operator start pods."""
-    replicas = ctx.policy.replicas
-    return replicas.mode is Mode.AUTO and replicas.max > 0 and not ctx.policy.paused_scale_out and not ctx.is_stopped
+    """Return whether the user, and any other controller of the workload, lets the operator start pods."""
+    replicas, target = ctx.policy.replicas, ctx.target
+    is_held = ctx.policy.paused_scale_out or ctx.is_stopped or (target.conflict and not target.may_grow)
+    return replicas.mode is Mode.AUTO and replicas.max > 0 and not is_held
 
 
 def needs_standby(ctx: DecisionContext, replicas: int) -> bool:
@@ -122,7 +123,7 @@ def sleeping(ctx: DecisionContext, replicas: int) -> Condition | None:
     if not replicas and may_wake(ctx):
         return Condition(kind, True, Reason.IDLE, "The service has no pods until a request arrives.")
     if not replicas:
-        why = "Requests do not wake the service, because of spec.replicas, a schedule or the mode."
+        why = "Requests do not wake the service, because of spec.replicas, a schedule, the mode or a conflict."
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
     if why := obstacle(ctx):
         return Condition(kind, False, Reason.CANNOT_SLEEP, why)

@@ -159,8 +159,7 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
 
 def _wakes_on_demand(ctx: DecisionContext) -> bool:
     """Return whether a service without pods is idle, as opposed to kept there by the user or another controller."""
-    is_ours = not ctx.target.conflict or ctx.target.may_grow
-    return (queue.idles(ctx) or ctx.policy.replicas.sleep is not None) and sleep.may_wake(ctx) and is_ours
+    return (queue.idles(ctx) or ctx.policy.replicas.sleep is not None) and sleep.may_wake(ctx)
 
 
 def _metrics_available(ctx: DecisionContext) -> Condition:
