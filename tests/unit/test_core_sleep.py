@@ -189,6 +189,18 @@ def test_no_standby_holds_the_requests_of_a_service_that_another_autoscaler_keep
     assert sleeping(decision) == (False, Reason.SCALED_TO_ZERO)
 
 
+def test_a_standby_that_cannot_hand_over_stops_once_all_pods_are_ready():
+    loop = asleep()
+    tell(loop, request="POST /run", held_runs=5)  # It keeps getting a share of the Service's requests.
+    assert loop.tick(blind()).settings.replicas == 2
+    first = Pod("b", loop.now, loop.now)
+    loop.target = replace(loop.target, pods=(first, Pod("c", loop.now)))
+    assert loop.tick(blind(), seconds=2 * OVERLAP_SECONDS).standby
+    loop.target = replace(loop.target, pods=(first, Pod("c", first.created_at, loop.now)))
+    assert loop.tick(blind(), seconds=OVERLAP_SECONDS - 1).standby
+    assert not loop.tick(blind(), seconds=1).standby
+
+
 def test_a_wake_is_named_while_prometheus_still_has_the_last_pod():
     loop = asleep()
     tell(loop, request="GET /")

@@ -83,9 +83,11 @@ def needs_standby(ctx: DecisionContext, replicas: int) -> bool:
         return ctx.policy.replicas.sleep is not None and may_wake(ctx)
     if is_idle(ctx) and _may_sleep(ctx):
         return True
-    settled = ctx.now - _overlap_seconds(ctx)
-    has_pod = any(pod.ready_at is not None and pod.ready_at <= settled for pod in ctx.target.pods)
-    return found.is_running and (not has_pod or bool(found.request) or ctx.target.remembered)
+    before = ctx.now - _overlap_seconds(ctx)
+    settled = sum(pod.ready_at is not None and pod.ready_at <= before for pod in ctx.target.pods)
+    # Held runs wait for further pods. A standby that still holds requests after that cannot reach the pods, and would
+    # keep failing its share of the traffic.
+    return found.is_running and (settled < (replicas if found.request else 1) or ctx.target.remembered)
 
 
 def _may_sleep(ctx: DecisionContext) -> bool:
