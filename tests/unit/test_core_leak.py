@@ -161,6 +161,16 @@ def test_old_pod_stays_while_its_replacement_is_pending() -> None:
     assert replaced(service) == []
 
 
+@pytest.mark.parametrize("seed", SEEDS)
+def test_old_pod_stays_if_the_load_has_come_to_need_its_replacement_too(seed: int) -> None:
+    rate, spec = 1.0, REPLACING | {"tuning": {"workers": {"mode": "Off", "initial": 8}}}
+    service = aging(leak, spec, seed=seed, rate=lambda _: rate)
+    until(service.run(60), lambda decision: decision.state.replacement)
+    rate = 1.9
+    drained = until(service, lambda decision: decision.leaving_pod).last
+    assert drained.settings.replicas >= (drained.needed or 0)
+
+
 def test_next_replacement_waits_for_the_drain() -> None:
     service = aging(leak, pods=4, rate=lambda _: 0.2)
     service.agent.seconds, service.agent.timeout = 90.0, inf

@@ -102,7 +102,9 @@ def _continue(ctx: DecisionContext, replacement: Replacement, proposal: Proposal
         since = replacement.draining_since or ctx.now
         is_stuck = ctx.now - since > ctx.target.grace_seconds + RATE_SECONDS
         return _Turn(None if is_stuck else replace(replacement, draining_since=since), proposal)
-    replicas = max(replacement.replicas, ctx.policy.replicas.min, wanted if wanted > current else 0)
+    # The load may have come to need the added pod as well. At the maximum, the old pod still has to go.
+    needed = wanted if wanted > current else min(wanted, proposal.needed or 0, ctx.policy.replicas.max - 1)
+    replicas = max(replacement.replicas, ctx.policy.replicas.min, needed)
     has_recovered = old is not None and 0 < (old.held_bytes or 0) < RECOVERED_SHARE * replacement.held_bytes
     if old is None or has_recovered or replicas >= ctx.policy.replicas.max:
         return _Turn(None, proposal)
