@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from math import sin
+from math import inf, sin
 
 import pytest
 from rich.console import Console, Group
@@ -20,6 +20,7 @@ from agentscaler.kube.read.live_state_parser import template_of
 from agentscaler.kube.read.workload import Limits
 from agentscaler.stored import stored_memory
 from tests.closed_loop import HOUR, MIB, Agent, Service
+from tests.leaking import aging
 from tests.worlds import FOOTPRINT, POLICY, Loop
 
 LARGE = Target(3, 3, memory_limit_bytes=4096 * MIB, cpu_request_cores=1.0, memory_request_bytes=2048 * MIB)
@@ -87,6 +88,20 @@ def test_limit_is_not_lowered_without_a_memory_model() -> None:
 
 def test_leaking_service_gets_no_memory_size() -> None:
     assert recommend_size(POLICY, LARGE, replace(LEARNED, leak=Leak(1, 1, 1))).recommended == Resources(0.23)
+
+
+@pytest.mark.parametrize(("grows_for", "is_lowered"), [(inf, False), (HOUR / 4, True)], ids=["leak", "warm-up"])
+def test_limit_is_not_lowered_while_memory_still_grows(grows_for: float, is_lowered: bool) -> None:
+    spec = {"tuning": {"workers": {"max": 8}}}
+    service = aging(lambda age: 150 + 100 * min(age, grows_for) / HOUR, spec, step=2.5).run(1.5 * HOUR)
+    assert service.state.leak is None  # It is far from the limit.
+    assert ((sized(service).memory_limit_bytes or 0) < service.agent.limit * MIB) is is_lowered
+
+
+def test_memory_request_does_not_exceed_a_limit_that_is_kept() -> None:
+    state = replace(LEARNED, footprint=Footprint(), usage=replace(USAGE, peak_bytes=50 * MIB))
+    size = recommend_size(POLICY, replace(LARGE, memory_limit_bytes=60 * MIB), state)
+    assert size.recommended == Resources(0.23, 60 * MIB, 60 * MIB)
 
 
 def test_cpu_request_stays_within_the_limit_and_needs_its_metric() -> None:

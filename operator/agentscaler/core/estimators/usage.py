@@ -12,6 +12,8 @@ PEAK_HALF_LIFE_SECONDS = 14 * 86_400.0
 """Half-life of the peaks behind a recommended pod size. A quiet weekend lowers them by a tenth."""
 CPU_SMOOTHING_SECONDS = 300.0
 """CPU use is averaged over about this time, so that a pod's startup does not set its request."""
+GROWTH_STEP = 1.1
+"""Memory counts as growing whenever its peak has risen by this factor."""
 
 
 def learn_usage(ctx: DecisionContext) -> Usage:
@@ -29,12 +31,16 @@ def learn_usage(ctx: DecisionContext) -> Usage:
     smoothed = old.cores
     if cores is not None:
         smoothed += (cores / target.ready_replicas - smoothed) * min(elapsed / CPU_SMOOTHING_SECONDS, 1.0)
+    peak = max(old.peak_bytes * decay, worst)
+    has_grown = peak >= GROWTH_STEP * old.grown_bytes
     return Usage(
         old.image,
         old.seconds + elapsed,
         old.runs + ctx.amount(SignalName.REQUEST_RATE_60) * elapsed,
-        max(old.peak_bytes * decay, worst),
+        peak,
         smoothed,
         max(old.peak_cores * decay, smoothed),
         killed,
+        peak if has_grown else min(old.grown_bytes, peak),
+        old.seconds if has_grown else old.grown_seconds,
     )

@@ -100,8 +100,7 @@ def _memory(policy: Policy, target: Target, state: ControllerState) -> tuple[int
     workers = (state.settings.workers if state.settings else None) or policy.workers.initial
     if line is None or not workers:
         why = "The memory of a pod with all workers busy is not known yet, so the limit is not lowered."
-        kept = target.memory_limit_bytes
-        return _rounded_up(request), kept and (kept if kept >= limit else _rounded_up(limit)), f"{peak} {why}"
+        return *_without_lowering(target, request, limit), f"{peak} {why}"
     line = Line(line.base + _cache_bytes(policy, state), line.run)
     full = line.base + workers * line.run
     limit = max(limit, full / (policy.objectives.memory_ratio or 1.0), full + state.footprint.excess_bytes)
@@ -110,7 +109,19 @@ def _memory(policy: Policy, target: Target, state: ControllerState) -> tuple[int
     if (ceiling := state.capacity.ceiling) is not None:
         request = max(request, line.base + min(ceiling, workers) * line.run)
         why += f" Its concurrency ceiling is {counted(ceiling, 'run')}."
+    # A leak is only reported near the limit, so an oversized pod hides one.
+    if usage.seconds - usage.grown_seconds < min(usage.seconds / 2, _DAY_SECONDS):
+        why += " Its memory is still growing, so the limit is not lowered."
+        return *_without_lowering(target, request, limit), f"{peak} {why}"
     return _rounded_up(request), _rounded_up(limit), f"{peak} {why}"
+
+
+def _without_lowering(target: Target, request: float, limit: float) -> tuple[int, int | None]:
+    """Return the request, and the current limit unless it is too low. Kubernetes rejects a request above the limit."""
+    kept = target.memory_limit_bytes
+    if kept and kept >= limit:
+        return min(_rounded_up(request), kept), kept
+    return _rounded_up(request), kept and _rounded_up(limit)
 
 
 def _cache_bytes(policy: Policy, state: ControllerState) -> int:

@@ -19,6 +19,9 @@ class Usage:
     """The CPU use of an average pod, smoothed over a few minutes, and its peak. Both are 0 if it is unknown."""
     killed_bytes: float = 0.0
     """The memory limit at which a pod was last OOMKilled; 0 if none was."""
+    grown_bytes: float = 0.0
+    grown_seconds: float = 0.0
+    """The memory peak and the measured time when that peak last rose by a full step."""
 
 
 UNMEASURED = Usage()
