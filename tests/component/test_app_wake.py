@@ -9,6 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import requests
 
+from agentscaler.gate.command import STANDBY_HOLD_SECONDS
+from agentscaler.kube.client.api import MERGE
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from agentscaler.kube.manifests.owned_objects import deployment
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL, standby_deployment
@@ -94,6 +96,15 @@ def test_a_sleeping_service_stays_ready_and_unwritten_without_prometheus(service
         service.cluster.request("PATCH", PODS.path(service.namespace, name), body, "application/merge-patch+json")
         service.until(lambda: isinstance(service.backends(), dict), "the repaired annotation")
     assert service.status()["conditions"] == before["conditions"]
+
+
+def test_a_standby_that_is_replaced_during_sleep_outlasts_the_requests_that_it_holds(service):
+    labels = {"spec": {"template": {"metadata": {"labels": {"version": "2"}}}}}
+    path, standby = AGENT_DEPLOYMENTS.path(service.namespace, "one"), DEPLOYMENTS.path(service.namespace, "one-standby")
+    service.cluster.request("PATCH", standby, {"spec": {"minReadySeconds": 0}}, MERGE).raise_for_status()
+    service.cluster.request("PATCH", path, labels, MERGE).raise_for_status()
+    service.until(lambda: "version" in service.cluster.get(standby)["spec"]["template"]["metadata"]["labels"], "labels")
+    assert service.cluster.get(standby)["spec"].get("minReadySeconds") == STANDBY_HOLD_SECONDS
 
 
 def test_a_stopped_service_loses_its_standby(service):

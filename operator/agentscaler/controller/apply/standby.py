@@ -104,6 +104,7 @@ class StandbyWriter:
             "/metadata/uid": live.uid,  # a precondition
             **{f"/metadata/annotations/{k.replace('/', '~1')}": v for k, v in body["metadata"]["annotations"].items()},
             "/spec/replicas": 1,
+            "/spec/minReadySeconds": body["spec"]["minReadySeconds"],
             "/spec/template": body["spec"]["template"],
         }
         changes = [{"op": "add", "path": path, "value": value} for path, value in values.items()]

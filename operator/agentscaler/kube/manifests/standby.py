@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
+from agentscaler.gate.command import STANDBY_HOLD_SECONDS
 from agentscaler.kube.manifests.gate_limits import ignored_path_args
 from agentscaler.kube.manifests.gate_peers import listen_port, sidecar_of
 from agentscaler.kube.manifests.gate_sidecar import ADMIN_PORT, CONTAINER
@@ -22,6 +23,8 @@ BACKENDS: Final = "agentscaler.dev/backends"
 _DIRECTORY: Final = "/etc/agentscaler-standby"
 _GRACE_SECONDS: Final = 3600
 """A standby that has been replaced by pods keeps forwarding its streams and WebSockets for this long."""
+_MAX_OVERLAP_SECONDS: Final = 300
+"""The longest overlap of two standbys in a rollout. It must be below the Deployment's progress deadline."""
 _MIN_HELD: Final = 100
 _POD_FIELDS: Final = ("serviceAccountName", "imagePullSecrets", "securityContext", "tolerations", "priorityClassName")
 """Not the node selector or the affinity, which would keep an expensive node from scaling in."""
@@ -47,6 +50,7 @@ def standby_deployment(record: AgentDeploymentRecord, gate: Gate, template: Body
     """
     metadata, pod, selector = template.get("metadata") or {}, template["spec"], {LABEL: record.name}
     annotations = (metadata.get("annotations") or {}).items()
+    hold_seconds = (gate.sleep and gate.sleep.max_hold_seconds) or STANDBY_HOLD_SECONDS
     source = {"path": "backends", "fieldRef": {"fieldPath": f"metadata.annotations['{BACKENDS}']"}}
     return {
         "apiVersion": "apps/v1",
@@ -60,6 +64,8 @@ def standby_deployment(record: AgentDeploymentRecord, gate: Gate, template: Body
         },
         "spec": {
             "replicas": 1,
+            # A terminating standby cannot hand its requests over, and the first request often follows a deployment.
+            "minReadySeconds": min(hold_seconds, _MAX_OVERLAP_SECONDS),
             "revisionHistoryLimit": 0,
             "selector": {"matchLabels": selector},
             "template": {
