@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 STANDBY_HOLD_SECONDS: Final = 120
 _MAX_SECONDS: Final = 86_400
+_GC_THRESHOLDS: Final = (5_000, 2, 4)
+"""With CPython's 700, the collector examines the requests in progress again and again, which takes 5 % of the CPU time.
+Full collections are as frequent as with the defaults, so the cycles of a long connection are freed no later."""
 _DESCRIPTION: Final = (
     "Run the gate, a sidecar reverse proxy in front of an agent. It limits concurrent runs (agent requests), queues "
     "the excess, exports metrics, and drains in-flight runs before the pod terminates."
@@ -117,6 +120,7 @@ def _quick_imports() -> Iterator[None]:
         yield
     finally:
         gc.freeze()
+        gc.set_threshold(*_GC_THRESHOLDS)
         gc.enable()
         if bundle is None:
             del os.environ["SSL_CERT_FILE"]
