@@ -129,6 +129,7 @@ class Scheduler:
         else:
             self._sampled_at.pop(item.uid, None)
         if item.is_decision_due:
+            tracked.has_undecided_change &= not inputs.is_new_decision
             self._phases = self._phases or tick_schedule.phases(self._namespaces)
             tracked.due.phase = self._phases.get(inputs.record.namespace, 0.0)
             is_free = len(self.objects) <= MAX_FOLLOWING_SAMPLES or self._namespaces[inputs.record.namespace] == 1
@@ -186,7 +187,8 @@ class Scheduler:
         if is_decision_due:
             tracked.due.at = min(tracked.due.at, now)
         self._queue.put(uid, now)
-        return WorkItem(tracked, is_decision_due, is_changing)
+        tracked.has_undecided_change |= is_changing
+        return WorkItem(tracked, is_decision_due, tracked.has_undecided_change)
 
     def _admit(self, record: AgentDeploymentRecord) -> TrackedObject | None:
         """Start to track an object, unless it is new and this pass has admitted enough."""

@@ -26,6 +26,8 @@ class TrackedObject:
     due: Due = field(default_factory=Due)
     changing_since: float | None = None
     """When the change in progress began; None if there is none."""
+    has_undecided_change: bool = False
+    """Whether its pods have changed since the last decision. A start or a restart can end before the next one."""
     is_starting: bool = False
     """Whether its first pods are running but have not reported everything."""
     task: asyncio.Task[None] | None = None
@@ -82,7 +84,7 @@ class WorkItem:
     is_decision_due: bool
     """If not, the pass only continues to apply the previous decision, and updates status."""
     is_changing: bool = False
-    """Whether the pass follows a change in progress."""
+    """Whether the pass follows a change that is in progress, or that no decision has seen yet."""
     has_failed: bool = False
     """Whether a stage raised an exception. Later stages then only report the error."""
 
