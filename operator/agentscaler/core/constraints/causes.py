@@ -185,7 +185,7 @@ class Cause(Enum):
     MAXIMUM = (
         Reason.BOUNDED_MAX,
         "the maximum is {max}",
-        "The load needs more than the maximum of {max} replica(s). Raise spec.tuning.replicas.max to allow more.",
+        "The operator would run more than the maximum of {max} replica(s). Raise spec.tuning.replicas.max to allow it.",
     )
     OTHER_WRITER = Reason.HOLDING_CONFLICT, "another controller or user is setting the replica count"
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"

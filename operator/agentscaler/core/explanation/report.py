@@ -9,7 +9,7 @@ from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_B
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import unknown_zone
 from agentscaler.core.estimators import background, bottleneck, latency, queue, sleep
-from agentscaler.core.estimators.capacity import worker_cap
+from agentscaler.core.estimators.capacity import harmless_runs, worker_cap
 from agentscaler.core.estimators.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.provider import hides_demand
 from agentscaler.core.estimators.startup import late_pod
@@ -24,7 +24,7 @@ from agentscaler.core.sizing.proposal import Proposal
 from agentscaler.core.sizing.workers import background_runs_per_pod
 
 IDLE_SHARE = 0.4
-"""The diagnosis is Oversized if less than this share of the workers is busy. It does not affect scaling."""
+"""The diagnosis is Oversized if the runs are below this share of what the pods can take. It does not affect scaling."""
 UNMEASURED = (
     "The pods do not export the cohort counters, so their concurrency ceiling cannot be measured. "
     "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
@@ -69,7 +69,7 @@ def diagnose(ctx: DecisionContext) -> Diagnosis:
     ceiling = ctx.state.capacity.ceiling
     if ctx.state.backlog is not None or (ceiling and work.lasting > ceiling * ctx.serving_pods):
         return Diagnosis.SLOW
-    return _diagnose_utilization(ctx, work, min(workers, ceiling or workers))
+    return _diagnose_utilization(ctx, work, min(workers, harmless_runs(ctx)))
 
 
 def _diagnose_utilization(ctx: DecisionContext, work: Work, workers: int) -> Diagnosis:

@@ -45,7 +45,7 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
             return proposal
         start = replace(start, permitted_calls_in_half_open_state=1)
         return _propose(
-            proposal, start, Reason.UPSTREAM_RECOVERED, "the model provider has been healthy for two minutes"
+            proposal, start, Reason.UPSTREAM_RECOVERED, "the provider is healthy, so the breaker has its initial values"
         )
     failing = provider.failure_shares(ctx)[0]
     if failing >= DEGRADED_SHARE and provider.most_calls_succeed(ctx):
