@@ -1,5 +1,5 @@
 # An AgentFlow (now AgenticGoKit, Go) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and
-# circuit breaker. For what the agent must do, see docs/how-to/frameworks/agentflow.md. Add your API key to `env`.
+# circuit breaker. For what the agent must do, see docs/how-to/frameworks/agentflow.md. Add OPENAI_API_KEY to `env`.
 #
 # `framework`, `delivery` and the ConfigMap are needed only if your code loads the settings file. The operator applies
 # the tuned values to a copy of your file and writes it as agentflow.toml, next to tuning.json, into the ConfigMap

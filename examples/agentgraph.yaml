@@ -1,5 +1,5 @@
 # An AgentGraph (Rust) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and circuit
-# breaker. For what the agent must do, see docs/how-to/frameworks/agentgraph.md. Add your API key to `env`.
+# breaker. For what the agent must do, see docs/how-to/frameworks/agentgraph.md. Add OPENAI_API_KEY to `env`.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:

@@ -1,5 +1,5 @@
 # An AIAgentSharp (C#) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and circuit
-# breaker. For what the agent must do, see docs/how-to/frameworks/aiagentsharp.md. Add your API key to `env`.
+# breaker. For what the agent must do, see docs/how-to/frameworks/aiagentsharp.md. Add OPENAI_API_KEY to `env`.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:

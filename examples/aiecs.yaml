@@ -1,5 +1,5 @@
 # An AIECS (Python) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and circuit
-# breaker. For what the agent must do, see docs/how-to/frameworks/aiecs.md. Add your API key to `env`.
+# breaker. For what the agent must do, see docs/how-to/frameworks/aiecs.md. Add OPENAI_API_KEY to `env`.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:

@@ -43,7 +43,9 @@ def generate(preset: Preset) -> Iterator[str]:
     usual = _defaults(generic.PRESET)
     if differing := [(f"`{field}`", text) for field, text in _defaults(preset).items() if text != usual[field]]:
         yield "## Defaults"
-        yield "The preset changes these [defaults](../../reference/api.md) of `spec`:"
+        text = f"`spec.framework: {preset.name}` changes these [defaults](../../reference/api.md) of `spec`."
+        has_cache = any(field.startswith("`tuning.cache") for field, _ in differing)
+        yield f"{text}\nWith `gate.cache`, the cache has the gate's defaults instead." if has_cache else text
         yield markdown.table(("Field", "Default"), differing + _queue_defaults(preset))
     if preset.adapter is not None:
         yield from _settings(preset.adapter)

@@ -14,7 +14,7 @@ from hack import markdown
 
 _INTRODUCTION: Final = """\
 The operator serves these metrics at `/metrics` on port 8080, in addition to the standard `process_*` and `python_*`
-metrics of the Prometheus client. A *tick* is one pass of the control loop over all objects.
+metrics of the Prometheus client. A *tick* is one pass of the control loop over the objects that are due.
 [Monitoring](../operations/monitoring.md) explains how to scrape the metrics and install the alerts and the dashboard.
 
 For the metrics that agents and the gate (the sidecar proxy) export, see the [agent contract](agent-contract.md) and

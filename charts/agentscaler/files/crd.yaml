@@ -371,9 +371,9 @@ spec:
                     type: boolean
                     description: 'If true, a gate whose workers are all busy passes new runs to a pod with a free worker,
                       and requests that belong to a session reach the pod that holds the session. Leave it off if a load balancer
-                      keeps clients on their pods by other means, such as a cookie. The operator creates the headless Service
-                      `<name>-peers`, and the pods must be able to reach each other on the gate''s port. Requires a gate image
-                      that supports it. Effective default: false.'
+                      keeps clients on their pods by anything but a cookie. The operator creates the headless Service `<name>-peers`,
+                      and the pods must be able to reach each other on the gate''s port. Requires a gate image that supports
+                      it. Effective default: false.'
                   sessionHeaders:
                     maxItems: 4
                     minItems: 1
@@ -1021,7 +1021,7 @@ spec:
                       externalDemand:
                         description: 'Scales on the jobs in a queue. If the pods export their own load too, the higher replica
                           count applies. While a query has no value, the operator does not scale in. Effective default: none,
-                          or the framework''s for celery and n8n.'
+                          or the framework''s for celery, n8n and temporal.'
                         type: object
                         properties:
                           template:

@@ -180,8 +180,8 @@ class Gate(Model):
     share_queue: bool | None = None
     """If true, a gate whose workers are all busy passes new runs to a pod with a free worker, and requests that belong
     to a session reach the pod that holds the session. Leave it off if a load balancer keeps clients on their pods by
-    other means, such as a cookie. The operator creates the headless Service `<name>-peers`, and the pods must be able
-    to reach each other on the gate's port. Requires a gate image that supports it. Effective default: false."""
+    anything but a cookie. The operator creates the headless Service `<name>-peers`, and the pods must be able to reach
+    each other on the gate's port. Requires a gate image that supports it. Effective default: false."""
     session_headers: _SessionHeaders | None = None
     """HTTP headers that identify a session, in addition to Mcp-Session-Id, for example X-Session-Id. With shareQueue,
     all requests with the same value reach the same pod. Without it, sessions are only counted. Scale-in removes pods

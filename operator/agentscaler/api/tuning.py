@@ -105,8 +105,8 @@ class Replicas(Model):
     """Replica count while the load is unknown, as in KEDA. If omitted, the current count is kept."""
     external_demand: ExternalDemand | None = None
     """Scales on the jobs in a queue. If the pods export their own load too, the higher replica count applies. While a
-    query has no value, the operator does not scale in. Effective default: none, or the framework's for celery and
-    n8n."""
+    query has no value, the operator does not scale in. Effective default: none, or the framework's for celery,
+    n8n and temporal."""
 
 
 class Workers(Model):
