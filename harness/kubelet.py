@@ -7,6 +7,7 @@ fleet.py) runs processes for the pods that need them.
 import argparse
 import asyncio
 import logging
+import random
 import time
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network
@@ -19,7 +20,7 @@ from harness.kubelet_status import Step, next_step, ready_node, running_pod
 
 HEARTBEAT_SECONDS = 15.0
 """The controller manager marks a node as unreachable after 50 s without a heartbeat."""
-POD_NETWORK = IPv4Network("127.64.0.0/14")
+POD_NETWORK = IPv4Network("127.64.0.0/10")
 """The operator connects to the pods of a service that sleeps, so their addresses must stay on this machine."""
 
 
@@ -33,7 +34,10 @@ class Kubelet:
         self._planned: dict[str, tuple[Step, asyncio.TimerHandle]] = {}  # by pod UID
         self._due: asyncio.Queue[tuple[Step, Mapping[str, Any]]] = asyncio.Queue()
         self._used_addresses: set[str | None] = set()  # after a restart, running pods keep theirs
-        self._free_addresses = (each for each in map(str, POD_NETWORK.hosts()) if each not in self._used_addresses)
+        # Tests listen at these addresses, and several control planes can share a machine.
+        numbers = range(random.randrange(1, POD_NETWORK.num_addresses // 2), POD_NETWORK.num_addresses)
+        addresses = (str(POD_NETWORK[each]) for each in numbers)
+        self._free_addresses = (each for each in addresses if each not in self._used_addresses)
 
     async def run(self) -> None:
         """Run until cancelled."""
