@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from dataclasses import replace
 
 from agentscaler.gate.standby_messages import Backends, Report
 from agentscaler.gate.transport.address import Address
@@ -34,6 +35,10 @@ class Standby:
         params = {} if seen is None else {"seen": seen.encode()}
         async with self.client.get(f"{self.admin_url}/wake", params=params) as response:
             return Report.decode(await response.read())
+
+    async def held(self):
+        """Return the report without the list of pods."""
+        return replace(await self.report(), backends="")
 
     async def reports(self, condition):
         """Follow the long poll until a report meets the condition."""

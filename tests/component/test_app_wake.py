@@ -12,7 +12,7 @@ import requests
 from agentscaler.gate.command import STANDBY_HOLD_SECONDS
 from agentscaler.kube.client.api import MERGE
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
-from agentscaler.kube.manifests.owned_objects import deployment
+from agentscaler.kube.manifests.owned_objects import TOUCHED, deployment
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL, standby_deployment
 from agentscaler.kube.watch.store import project
 from harness.administrator import is_true
@@ -22,7 +22,7 @@ from tests.component.operator_process import ROOT, SLOW_SECONDS, agent, running
 
 class Asleep:
     def __init__(self, cluster, namespace, directory):
-        self.cluster, self.namespace = cluster, namespace
+        self.cluster, self.namespace, self.file = cluster, namespace, directory / "backends"
         manifest = agent(namespace, "one")
         manifest["spec"]["gate"] = {"port": 8000, "image": "gate:1"}
         manifest["spec"]["tuning"] = {"replicas": {"min": 0}, "workers": {"initial": 4}}
@@ -34,7 +34,7 @@ class Asleep:
         address = self.until(lambda: self.standby_pod().get("status", {}).get("podIP"), "the standby's pod")
         self.until(lambda: is_true(self.standby_pod(), "Ready"), "a ready standby")
         self.url = f"http://127.0.0.1:{free_port()}"
-        argv = [sys.executable, "-m", "agentscaler", "gate", f"--standby={directory / 'none'}", "--max-hold-seconds=5"]
+        argv = [sys.executable, "-m", "agentscaler", "gate", f"--standby={self.file}", "--max-hold-seconds=5"]
         argv += [f"--listen={self.url.removeprefix('http://')}", f"--admin={address}:15091"]
         self.process = Process(argv, directory / "standby.log", cwd=ROOT)
         self.process.start_serving(f"{self.url}/metrics", "the standby")
@@ -56,8 +56,11 @@ class Asleep:
         found = next((each for each in self.status().get("conditions", ()) if each["type"] == kind), {})
         return found.get("status"), found.get("reason")
 
+    def annotation(self, name):
+        return self.standby_pod()["metadata"].get("annotations", {}).get(name)
+
     def backends(self):
-        return json.loads(self.standby_pod()["metadata"].get("annotations", {}).get(BACKENDS, "{}"))
+        return json.loads(self.annotation(BACKENDS) or "{}")
 
 
 @pytest.fixture
@@ -81,6 +84,14 @@ def test_held_runs_start_their_pods_and_the_standby_learns_the_addresses(service
     assert (service.replicas(), service.replicas("one-standby")) == (3, 1)
     summaries = [each["summary"] for each in service.status()["records"]]
     assert any("POST /run from python-requests woke the service" in each for each in summaries)
+
+
+def test_a_list_of_pods_that_the_kubelet_has_missed_is_announced_again(service):
+    service.file.write_text(service.until(lambda: service.annotation(BACKENDS), "the empty list"))
+    requests.post(f"{service.url}/run", timeout=SLOW_SECONDS)
+    service.until(lambda: service.backends().get("ready"), "a ready pod")
+    before = service.annotation(TOUCHED)
+    service.until(lambda: service.annotation(TOUCHED) != before, "another update of the standby's pod")
 
 
 def test_a_standby_that_stops_responding_starts_a_pod(service):

@@ -56,7 +56,7 @@ async def test_requests_of_every_kind_are_held_and_handed_over(standby, pod):
     client, upload = standby.client, bytes(3_000_000)
     run = asyncio.create_task(standby.request("/threads/4f9c2a/run?key=secret", data="hello"))
     first = await standby.reports(lambda report: report.runs)
-    assert first == Report("POST /threads/*/run from Python", 1)
+    assert (first.request, first.runs) == ("POST /threads/*/run from Python", 1)
     others = asyncio.gather(
         standby.request("/upload", data=BytesIO(upload), expect100=True),
         standby.request("/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "initialize"}),
@@ -70,7 +70,7 @@ async def test_requests_of_every_kind_are_held_and_handed_over(standby, pod):
     (status, text, headers), (uploaded, session, events, socket) = await run, await others
     assert (status, text, headers["Connection"], uploaded[1]) == (200, "POST hello", "close", str(len(upload)))
     assert float(headers["X-Queue-Wait-Seconds"]) < 0.5  # The cold wait is no queue wait.
-    await standby.reports(lambda report: report == Report())
+    await standby.reports(lambda report: report == Report(backends=standby.file.read_text()))
 
     standby.process.signal(signal.SIGTERM)
     await until(client, f"{standby.admin_url}/readyz", 503)
@@ -90,7 +90,7 @@ async def test_quiet_requests_are_answered_and_wake_nothing(standby):
     await asleep(standby)
     for method, path, options, status in QUIET:
         assert (await standby.request(path, method, **options))[0] == status, path
-    assert await standby.report() == Report()
+    assert await standby.held() == Report()
 
 
 @pytest.mark.parametrize(
@@ -191,7 +191,7 @@ async def test_it_gets_traffic_only_after_it_has_reached_a_gate(standby, pod):
     await until(standby.client, f"{standby.admin_url}/readyz", 503)
     standby.name(pod)
     await standby.ready()
-    assert await standby.report() == Report()
+    assert await standby.held() == Report()
 
 
 async def test_a_request_waits_if_the_listed_pod_is_gone_but_is_never_sent_twice(standby, stage):  # noqa: F811
@@ -208,7 +208,7 @@ async def test_a_request_waits_if_the_listed_pod_is_gone_but_is_never_sent_twice
     await eventually(lambda: new.agent.count("/busy"))
     new.process.kill()
     assert (await cut)[0] == 502
-    assert await standby.report() == Report()
+    assert await standby.held() == Report()
 
 
 async def test_a_burst_is_spread_over_the_pods_that_start_for_it(standby, stage):  # noqa: F811
@@ -234,4 +234,4 @@ async def test_gates_with_a_shared_queue_meet_the_standby_without_waking_or_usin
     await pod.reaches(READY, 1)
     for number in range(10):
         assert (await pod.request("/who", headers={"X-Session": str(number)})).text == "a"
-    assert await standby.report() == Report()
+    assert await standby.held() == Report()

@@ -93,6 +93,8 @@ class WriteProgress:
     standby_problem: str = ""
     """Why the standby could not be started, with the remedy."""
     standby_failed_at: float = 0.0
+    standby_told_at: float | None = None
+    """When the standby's pod was last annotated; None once the standby has read that list of pods."""
     transient_problem: Problem | None = None
     """The ongoing transient problem, as it was first seen."""
     transient_problem_since: float = 0.0

@@ -57,6 +57,8 @@ class Report:
     """The number of held runs."""
     is_cut_off: bool = False
     """Whether it has failed to reach every ready pod."""
+    backends: str = ""
+    """The annotation that it follows; empty until it has read one."""
 
     def encode(self) -> str:
         """Return the response body."""
@@ -71,7 +73,7 @@ class Report:
             return None
         match value:
             case {"request": str(request), "runs": int(runs), "is_cut_off": bool(is_cut_off)} if 0 <= runs < 2**31:
-                return cls(printable(request), runs, is_cut_off)
+                return cls(printable(request), runs, is_cut_off, str(value.get("backends", "")))
         return None
 
 

@@ -77,6 +77,8 @@ class Inputs:
     """The target that `decide` was given; None unless `decision` was made in this pass."""
     standby: Standby | None = None
     """None for a service that does not sleep."""
+    followed_backends: tuple[str, ...] = ()
+    """The lists of pods that the standby's pods have read, as far as they have reported one."""
     inspection: Inspection = _NOT_INSPECTED
     pod_memory: tuple[PodMemory, ...] | None = None
     """None unless a leaking pod may have to be replaced."""

@@ -13,13 +13,15 @@ from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, problem_of, sentence
 from agentscaler.kube.client.paths import DEPLOYMENTS, PODS, SERVICES
 from agentscaler.kube.manifests.gate_peers import listen_port
-from agentscaler.kube.manifests.owned_objects import MANAGER, fingerprint
+from agentscaler.kube.manifests.owned_objects import MANAGER, TOUCHED, fingerprint
 from agentscaler.kube.manifests.standby import BACKENDS, bypassing_service, standby_deployment, standby_name
 from agentscaler.kube.read.live_state import StandbyFacts
 from agentscaler.kube.read.workload import Workload
 from agentscaler.status.facts import Inputs, Outcome
 
 _RETRY_SECONDS: Final = 60.0
+_REFRESH_SECONDS: Final = 1.0
+"""How long a kubelet may take to write an annotation to the standby's file."""
 
 
 class _CannotStartError(Exception):
@@ -40,7 +42,7 @@ class StandbyWriter:
             return False
         written = False
         try:
-            written = await self._name_pods(inputs, facts, _backends(inputs, workload, outcome))
+            written = await self._name_pods(inputs, facts, _backends(inputs, workload, outcome), progress)
             if inputs.decision is not None and inputs.is_new_decision:
                 written |= await self._follow(inputs, facts, workload, outcome, progress)
         except _CannotStartError as error:
@@ -51,13 +53,24 @@ class StandbyWriter:
                 progress.standby_failed_at = inputs.now
         return written
 
-    async def _name_pods(self, inputs: Inputs, facts: StandbyFacts, backends: str) -> bool:
+    async def _name_pods(self, inputs: Inputs, facts: StandbyFacts, backends: str, progress: WriteProgress) -> bool:
+        """Annotate the standby's pods until they have read the list.
+
+        A kubelet can miss an update, and would then refresh the file only at its next sync, a minute or more later.
+        """
         outdated = [pod for pod in facts.pods if pod.backends != backends]
-        for pod in outdated:
-            body = {"metadata": {"uid": pod.uid, "annotations": {BACKENDS: backends}}}
+        if not outdated and all(each == backends for each in inputs.followed_backends):
+            progress.standby_told_at = None
+            return False
+        if not outdated and 0 <= inputs.now - (progress.standby_told_at or 0.0) < _REFRESH_SECONDS:
+            return False
+        progress.standby_told_at = inputs.now
+        for pod in outdated or facts.pods:
+            annotations = {BACKENDS: backends} if outdated else {TOUCHED: f"{inputs.now:.0f}"}
+            body = {"metadata": {"uid": pod.uid, "annotations": annotations}}
             with suppress(NotFound, Conflict):  # The pod is gone.
                 await self._api.patch(PODS.path(inputs.record.namespace, pod.name), body, field_manager=MANAGER)
-        return bool(outdated)
+        return True
 
     async def _follow(
         self, inputs: Inputs, facts: StandbyFacts, workload: Workload, outcome: Outcome, progress: WriteProgress

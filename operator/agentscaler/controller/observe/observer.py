@@ -135,7 +135,8 @@ class Observer:
         is_heard = any(poll.report is not None for poll in polls.values())
         if standby.ready_at is not None and is_heard and not standby.request and pods and all(pods):
             standby = replace(standby, idle_seconds=await self._gate_client.idle_seconds(pods))
-        return values.replace(inputs, standby=standby)
+        followed = tuple(poll.report.backends for poll in polls.values() if poll.report and poll.report.backends)
+        return values.replace(inputs, standby=standby, followed_backends=followed)
 
     async def inspect_memory(self, item: WorkItem, inputs: Inputs) -> Inputs:
         """Add the memory of each pod, if a due decision may have to replace a leaking one."""

@@ -42,7 +42,7 @@ class Hold:
     @property
     def report(self) -> Report:
         """What the operator needs to know."""
-        return Report(self._first, self._runs, self.is_cut_off)
+        return Report(self._first, self._runs, self.is_cut_off, "" if self.backends is None else self.backends.encode())
 
     @property
     def is_asleep(self) -> bool:
