@@ -78,7 +78,7 @@ e2e-frameworks: tools ## Run one agent per framework behind the gate, on kind
 e2e-capacity: tools ## Scale a gunicorn service with 4 sync workers on kind, with default settings (about 25 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose $(CAPACITY)
 
-e2e-leak: tools ## Run a leaking service for three lifetimes of its pods on kind (about 100 minutes)
+e2e-leak: tools ## Run a leaking service for three lifetimes of its pods on kind (about 2 hours)
 	$(BIN)/python -m pytest --capture=sys --verbose $(LEAK)
 
 check: setup ## Check lint, types, import layers, generated files and the docs
