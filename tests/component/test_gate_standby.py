@@ -56,7 +56,7 @@ async def test_requests_of_every_kind_are_held_and_handed_over(standby, pod):
     client, upload = standby.client, bytes(3_000_000)
     run = asyncio.create_task(standby.request("/threads/4f9c2a/run?key=secret", data="hello"))
     first = await standby.reports(lambda report: report.runs)
-    assert (first.request, first.runs) == ("POST /threads/*/run from Python", 1)
+    assert first == Report("POST /threads/*/run from Python", 1, backends=standby.file.read_text())
     others = asyncio.gather(
         standby.request("/upload", data=BytesIO(upload), expect100=True),
         standby.request("/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "initialize"}),

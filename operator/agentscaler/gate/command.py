@@ -38,6 +38,7 @@ _DESCRIPTION: Final = (
 def gate(words: Sequence[str]) -> None:
     """Run `agentscaler gate` with these arguments. The caller handles `--patch`."""
     parsed = _read(words)
+    gc.set_threshold(*_GC_THRESHOLDS)
     logging.basicConfig(level=logging.INFO, stream=sys.stderr, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     listen, admin = (
         None if parsed.no_inbound else _address("--listen", parsed.listen),
@@ -120,7 +121,6 @@ def _quick_imports() -> Iterator[None]:
         yield
     finally:
         gc.freeze()
-        gc.set_threshold(*_GC_THRESHOLDS)
         gc.enable()
         if bundle is None:
             del os.environ["SSL_CERT_FILE"]
