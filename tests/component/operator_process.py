@@ -7,7 +7,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -71,8 +71,21 @@ class Running:
         lines = self.get("/metrics").text.splitlines()
         return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))
 
+    def summary(self) -> str:
+        """Return its state and the end of its log, because CI keeps only the output of a failed test."""
+        code = self.process.poll()
+        lines = [_brief(line) for line in self.log.read_text().splitlines()[-30:]]
+        return "\n".join([f"The operator {'is running' if code is None else f'exited with {code}'}. Its log:", *lines])
+
     def exit_code(self) -> int:
         return self.process.wait(SLOW_SECONDS)
+
+
+def _brief(line: str) -> str:
+    with suppress(ValueError, KeyError, TypeError):
+        entry = json.loads(line)
+        return f"{entry['time']} {entry['record']['name']}: {entry['record']['decision']['summary']}"
+    return line[:400]
 
 
 @contextmanager
@@ -80,6 +93,9 @@ def running(directory: Path, kubeconfig: Path, *arguments: str, **options: Any) 
     operator = Running(directory, kubeconfig, *arguments, **options)
     try:
         yield operator
+    except Exception as error:
+        error.add_note(operator.summary())
+        raise
     finally:
         operator.process.kill()
         operator.process.wait()

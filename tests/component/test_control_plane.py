@@ -26,6 +26,17 @@ def until_replicas(cluster, namespace, **wanted):
     wait_until(have_them, SLOW_SECONDS, f"the replicas {wanted}")
 
 
+def until_recorded(cluster, namespace):
+    """Wait for each first status. Without it, a new process cannot tell that `spec.replicas` has changed."""
+
+    def have_state():
+        return all(
+            "memory" in each.get("status", {}) for each in cluster.get(AGENT_DEPLOYMENTS.path(namespace))["items"]
+        )
+
+    wait_until(have_state, SLOW_SECONDS, "the first status")
+
+
 def test_operator_scales_with_three_seconds_added_to_every_response(cluster, namespace, tmp_path):
     cluster.apply(agent(namespace, "one"))
     with Recorder(cluster, tmp_path) as recorder:
@@ -44,6 +55,7 @@ def test_operator_follows_a_restored_etcd_without_a_restart(tmp_path):
         cluster.apply([agent(namespace, name) for name in ("edited", "deleted")])
         with running(tmp_path, cluster.kubeconfig, "-n", namespace) as operator:
             until_replicas(cluster, namespace, edited=1, deleted=1)
+            until_recorded(cluster, namespace)
             wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "the watch")
             cluster.back_up()
             for number in range(300):  # so that the restored server stays behind for the rest of the test
