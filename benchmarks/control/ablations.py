@@ -113,7 +113,9 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             "the steepest plausible memory line", {"estimators.footprint.steepest_line": Argument(1)}, (x.LATE_SAMPLES,)
         ),
         Ablation(
-            "allowing for late memory samples", {"estimators.footprint.MEMORY_LAG_SECONDS": 0.0}, (x.LATE_SAMPLES,)
+            "allowing for late memory samples",
+            {"estimators.footprint.MEMORY_LAG_SECONDS": 0.0},
+            (x.LATE_SAMPLES, x.LATE_SAMPLES_STEP),
         ),
         Ablation(
             "detecting that runs have grown",

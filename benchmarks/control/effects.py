@@ -32,6 +32,7 @@ FIGURES = (
     Figure("violations", "points", lambda row: row.violation_percent, 0.1),
     Figure("p95", "%", lambda row: row.p95_seconds or 0.0, 3.0, relative=True),
     Figure("changes", "per hour", lambda row: row.actions_per_hour + row.worker_changes_per_hour, 2.0),
+    Figure("crowded runs", "points", lambda row: row.crowded_percent, 1.0),
     Figure("wasted calls", "points", lambda row: row.wasted_calls_percent, 1.0),
     Figure("tokens billed", "points", lambda row: row.tokens_billed_percent or 0.0, 1.0),
 )

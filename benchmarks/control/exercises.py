@@ -115,6 +115,12 @@ LATE_SAMPLES = Exercise(
     Profile(bursts(4, 15, 60), 2),
     replace(_LARGE_RUNS, memory_sample_seconds=15),
 )
+LATE_SAMPLES_STEP = Exercise(
+    "late-samples-step",
+    "runs of 5 s and 20 MB, memory sampled every 10 to 20 s, a burst from 3 to 9 runs/s",
+    _LATE_BURST,
+    replace(service(AGENT.with_memory(BASE_MB, 20)), memory_sample_seconds=15),
+)
 LARGE_BASE = Exercise(
     "large-base",
     "an idle pod uses 78 % of its memory limit, runs of 10 MB, 6 runs/s",

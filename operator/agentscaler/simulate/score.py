@@ -107,6 +107,8 @@ class Row:
     """When the operator first set a concurrency ceiling; None if it never did, and for other policies."""
     last_ceiling: int | None = None
     """The operator's concurrency ceiling at the end."""
+    crowded_percent: float = 0.0
+    """Runs that started with their pod above 80 % of its memory limit."""
 
     def published(self) -> dict[str, Any]:
         """Return the row as it appears in JSON output."""
@@ -194,6 +196,7 @@ def score(
         p95_seconds=p95,
         failed_percent=100.0 * int((s.fate[measured] > c.DONE).sum()) / max(int(measured.sum()), 1),
         mean_pods=pod_seconds / (workload.duration_seconds - variant.warm_up_seconds),
+        crowded_percent=percent(int(s.ints[c.CROWDED_N])),
         **ints,
     )
 

@@ -11,6 +11,8 @@ from agentscaler.simulate.engine.state import State
 
 SAMPLE_JITTER = 1 / 3
 """Relative jitter of the sampling interval: cAdvisor samples every 10 to 20 s."""
+CROWDED_SHARE = 0.8
+"""A pod counts as crowded above this share of its memory limit, which is the default memory objective."""
 
 
 @compiled
@@ -35,6 +37,12 @@ def update_memory(s: State, p: int) -> bool:
     if s.pods[p, c.PAGE_CACHE_MB] > 0:
         s.pods[p, c.PAGE_CACHE_MB] = min(s.pods[p, c.PAGE_CACHE_MB], max(s.constants[c.RECLAIM_ABOVE] - used, 0.0))
     return bool(used > s.constants[c.MEM_LIMIT])
+
+
+@inlined
+def is_crowded(s: State, p: int) -> bool:
+    """Return whether the pod is close to its memory limit."""
+    return bool(_anonymous(s, p) > CROWDED_SHARE * s.constants[c.MEM_LIMIT])
 
 
 @compiled

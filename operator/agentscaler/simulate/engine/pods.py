@@ -20,7 +20,7 @@ from agentscaler.simulate.engine.lifecycle import (
     plan,
     remove_pod,
 )
-from agentscaler.simulate.engine.memory import update_memory
+from agentscaler.simulate.engine.memory import is_crowded, update_memory
 from agentscaler.simulate.engine.routing import close_if_queued
 from agentscaler.simulate.engine.state import State
 
@@ -138,6 +138,7 @@ def start_run(s: State, p: int, r: int, t: float) -> None:
             s.slot_times[p, k, e] = np.inf
     s.slot_mem[p, k] = s.constants[c.MEM_RUN]
     s.pods[p, c.MEM] += s.constants[c.MEM_RUN]
+    s.ints[c.CROWDED_N] += is_crowded(s, p)
     if update_memory(s, p):
         oom_kill(s, p, t)
     else:

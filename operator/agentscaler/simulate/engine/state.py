@@ -169,6 +169,7 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     VIOLATIONS,
     UNAVOIDABLE,
     OOM_KILLS,
+    CROWDED_N,
     WASTED_CALLS,
     RUNNING_N,
     QUEUED_N,
@@ -183,7 +184,7 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     PREFERRED_RUNS,
     NEW_PREFERRED_RUNS,
     WORLD_INTS,
-) = range(31)
+) = range(32)
 
 # Constants of one run.
 (
