@@ -106,5 +106,4 @@ nav:
   - Development:
       - development/architecture.md
       - development/recipes.md
-      - development/constants.md
       - development/benchmarks.md

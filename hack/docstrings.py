@@ -7,12 +7,11 @@ import inspect
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
-from types import ModuleType
 
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """An assignment at the top level of a module or class."""
+    """An assignment at the top level of a class."""
 
     names: tuple[str, ...]
     docstring: str
@@ -21,14 +20,12 @@ class Assignment:
     """The comment on the line above the assignment. Empty if there is none."""
 
 
-def assignments(owner: ModuleType | type) -> Iterator[Assignment]:
-    """Yield the assignments of a module or class in source order."""
+def assignments(owner: type) -> Iterator[Assignment]:
+    """Yield the assignments of a class in source order."""
     source = inspect.getsource(owner)
-    lines, body = source.splitlines(), ast.parse(source).body
-    if isinstance(owner, type):
-        assert isinstance(body[0], ast.ClassDef)
-        body = body[0].body
-    for node, following in pairwise((*body, None)):
+    lines, definition = source.splitlines(), ast.parse(source).body[0]
+    assert isinstance(definition, ast.ClassDef)
+    for node, following in pairwise((*definition.body, None)):
         if isinstance(node, ast.Assign | ast.AnnAssign):
             target = node.targets[0] if isinstance(node, ast.Assign) else node.target
             names = tuple(each.id for each in ast.walk(target) if isinstance(each, ast.Name))

@@ -16,7 +16,6 @@ from hack import (
     chart_values,
     cli_reference,
     conditions_reference,
-    constants_reference,
     contract,
     crd_files,
     dashboard,
@@ -47,7 +46,6 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     yield reference / "signals.md", markdown.with_generated(reference / "signals.md", signals_reference.generate())
     templates = reference / "demand-templates.md"
     yield templates, markdown.with_generated(templates, demand_reference.generate())
-    yield root / "docs" / "development" / "constants.md", constants_reference.generate()
     for preset in framework_pages.presets():
         page = root / "docs" / "how-to" / "frameworks" / f"{preset.name}.md"
         yield page, markdown.with_generated(page, framework_pages.generate(preset))

@@ -10,7 +10,7 @@ from agentscaler.api import crd
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.telemetry.metrics import Telemetry
-from hack import api_reference, cli_reference, conditions_reference, constants_reference, generate, markdown
+from hack import api_reference, cli_reference, conditions_reference, generate, markdown
 from hack.docstrings import assignments
 
 ROOT = Path(__file__).parents[2]
@@ -96,15 +96,6 @@ def test_metrics_page_lists_every_exported_metric() -> None:
     exported = re.findall(r"(?m)^# TYPE (agentscaler_\w+)", Telemetry(object_metrics=True).text().decode())
     assert len(exported) > 20
     assert [name for name in exported if f"| `{name}` |" not in page and not name.endswith("_created")] == []
-
-
-def test_constants_page_shows_the_values_in_the_code() -> None:
-    page = constants_reference.generate()
-    for module in constants_reference.modules():
-        for each in constants_reference.constants(module):
-            for name in each.names:
-                assert getattr(module, name) in map(float, re.findall(rf"`{name}\s+=\s+([^`]+)`", page))
-    assert "`HPA_TOLERANCE = 0.1`" in page
 
 
 def test_wrapping_does_not_start_a_list() -> None:
