@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import inspect
+import re
 from argparse import SUPPRESS, ArgumentParser
+from collections import Counter
 from collections.abc import Iterator
 from enum import Enum
 from typing import Any, Final
@@ -18,6 +20,7 @@ _INTRODUCTION: Final = """\
 The Python package installs the command `agentscaler`. It also installs `kubectl-agentscaler`, so
 `kubectl agentscaler explain NAME` works too. `agentscaler --version` prints the version, and `--help` describes any
 command. For how to get the package, see [Install](../getting-started/install.md)."""
+_SHARED: Final = "The section of each command lists which of these options it accepts."
 _HEADER: Final = ("Argument or option", "Description")
 
 
@@ -25,21 +28,24 @@ def generate() -> str:
     """Return the text of the page."""
     group: Any = get_command(app)
     commands = {name: command for name, command in sorted(group.commands.items()) if not command.hidden}
-    summaries = (
-        (f"[`{name}`](#agentscaler-{name})", markdown.escape(command.get_short_help_str(limit=200)))
+    # The gate parses its options with argparse, which needs less memory than typer.
+    tables = {
+        name: list(_argparse_rows(build_parser()) if name == "gate" else _typer_rows(command))
         for name, command in commands.items()
-    )
-    blocks = [_INTRODUCTION, markdown.table(("Command", "Description"), summaries)]
+    }
+    uses = Counter(row for rows in tables.values() for row in rows if row[0].startswith("`-"))
+    shared = sorted(row for row, count in uses.items() if count > 1)
+    blocks = [_INTRODUCTION, "## Shared options", _SHARED, markdown.table(("Option", "Description"), shared)]
     for name, command in commands.items():
-        # The gate parses its options with argparse, which needs less memory than typer.
-        rows = list(_argparse_rows(build_parser()) if name == "gate" else _typer_rows(command))
-        arguments = (_argument(each) for each in command.params if each.param_type_name == "argument")
-        usage = " ".join(("agentscaler", name, *(["[OPTIONS]"] if rows else []), *arguments))
+        own = [row for row in tables[name] if row not in shared]
+        flags = markdown.codes(row[0].split()[0].strip("`,") for row in tables[name] if row in shared)
+        arguments = " ".join(_argument(each) for each in command.params if each.param_type_name == "argument")
         blocks += [
             f"## `agentscaler {name}`",
             markdown.paragraphs(inspect.cleandoc(command.help).partition("\f")[0]),
-            f"```text\n{usage}\n```",
-            markdown.table(_HEADER, rows) if rows else "",
+            f"```text\nagentscaler {name} [OPTIONS] {arguments}\n```" if arguments else "",
+            markdown.table(_HEADER, own) if own else "",
+            markdown.wrap(f"[Shared options](#shared-options): {flags}.") if flags else "",
             markdown.paragraphs(command.epilog or ""),
         ]
     return markdown.page("Command line", "the definitions of the commands", blocks)
@@ -56,8 +62,9 @@ def _typer_rows(command: Any) -> Iterator[tuple[str, str]]:
         default = each.default.value if isinstance(each.default, Enum) else each.default
         kind = each.type_descriptor.annotation
         values = [member.value for member in kind] if isinstance(kind, type) and issubclass(kind, Enum) else []
+        explained = set(values) <= {*_metavar(each).split("|"), *re.findall(r"([\w-]+)[:,]", each.help or "")}
         notes = (
-            f"Values: {markdown.codes(values)}." if values else "",
+            "" if explained else f"Values: {markdown.codes(values)}.",
             f"Default: `{default}`."
             if each.show_default and default is not False and default not in (None, "")
             else "",

@@ -79,10 +79,22 @@ def test_every_reason_and_constraint_is_on_the_page() -> None:
 def test_every_field_has_a_section_or_a_link_to_one() -> None:
     page = api_reference.generate()
     sections = dict(re.findall(r"(?ms)^#{3,4} `(\S+)`\n(.*?)(?=^#)", page))
-    linked = tuple(path for path, text in sections.items() if "Fields: the same as" in text)
+    linked = tuple(path for path, text in sections.items() if re.search(r"(?m)^(- Fields: |The same as )", text))
     root = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     paths = [path for part in ("spec", "status") for path, _ in api_reference.leaves(root[part], part)]
     assert [path for path in paths if path.removesuffix("[]") not in sections and not path.startswith(linked)] == []
+
+
+def test_a_shared_validation_rule_is_printed_once_and_linked_from_its_fields() -> None:
+    page = api_reference.generate()
+    assert page.count("the name must be a DNS label") == 1
+    assert "[DNS label](#validation)" in page.partition("### `spec.prometheus`")[2].partition("\n#")[0]
+
+
+def test_a_shared_option_is_described_once_and_named_under_its_commands() -> None:
+    page = cli_reference.generate()
+    assert page.count("| `--kubeconfig FILE` |") == 1
+    assert "`--kubeconfig`" in page.partition("## `agentscaler explain`")[2].partition("\n## ")[0]
 
 
 def test_cli_page_lists_typer_and_argparse_options() -> None:

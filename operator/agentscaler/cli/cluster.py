@@ -16,7 +16,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 TIMEOUT_SECONDS = (3.0, 15.0)
 RETRIES = 3
 MAX_WAIT_SECONDS = 2.0
-NO_CRD = "the CRD is not installed in this cluster: run `agentscaler crds | kubectl apply -f -`"
+NO_CRD = "the CRD is not installed in this cluster: run `agentscaler crds | kubectl apply --server-side -f -`"
 _SERVICE_ACCOUNT_NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 

@@ -108,7 +108,7 @@ def run(
 
 @app.command("crds")
 def print_crds() -> None:
-    """Print the CustomResourceDefinition. Install it with `agentscaler crds | kubectl apply -f -`."""
+    """Print the CustomResourceDefinition. Install it with `agentscaler crds | kubectl apply --server-side -f -`."""
     sys.stdout.write(crd.to_yaml(crd.render()))
 
 
