@@ -14,15 +14,14 @@ from hack import markdown
 from hack.docstrings import assignments
 
 _INTRODUCTION: Final = """\
-The operator reports the state of an AgentDeployment in conditions and events. To see both, run:
-
-```console
-$ kubectl describe agd NAME
-```
+`kubectl describe agd NAME` shows the conditions and events in which the operator reports an AgentDeployment's state.
 
 Each condition, event and decision has a machine-readable [reason](#reasons) and a message. Reasons stay the same
 between versions, so you can use them in scripts and alerts. The wording of messages may change. To start from a symptom
 instead, see [Troubleshooting](../troubleshooting.md)."""
+_REASONS: Final = """\
+Each entry says where the reason appears, what it means and what to do. If an entry names no action, none is needed.
+Decisions appear in `status.lastDecision`, `status.records`, `agentscaler explain` and `agentscaler history`."""
 _CONSTRAINTS: Final = """\
 A constraint is a lower or upper bound on replicas, workers or cache size. `agentscaler explain` prints the label of the
 constraint that determined a value, and decision records store it. The table lists the constraints from lowest to
@@ -43,8 +42,12 @@ def generate() -> str:
             f"object at most once in {QUIET_SECONDS / 60:g} minutes."
         ),
         markdown.table(("Type", "Action", "Reason", "Emitted when"), _events()),
-        "`MetricsAvailable` causes events only if the object was Ready, because new pods are not scraped at once.",
+        markdown.wrap(
+            "`MetricsAvailable` causes events only if the object was Ready, because new pods are not scraped at once. "
+            "`MemoryLeak` disappears without an event."
+        ),
         "## Reasons",
+        _REASONS,
         *_reasons(),
         "## Scaling constraints",
         _CONSTRAINTS,
@@ -71,8 +74,10 @@ def _reasons() -> Iterator[str]:
 def _events() -> Iterator[tuple[str, ...]]:
     yield "Normal", "`Tune`", "That of the decision", "A decision changes the replica count or another setting."
     yield "Warning", "`Restore`", _link(Reason.RESTORED), "The operator reverts a change to an object that it manages."
-    for kind, status in WARNING_STATUS.items():
-        yield "Warning", f"`{kind}`", "That of the condition", f"{_link(kind)} becomes {status}."
+    for status in dict.fromkeys(WARNING_STATUS.values()):
+        *kinds, last = (_link(kind) for kind, bad in WARNING_STATUS.items() if bad == status)
+        subject = " or ".join(filter(None, (", ".join(kinds), last)))
+        yield "Warning", "The condition type", "That of the condition", f"{subject} becomes {status}."
     yield "Normal", "The condition type", "That of the condition", "One of these conditions recovers."
 
 

@@ -22,8 +22,7 @@ class ConditionType(StrEnum):
     """True while a change is in progress: a rollout, pods that are starting or terminating, or settings that the pods
     have not applied yet. No action is needed unless it stays True."""
     STALLED = "Stalled"
-    """True when a problem will not go away without user action. The message names the problem and the fix. The operator
-    emits a Warning event when it becomes True and a Normal event when it clears."""
+    """True when a problem will not go away without user action. The message names the problem and the fix."""
     ABLE_TO_SCALE = "AbleToScale"
     """True when the target Deployment exists and the operator can change its replica count. Unknown when the operator
     cannot read the Deployment."""
@@ -36,8 +35,7 @@ class ConditionType(StrEnum):
     set it; `agentscaler explain` shows those."""
     METRICS_AVAILABLE = "MetricsAvailable"
     """True when Prometheus returns the metrics that the operator needs. While it is False, the operator does not scale
-    in. It can be True with a reason that names a lesser problem, such as `DuplicateScrape`. The operator emits an event
-    when it changes on a service that was Ready."""
+    in. It can be True with a reason that names a lesser problem, such as `DuplicateScrape`."""
     DELIVERED = "Delivered"
     """True when every ready pod reports that it has applied the current settings (workers, cache and circuit breaker),
     or when no report is expected."""
@@ -46,47 +44,39 @@ class ConditionType(StrEnum):
     file."""
     CONFLICT = "Conflict"
     """True when another autoscaler, client or AgentDeployment also controls the replica count of the target. The
-    message names it. During a conflict the operator never scales in. It emits a Warning event when the condition
-    becomes True and a Normal event when it clears."""
+    message names it. During a conflict the operator never scales in."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
-    """True when runs would exceed the latency SLO even without waiting. The operator emits a Warning event
-    when it becomes True and a Normal event when it clears."""
+    """True when runs would exceed the latency SLO even without waiting."""
     UNEVEN_LOAD = "UnevenLoad"
     """True when runs stay queued at some pods while other pods are idle. The operator does not add pods that would get
-    no traffic. It emits a Warning event when the condition becomes True and a Normal event when it clears."""
+    no traffic."""
     MEMORY_LEAK = "MemoryLeak"
     """True when the memory of the pods grows with their age and not with their load. The message gives the expected
-    time until a pod reaches its memory limit. The operator emits a Warning event when it becomes True. Absent while no
-    leak is known."""
+    time until a pod reaches its memory limit. Absent while no leak is known."""
     BYPASSED = "Bypassed"
     """True when clients connect to the agent directly instead of through the gate (the sidecar proxy). Present only
     when `spec.gate` is set."""
     DRAIN_AT_RISK = "DrainAtRisk"
     """True when the proxy of a service mesh would abort runs while a pod terminates. Present only when the pods have
-    both the gate and a proxy of Istio or Linkerd. The operator emits a Warning event when it becomes True and a Normal
-    event when it clears."""
+    both the gate and a proxy of Istio or Linkerd."""
     GRACE_PERIOD_TOO_SHORT = "GracePeriodTooShort"
-    """True when the jobs of a worker take longer than the pod's `terminationGracePeriodSeconds`. The operator emits a
-    Warning event when it becomes True and a Normal event when it clears. Present only when `spec.jobs` is set, or while
-    the measured jobs of a queue worker are too long."""
+    """True when the jobs of a worker take longer than the pod's `terminationGracePeriodSeconds`. Present only when
+    `spec.jobs` is set, or while the measured jobs of a queue worker are too long."""
     LINE_UNUSED = "LineUnused"
     """True when runs complete but no call to a model provider passes through the gate's egress proxy. Present only when
     `spec.gate.providers` is set."""
     PROVIDER_URL_ASSUMED = "ProviderURLAssumed"
     """True when the egress proxy calls a provider's public API because the agent container's `env` names no other URL.
-    The operator emits a Warning event when it becomes True and a Normal event when it clears. Present only when the
-    gate has an egress proxy."""
+    Present only when the gate has an egress proxy."""
     RUNS_IN_BACKGROUND = "RunsInBackground"
     """True when the agent responds at once and does its work in the background, where the gate cannot limit it.
     Present only when `spec.gate` is set and the gate has an inbound port."""
     QUEUE_SHARED = "QueueShared"
     """True when all gates reach each other, so that they share their queue and route sessions. While it is False,
-    scaling continues and the affected gates work alone. The operator emits a Warning event when it becomes False and a
-    Normal event when it clears. Present only when `spec.gate.shareQueue` is true."""
+    scaling continues and the affected gates work alone. Present only when `spec.gate.shareQueue` is true."""
     SESSIONS_AT_RISK = "SessionsAtRisk"
-    """True when clients use sessions, more than one replica is allowed and `spec.gate.shareQueue` is not true. The
-    operator emits a Warning event when it becomes True and a Normal event when it clears. Absent until it is first
-    True."""
+    """True when clients use sessions, more than one replica is allowed and `spec.gate.shareQueue` is not true. Absent
+    until it is first True."""
     SLEEPING = "Sleeping"
     """True when the service has no pods and a request will wake it. Present only when `spec.tuning.replicas.min` is 0
     for a service that has a gate and no queue, and until its standby has stopped."""
@@ -97,12 +87,12 @@ class Reason(StrEnum):
 
     A reason "on decisions" appears in `status.lastDecision`, `status.records`, `agentscaler explain` and
     `agentscaler history`. A decision that changes a setting also emits a Normal event with its reason, except for
-    `Initial`.
+    `Initial`. A description names an action only if one is needed or useful.
     """
 
     # The resource and its target
     AVAILABLE = "Available"
-    """On `Ready` (True). A pod is ready, the settings are delivered and metrics are available. No action is needed."""
+    """On `Ready` (True). A pod is ready, the settings are delivered and metrics are available."""
     INVALID_SPEC = "InvalidSpec"
     """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The spec fails validation, for example because it was
     stored under an older CRD. The operator changes nothing. Correct the field that the message names."""
@@ -137,15 +127,15 @@ class Reason(StrEnum):
     reports them once they have lasted a minute. If `Stalled` is also True, the API server rejected the write itself:
     fix the cause in the message."""
     READY_TO_SCALE = "ReadyToScale"
-    """On `AbleToScale` (True). The operator can change the replica count of the Deployment. No action is needed."""
+    """On `AbleToScale` (True). The operator can change the replica count of the Deployment."""
     NOT_OWNED = "NotOwned"
     """On `AbleToScale` (True). The cluster requires the `delete` permission to set an ownerReference, as OpenShift
     does. Scaling continues, but the Deployment or ConfigMap will not be garbage-collected with the AgentDeployment. Set
     `rbac.takeOver=true` in the Helm chart."""
     ROLLING_OUT = "RollingOut"
-    """On `Reconciling` (True). A rollout is replacing pods with those of the current template. No action is needed."""
+    """On `Reconciling` (True). A rollout is replacing pods with those of the current template."""
     PODS_STARTING = "PodsStarting"
-    """On `Reconciling` (True). Pods are starting or terminating to reach the replica count. No action is needed."""
+    """On `Reconciling` (True). Pods are starting or terminating to reach the replica count."""
     PODS_PENDING = "PodsPending"
     """On `Reconciling` (True). The scheduler finds no node for some pods. Add nodes, or wait for the node autoscaler.
     Run `kubectl describe pod` to see what the pods lack. If this persists, the reason becomes `PodsNotComing`."""
@@ -155,7 +145,7 @@ class Reason(StrEnum):
     `Reconciling`, only a few pods are affected and scaling continues. Find the cause with `kubectl describe` on the
     pods and the Deployment."""
     STABLE = "Stable"
-    """On `Reconciling` (False). The Deployment has the desired replicas, template and settings. No action is needed."""
+    """On `Reconciling` (False). The Deployment has the desired replicas, template and settings."""
     PROGRESSING = "Progressing"
     """On `Stalled` (False), nothing needs user action. On `Reconciling` (True), the operator is creating the
     Deployment."""
@@ -165,7 +155,7 @@ class Reason(StrEnum):
 
     # Delivery of settings
     REPORTED = "Reported"
-    """On `Delivered` (True). Every ready pod reports the current settings generation. No action is needed."""
+    """On `Delivered` (True). Every ready pod reports the current settings generation."""
     WAITING_FOR_REPORT = "WaitingForReport"
     """On `Delivered`, `Reconciling` and `Ready`, some pods have not reported the current settings yet, or new settings
     are waiting for the next permitted restart. On `AbleToScale`, scale-in is waiting until the remaining pods report
@@ -178,7 +168,7 @@ class Reason(StrEnum):
     NOT_NEEDED = "NotNeeded"
     """On `Delivered` (True), no report is expected: there are no settings or no pods, the framework does not read or
     report settings, or workers are not tuned and the pods export no metrics about settings. On `NativeSettings` (True),
-    the framework has no settings file of its own. No action is needed."""
+    the framework has no settings file of its own."""
     PROTECTION_EXPIRED = "ProtectionExpired"
     """On events. A busy pod has reached `spec.disruptionProtection.maxSeconds`, so node autoscalers may evict it again.
     If runs can take longer, raise the limit."""
@@ -189,7 +179,7 @@ class Reason(StrEnum):
     """Warning event. Another client changed the pod template or the settings ConfigMap that the operator manages, and
     the operator reverted the change. Make the change in the AgentDeployment instead."""
     RENDERED = "Rendered"
-    """On `NativeSettings` (True). The framework's settings file contains the current settings. No action is needed."""
+    """On `NativeSettings` (True). The framework's settings file contains the current settings."""
     BASE_NOT_FOUND = "BaseNotFound"
     """On `NativeSettings` (False). The ConfigMap or key in `spec.delivery.baseConfigMap` is missing or cannot be read.
     The operator keeps using the last valid file. Create the ConfigMap or correct the reference."""
@@ -204,11 +194,11 @@ class Reason(StrEnum):
     settings file. Remove the variables that the message lists from the agent container."""
     FRAMEWORK_LIMITS = "FrameworkLimits"
     """On `NativeSettings` (True). The framework accepts a narrower range of values than the spec allows, and the
-    operator stays within that range. The message lists the limits. No action is needed."""
+    operator stays within that range. The message lists the limits."""
 
     # Conflicts
     NO_CONFLICT = "NoConflict"
-    """On `Conflict` (False). Nothing else controls the replica count of the target. No action is needed."""
+    """On `Conflict` (False). Nothing else controls the replica count of the target."""
     FOREIGN_AUTOSCALER = "ForeignAutoscaler"
     """On `Conflict` (True). An HPA or a KEDA ScaledObject targets the same Deployment, or targets this AgentDeployment
     while `spec.tuning.replicas.mode` is Auto. The operator leaves the replica count alone and still tunes the other
@@ -224,7 +214,7 @@ class Reason(StrEnum):
 
     # Metrics and the gate
     SIGNALS_FRESH = "SignalsFresh"
-    """On `MetricsAvailable` and `ScalingActive` (True). The required metrics are up to date. No action is needed."""
+    """On `MetricsAvailable` and `ScalingActive` (True). The required metrics are up to date."""
     SIGNALS_STALE = "SignalsStale"
     """On `MetricsAvailable` and `Ready`. The newest samples of a required metric are too old. Check that Prometheus
     still scrapes the pods, and that the scrape interval in the message is correct. The operator detects the interval
@@ -278,7 +268,7 @@ class Reason(StrEnum):
     agent's own port also counts as such a client."""
     THROUGH_GATE = "ThroughGate"
     """On `Bypassed` (False), clients connect through the gate. On `LineUnused` (False), calls to model providers pass
-    through the egress proxy. No action is needed."""
+    through the egress proxy."""
     MESH_PROXY_STOPS_FIRST = "MeshProxyStopsFirst"
     """On `DrainAtRisk` (True). The mesh proxy is a regular container, so it receives SIGTERM when the drain starts.
     Make it a native sidecar with the annotation that the message names."""
@@ -287,24 +277,21 @@ class Reason(StrEnum):
     running during the drain. Add port 15091 to the annotation `config.linkerd.io/skip-inbound-ports`. If your own
     policy already authorizes the kubelet on that port, no action is needed."""
     MESH_PROXY_WAITS = "MeshProxyWaits"
-    """On `DrainAtRisk` (False). The mesh proxy is a native sidecar, or is configured to delay its exit. No action is
-    needed."""
+    """On `DrainAtRisk` (False). The mesh proxy is a native sidecar, or is configured to delay its exit."""
     NO_CALLS = "NoCalls"
-    """On `LineUnused` (True). Runs complete, but the egress proxy sees no calls. The agent's model client probably does
-    not read its base URL from the environment. Pass the variable to the client in code, or remove
-    `spec.gate.providers`."""
+    """On `LineUnused` (True). The agent's model client probably does not read its base URL from the environment. Pass
+    the variable to the client in code, or remove `spec.gate.providers`."""
     URL_NOT_IN_ENV = "URLNotInEnv"
     """On `ProviderURLAssumed` (True). The agent container's `env` lacks a provider's base URL, so prompts and the API
     key go to the provider's public API, even if the image or a `.env` file names another URL. Set the variable that the
     message names in `env`, even if the public URL is correct."""
     URL_IN_ENV = "URLInEnv"
-    """On `ProviderURLAssumed` (False). The egress proxy uses the URLs in the agent container's `env`. No action is
-    needed."""
+    """On `ProviderURLAssumed` (False). The egress proxy uses the URLs in the agent container's `env`."""
     JOBS_OUTLAST_GRACE_PERIOD = "JobsOutlastGracePeriod"
     """On `GracePeriodTooShort` (True). Kubernetes would kill a terminating pod before its jobs end. Raise
     `terminationGracePeriodSeconds` above the longest job, plus the time of a `preStop` hook."""
     JOBS_FIT_GRACE_PERIOD = "JobsFitGracePeriod"
-    """On `GracePeriodTooShort` (False). The grace period covers `spec.jobs.maxDurationSeconds`. No action is needed."""
+    """On `GracePeriodTooShort` (False). The grace period covers `spec.jobs.maxDurationSeconds`."""
     JOB_DURATION_UNKNOWN = "JobDurationUnknown"
     """On `GracePeriodTooShort` (Unknown). `spec.jobs.finishOnSigterm` lets the operator remove busy pods, but it cannot
     check that their jobs end in time. Set `spec.jobs.maxDurationSeconds`."""
@@ -315,11 +302,10 @@ class Reason(StrEnum):
     EARLY_RESPONSES = "EarlyResponses"
     """On `RunsInBackground` (True). Most runs respond before their work is done, for example with status 202 or with
     the result on a separate stream, so the worker limit does not apply to that work. It counts as load only if
-    `spec.gate.providers` is set. Set `spec.tuning.workers.initial` to the number of runs that one pod should execute at
-    once."""
+    `spec.gate.providers` is set. The fix is that of `CallsOutsideRuns`."""
     CALLS_WITHIN_RUNS = "CallsWithinRuns"
     """On `RunsInBackground` (False). The agent does its work, including calls to model providers, while its clients
-    wait for a response. No action is needed."""
+    wait for a response."""
     DUPLICATE_SCRAPE = "DuplicateScrape"
     """On `MetricsAvailable`. Prometheus has more than one copy of a pod's series. If several jobs scrape the same
     pods, the operator counts each pod once and you can remove the extra jobs. If the copies differ in a label that the
@@ -336,27 +322,26 @@ class Reason(StrEnum):
     DEMAND = "Demand"
     """On decisions, the replica count follows the number of running and queued runs. On `ScalingLimited` (True),
     `spec.replicas` was lowered for a service with in-memory state, and the operator will scale in to that count when
-    the load allows. No action is needed."""
+    the load allows."""
     BURST = "Burst"
     """On decisions. The queue would take longer to drain than the queue-wait SLO allows, so the operator sized the
     service to absorb it. If bursts often miss the SLO, raise `spec.tuning.replicas.min` or add a schedule."""
     EXTERNAL_DEMAND = "ExternalDemand"
-    """On decisions. The replica count follows `spec.tuning.replicas.externalDemand`, for example the length of a queue.
-    No action is needed."""
+    """On decisions. The replica count follows `spec.tuning.replicas.externalDemand`, for example the length of a
+    queue."""
     BACKGROUND_RUNS = "BackgroundRuns"
-    """On decisions. The replica count follows the model calls that the agent makes outside of any request. Set
-    `spec.tuning.workers.initial` to the number of such runs that one pod should execute at once."""
+    """On decisions. The replica count follows the model calls that the agent makes outside of any request. The fix is
+    that of `CallsOutsideRuns`."""
     ECONOMY = "Economy"
     """On decisions. The operator raised the worker limit because more concurrent runs fit into each pod, so the same
     load needs fewer pods. To cap the limit, set `spec.tuning.workers.max`."""
     STEADY = "Steady"
-    """On decisions. Nothing changed, and no constraint is holding a change back. No action is needed."""
+    """On decisions. Nothing changed, and no constraint is holding a change back."""
     INITIAL = "Initial"
-    """On decisions. The operator set the initial values of the workers, cache or circuit breaker. No action is
-    needed."""
+    """On decisions. The operator set the initial values of the workers, cache or circuit breaker."""
     MANUAL = "Manual"
     """On decisions. A setting changed because the spec sets it, for example `spec.replicas` or an `initial` value in
-    mode Off or Recommend. No action is needed."""
+    mode Off or Recommend."""
     RESTARTED_FROM_SIZE = "RestartedFromSize"
     """On decisions. `spec.replicas` was changed in mode Auto, for example by `kubectl scale`. The operator applies that
     count once and then continues autoscaling from it. No pod is restarted. To keep a fixed count, set
@@ -367,14 +352,12 @@ class Reason(StrEnum):
     that was set to 0 back up, or wait for the schedule to end."""
     IDLE = "Idle"
     """On `Ready`, `ScalingActive`, `MetricsAvailable` and `Sleeping` (True), and on decisions. The service has no pods
-    because it is idle and `spec.tuning.replicas.min` is 0. The next message or request starts a pod. No action is
-    needed."""
+    because it is idle and `spec.tuning.replicas.min` is 0. The next message or request starts a pod."""
     WAKING = "Waking"
     """On `Ready` and `MetricsAvailable` (True), on `Sleeping` (False), and on decisions. A message or a request has
-    arrived for an idle service, and its first pod is starting. No action is needed."""
+    arrived for an idle service, and its first pod is starting."""
     AWAKE = "Awake"
-    """On `Sleeping` (False), and on decisions. The service is in use, or its standby is starting or stopping. No action
-    is needed."""
+    """On `Sleeping` (False), and on decisions. The service is in use, or its standby is starting or stopping."""
     CANNOT_SLEEP = "CannotSleep"
     """On `Sleeping` (False), and on decisions. One pod stays, because a request might not wake the service or sleep
     would lose state. The message names the cause and the remedy."""
@@ -406,7 +389,7 @@ class Reason(StrEnum):
     least the replicas in `spec.tuning.replicas.fallback`. Check the `MetricsAvailable` condition."""
     HOLDING_RECOVERY = "HoldingRecovery"
     """On decisions. After startup or a gap in the metrics, scale-in waits for one full `spec.signals.windowSeconds` of
-    data. No action is needed."""
+    data."""
     HOLDING_DEPENDENCY = "HoldingDependency"
     """On `ScalingLimited` (True), and on decisions. Calls to the model provider are failing, so the metrics do not show
     the real load. The operator keeps the replicas from before the outage and limits scale-out. Check the provider.
@@ -445,7 +428,7 @@ class Reason(StrEnum):
     opens sooner if most calls fail, and later if most still succeed. Check the provider."""
     UPSTREAM_RECOVERED = "UpstreamRecovered"
     """On decisions. The model provider has been healthy for two minutes, and the operator reset the circuit breaker to
-    its initial values. No action is needed."""
+    its initial values."""
     MORE_PODS_THAN_CALLS = "MorePodsThanCalls"
     """On `ScalingLimited` (True). There are more pods than `spec.gate.maxConcurrentCalls`. Each pod may always make one
     call, so the total can exceed the limit. Lower `spec.tuning.replicas.max` or raise the limit."""
@@ -459,7 +442,7 @@ class Reason(StrEnum):
     `agentscaler explain` shows why."""
     WITHIN_TOLERANCE = "WithinTolerance"
     """On decisions. The replica count is held to avoid flapping: the change is within the tolerance, the load still
-    fits, or fewer pods would leave too little headroom. No action is needed."""
+    fits, or fewer pods would leave too little headroom."""
     DRAINING = "Draining"
     """On decisions and `ScalingLimited`. Scale-in is slowed because runs are likely to outlast the pod's termination
     grace period and be cut off. A StatefulSet waits for the pod with the highest ordinal. Set
@@ -467,8 +450,7 @@ class Reason(StrEnum):
     set `spec.jobs.finishOnSigterm`."""
     STABILIZED = "Stabilized"
     """On decisions. The stabilization window holds the replica count at what was needed recently, or pods that were
-    added for a queue are kept until it drains. No action is needed. To change the window, set
-    `spec.tuning.replicas.behavior`."""
+    added for a queue are kept until it drains. To change the window, set `spec.tuning.replicas.behavior`."""
     POLICY_LIMITED = "PolicyLimited"
     """On `ScalingLimited` (True), and on decisions. A policy in `spec.tuning.replicas.behavior` limits how fast the
     replica count may change. Relax the policy to scale faster."""
@@ -486,7 +468,7 @@ class Reason(StrEnum):
     `spec.tuning.workers.initial` to the runs that a pod serves at full speed."""
     CAPACITY_TRIAL = "CapacityTrial"
     """On decisions. Runs are backlogged, and the operator waits for the pods that it has added to complete more runs
-    before it adds more. No action is needed."""
+    before it adds more."""
     CONCURRENCY_CEILING = "ConcurrencyCeiling"
     """On decisions. Above `status.capacity.concurrencyCeiling` concurrent runs, a pod adds latency but no throughput,
     so workers are capped a little above it. To run fewer pods, enlarge the agent's thread or connection pool, or give
@@ -506,19 +488,18 @@ class Reason(StrEnum):
     that show whether runs wait inside the agent. Use a current gate or client library, or lower
     `spec.tuning.workers.initial` to get more pods."""
     REACHABLE = "Reachable"
-    """On `ObjectiveUnreachable` (False). There is no latency SLO, it is met, or more pods may still help. No action is
-    needed."""
+    """On `ObjectiveUnreachable` (False). There is no latency SLO, it is met, or more pods may still help."""
     PINNED_CLIENTS = "PinnedClients"
-    """On `UnevenLoad` (True), on `ScalingLimited` (True), and on decisions. Runs stay queued at some pods while others
-    are idle, usually because clients keep their connections or the Service has session affinity. Set
-    `spec.gate.shareQueue` to true if any pod can serve any run. Otherwise limit the lifetime of client connections,
-    turn session affinity off, or use a load balancer that balances requests."""
+    """On `UnevenLoad` (True), on `ScalingLimited` (True), and on decisions. The load is uneven, usually because clients
+    keep their connections or the Service has session affinity. Set `spec.gate.shareQueue` to true if any pod can serve
+    any run. Otherwise limit the lifetime of client connections, turn session affinity off, or use a load balancer that
+    balances requests."""
     BALANCED = "Balanced"
-    """On `UnevenLoad` (False). No pod has a persistent queue while other pods are idle. No action is needed."""
+    """On `UnevenLoad` (False). No pod has a persistent queue while other pods are idle."""
 
     # Shared queue and sessions
     PEERS_CONNECTED = "PeersConnected"
-    """On `QueueShared` (True). Every gate reaches all others. No action is needed."""
+    """On `QueueShared` (True). Every gate reaches all others."""
     WAITING_FOR_PEERS = "WaitingForPeers"
     """On `QueueShared` (Unknown). The gates have not reported their peers yet. If this persists, check the
     `MetricsAvailable` condition."""
@@ -538,9 +519,10 @@ class Reason(StrEnum):
     """On `QueueShared` (False). Another Service has the name of the peer Service, or a quota or admission policy
     rejects it. Fix the cause in the message. The operator retries by itself."""
     GATE_NOT_PATCHED = "GateNotPatched"
-    """On `QueueShared` (False). An adopted Deployment has no gate with the current `spec.gate.shareQueue` and
-    `spec.gate.sessionHeaders`. On `Delivered` (False), its gate was added without `spec.gate.cache`. Run the
-    `agentscaler gate --patch` command in the message."""
+    """On `QueueShared` (False). An adopted workload has no gate with the current `spec.gate.shareQueue` and
+    `spec.gate.sessionHeaders`. On `Delivered` (False), its gate was added without `spec.gate.cache`. Pipe your original
+    manifests through `agentscaler inject`. If no tool manages the Deployment, use `agentscaler gate --patch` as the
+    message describes."""
     SESSIONS_NOT_ROUTED = "SessionsNotRouted"
     """On `SessionsAtRisk` (True). A request can reach a pod that does not hold its session. Set `spec.gate.shareQueue`
     to true, or allow only one replica. No action is needed if the pods share their session state or a load balancer
@@ -549,17 +531,17 @@ class Reason(StrEnum):
     """On `SessionsAtRisk` (False). With `spec.gate.shareQueue`, the gates route each session to its pod. Check that
     `QueueShared` is True."""
     SINGLE_REPLICA = "SingleReplica"
-    """On `SessionsAtRisk` (False). Only one replica is allowed. No action is needed."""
+    """On `SessionsAtRisk` (False). Only one replica is allowed."""
     NO_SESSIONS = "NoSessions"
-    """On `SessionsAtRisk` (False). The gates have seen no session for ten minutes. No action is needed."""
+    """On `SessionsAtRisk` (False). The gates have seen no session for ten minutes."""
 
     # No longer emitted; kept so that stored decision records can be read
     CREDITED = "Credited"
-    """No longer emitted. It appears only in decision records that version 0.1.0 stored."""
+    """Only in decision records that version 0.1.0 stored."""
     CACHE_OVERSIZED = "CacheOversized"
-    """No longer emitted. It appears only in decision records that version 0.1.0 stored."""
+    """Only in decision records that version 0.1.0 stored."""
     TRIAL_FAILED = "TrialFailed"
-    """No longer emitted. It appears only in decision records that version 0.1.0 stored."""
+    """Only in decision records that version 0.1.0 stored."""
 
 
 @dataclass(frozen=True, slots=True)
