@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import yaml
 
@@ -14,8 +14,18 @@ from hack import markdown
 
 HEADER: Final = "# Default values, generated from values.schema.json by `make generate`. Do not edit.\n"
 WIDTH: Final = 110
+SECRET_REFERENCE: Final = "#/definitions/secretKey"  # noqa: S105 (the name of a definition)
 
 Schema = dict[str, Any]
+
+
+class Row(NamedTuple):
+    """One value in the reference."""
+
+    path: str
+    kind: str
+    default: str
+    description: str
 
 
 def schema(chart: Path) -> Schema:
@@ -37,18 +47,31 @@ def values(root: Schema) -> str:
 
 
 def table(root: Schema) -> str:
-    """Render a table for each top-level key that has keys of its own, and one for all other keys.
+    """Render a section for each top-level key that has keys of its own, and one for all other keys.
 
     Args:
         root: The schema.
     """
-    by_key: dict[str, list[str]] = {}
-    for path, kind, default, text in _rows(root, root, ""):
-        by_key.setdefault(path.partition(".")[0], []).append(f"| `{path}` | {kind} | {default} | {text} |\n")
-    sections = {f"`{key}`": rows for key, rows in by_key.items() if len(rows) > 1}
-    sections["Other values"] = [rows[0] for rows in by_key.values() if len(rows) == 1]
-    header = "| Value | Type | Default | Description |\n|---|---|---|---|\n"
-    return "".join(f"\n## {title}\n\n{header}{''.join(rows)}" for title, rows in sections.items()) + "\n"
+    by_key: dict[str, list[Row]] = {}
+    for row in _rows(root, root, "", expand_secrets=False):
+        by_key.setdefault(row.path.partition(".")[0], []).append(row)
+    blocks = []
+    for first, *nested in by_key.values():
+        if nested:
+            default = f" Default: {first.default}." if first.default else ""
+            blocks += [f"## `{first.path}`", markdown.wrap(first.description + default), _table(nested)]
+    blocks += ["## Other values", _table(group[0] for group in by_key.values() if len(group) == 1)]
+    return "\n\n".join(blocks)
+
+
+def kinds(root: Schema) -> dict[str, str]:
+    """Return the type of every value, by path."""
+    return {row.path: row.kind for row in _rows(root, root, "", expand_secrets=True)}
+
+
+def _table(rows: Iterable[Row]) -> str:
+    lines = (f"| `{row.path}` | {row.kind} | {row.default} | {row.description} |" for row in rows)
+    return "\n".join(("| Value | Type | Default | Description |", "|---|---|---|---|", *lines))
 
 
 def _lines(node: Schema, indent: str) -> Iterator[str]:
@@ -74,16 +97,21 @@ def _yaml(value: Any) -> str:
     return yaml.safe_dump(value, sort_keys=False)
 
 
-def _rows(root: Schema, node: Schema, prefix: str) -> Iterator[tuple[str, str, str, str]]:
+def _rows(root: Schema, node: Schema, prefix: str, *, expand_secrets: bool) -> Iterator[Row]:
+    """Yield a row for each key. Without `expand_secrets`, a reference to a Secret has no rows for its own keys."""
     for key, given in node.get("properties", {}).items():
         child = _resolved(root, given)
         path = f"{prefix}{key}"
         default = f"`{json.dumps(child['default'])}`" if "default" in child else ""
-        yield path, _kind(root, child), default, child["description"]
-        yield from _rows(root, child, f"{path}.")
         entries = child.get("additionalProperties")
-        if isinstance(entries, dict) and "x-key" in entries:
-            yield from _rows(root, _resolved(root, entries), f"{path}.{entries['x-key']}.")
+        keyed = entries if isinstance(entries, dict) and "x-key" in entries else {}
+        if not expand_secrets and SECRET_REFERENCE in (given.get("$ref"), keyed.get("$ref")):
+            yield Row(path, "map of Secret references" if keyed else "Secret reference", default, child["description"])
+            continue
+        yield Row(path, _kind(root, child), default, child["description"])
+        yield from _rows(root, child, f"{path}.", expand_secrets=expand_secrets)
+        if keyed:
+            yield from _rows(root, _resolved(root, keyed), f"{path}.{keyed['x-key']}.", expand_secrets=expand_secrets)
 
 
 def _resolved(root: Schema, node: Schema) -> Schema:
@@ -95,8 +123,8 @@ def _resolved(root: Schema, node: Schema) -> Schema:
 def _kind(root: Schema, node: Schema) -> str:
     if "enum" in node:
         return ", ".join(f"`{value}`" for value in node["enum"])
-    kinds = node.get("x-kind") or node.get("type") or [_resolved(root, each)["type"] for each in node["oneOf"]]
-    return kinds if isinstance(kinds, str) else " or ".join(kinds)
+    types = node.get("x-kind") or node.get("type") or [_resolved(root, each)["type"] for each in node["oneOf"]]
+    return types if isinstance(types, str) else " or ".join(types)
 
 
 def files(root: Path) -> Iterator[tuple[Path, str]]:
@@ -104,4 +132,4 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     chart, page = root / "charts" / "agentscaler", root / "docs" / "reference" / "helm-values.md"
     loaded = schema(chart)
     yield chart / "values.yaml", values(loaded)
-    yield page, markdown.with_generated(page, [table(loaded).strip()])
+    yield page, markdown.with_generated(page, [table(loaded)])

@@ -13,8 +13,12 @@ def generate() -> Iterator[str]:
     """Yield the generated blocks of the page."""
     for name, template in BUILT_IN.items():
         used = dict.fromkeys(part.parameter for part in parse(template.promql) if part.parameter)
-        defaults = {parameter: f" (default `{value}`)" for parameter, value in template.defaults.items()}
+        defaults = {parameter: f" (default {_shown(value)})" for parameter, value in template.defaults.items()}
         parameters = ", ".join(f"`{parameter}`{defaults.get(parameter, '')}" for parameter in used)
         yield f"## {name}"
         yield markdown.wrap(f"{template.about} Parameters: {parameters or 'none'}.")
         yield f"```promql\n{template.promql}\n```"
+
+
+def _shown(value: str) -> str:
+    return f"`{value}`" if value else "empty"

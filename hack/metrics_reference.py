@@ -29,13 +29,14 @@ _HEADER: Final = ("Metric", "Type", "Labels", "Description")
 def generate() -> str:
     """Return the text of the page."""
     always = set(_rows(object_metrics=False))
+    per_object = ((name, labels, text) for name, _, labels, text in sorted(set(_rows(object_metrics=True)) - always))
     blocks = (
         _INTRODUCTION,
         "## General metrics",
         markdown.table(_HEADER, sorted(always)),
         "## Per-object metrics",
         _PER_OBJECT,
-        markdown.table(_HEADER, sorted(set(_rows(object_metrics=True)) - always)),
+        markdown.table(("Metric", "Labels", "Description"), per_object),
     )
     return markdown.page("Operator metrics", "the operator's metrics registry", blocks)
 
@@ -54,4 +55,5 @@ def _rows(*, object_metrics: bool) -> Iterator[tuple[str, ...]]:
                 continue
             labels = collector._labelnames if isinstance(collector, MetricWrapperBase) else family.samples[0].labels  # noqa: SLF001
             name = f"`{family.name}{'_total' * (family.type == 'counter')}`"
-            yield name, family.type, markdown.codes(labels), markdown.escape(family.documentation)
+            description = family.documentation.removesuffix(" Current value for one AgentDeployment.")
+            yield name, family.type, markdown.codes(labels), markdown.escape(description)

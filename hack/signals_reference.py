@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from agentscaler.catalog.metrics import Metric
@@ -14,17 +14,26 @@ _AGGREGATIONS: Final = {"sum": "sum of", "min": "lowest", "max": "highest", "avg
 
 def generate() -> Iterator[str]:
     """Yield the generated blocks of the page."""
-    rows = ((f"`{name}`", source.unit, _definition(source)) for name, source in CATALOGUE.items())
+    # Signals that differ only in their window, such as requestRate60 and requestRate120, share a row.
+    groups: dict[str, dict[str, Source]] = {}
+    for name, source in CATALOGUE.items():
+        groups.setdefault(name.removesuffix(str(source.window)), {})[name] = source
+    rows = (_row(group) for group in groups.values())
     yield markdown.table(("Signal", "Unit", "Definition"), rows)
 
 
-def _definition(source: Source) -> str:
+def _row(group: Mapping[str, Source]) -> tuple[str, str, str]:
+    first = next(iter(group.values()))
+    return markdown.codes(group), first.unit, _definition(first, ", ".join(str(each.window) for each in group.values()))
+
+
+def _definition(source: Source, windows: str) -> str:
     metrics = getattr(CONTRACT, source.metric, None) or ()
     names = " or else ".join(f"`{_selector(each)}`" for each in (metrics if isinstance(metrics, tuple) else (metrics,)))
     aggregation = "" if source.window and source.pods == "sum" else f"{_AGGREGATIONS[source.pods]} "
     query = names and f"{aggregation}{'rate of ' if source.window else ''}{names}"
     first, *rest = filter(None, (query, source.about))
-    return "; ".join([f"{first} over {source.window} s" if source.window else first, *rest])
+    return "; ".join([f"{first} over {windows} s" if source.window else first, *rest])
 
 
 def _selector(metric: Metric) -> str:

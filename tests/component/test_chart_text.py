@@ -100,7 +100,7 @@ NOT_FREE_TEXT = {
 
 
 def paths(node: Any, prefix: str = "") -> set[str]:
-    """Return the paths of all values. User-chosen keys appear as in the reference table."""
+    """Return the paths of all values. User-chosen keys appear as in `chart_values.kinds`."""
     found = {prefix}
     for key, child in node.items() if isinstance(node, dict) else ():
         shown = {"prometheus": "<name>", "prometheus.<name>.secretHeaders": "<header>"}.get(prefix, key)
@@ -109,7 +109,7 @@ def paths(node: Any, prefix: str = "") -> set[str]:
 
 
 def test_every_string_value_is_covered() -> None:
-    rows = dict(re.findall(r"^\| `(\S+)` \| (.+?) \|", chart_values.table(chart_values.schema(CHART)), re.MULTILINE))
+    rows = chart_values.kinds(chart_values.schema(CHART))
     parents = {path.rpartition(".")[0] for path in rows}
     texts = {path for path, kind in rows.items() if re.search("string|object|array", kind)} - parents
     assert len(texts) > 60
