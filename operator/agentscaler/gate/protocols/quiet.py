@@ -18,7 +18,7 @@ _MONITORS: Final = (
 _READS: Final = ("GET", "HEAD")
 _MAX_PROBE_PATHS: Final = 4
 _HEALTH: Final = re.compile(
-    r"health|ready|readiness|live|startup|status|ping|heartbeat|probe|/(ok|up)/?$", re.IGNORECASE
+    r"(?<![a-z])(is)?(health|ready|readiness|a?live|startup|status|ping|heartbeat|probe)|/(ok|up)/?$", re.IGNORECASE
 )
 """The probe paths that exist only for checks. Agents are also probed at `/`, `/v1/models` or their A2A agent card,
 whose content clients need."""
