@@ -59,7 +59,11 @@ def test_assumed_provider_url_is_reported_until_env_sets_it() -> None:
 
 
 def test_adopted_gate_without_the_cache_is_reported() -> None:
-    assert conditions(gated(pod(), providers=["openai"]), CACHING)["Delivered"].reason is Reason.GATE_NOT_PATCHED
+    delivered = conditions(gated(pod(), providers=["openai"]), CACHING)["Delivered"]
+    assert delivered.reason is Reason.GATE_NOT_PATCHED
+    for_helm, otherwise = delivered.message.split("If no tool manages it")
+    assert "agentscaler inject" in for_helm
+    assert "agentscaler gate --patch" in otherwise
     assert "Delivered" not in conditions(gated(pod(), **CACHING), CACHING)
 
 

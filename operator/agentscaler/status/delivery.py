@@ -7,7 +7,7 @@ from typing import Final
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.errors import BrokenFile
-from agentscaler.kube.manifests.owned_objects import gate_advice, mount_advice, patch_command, variable_advice
+from agentscaler.kube.manifests.owned_objects import gate_advice, inject_advice, mount_advice, variable_advice
 from agentscaler.kube.read.live_state import BaseFacts
 from agentscaler.kube.read.target_problems import config_map_taken
 from agentscaler.policy.choices import workers_variable
@@ -74,10 +74,8 @@ def obstacle(inputs: Inputs) -> Condition | None:
     args = live.workload.template.gate_args if live.workload is not None else ()
     wants_cache = inputs.gate is not None and inputs.gate.cache is not None
     if record.adopts and wants_cache and args and "--cache" not in args:
-        message = (
-            f"The gate of {record.target} has no cache, and the operator never edits adopted "
-            f"templates. Apply your own manifest without the gate, then run `{patch_command(record)}`."
-        )
+        advice = inject_advice(record, before_patch="apply that manifest without the gate, then ")
+        message = f"The gate of {record.target} has no cache, and the operator never edits adopted templates. {advice}"
         return _delivered(False, Reason.GATE_NOT_PATCHED, message)
     if live.configmap is not None and not live.configmap.ours:
         return _delivered(False, Reason.NAME_TAKEN, config_map_taken(record))

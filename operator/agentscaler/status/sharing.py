@@ -9,7 +9,7 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason, find_co
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.kube.manifests.gate_peers import listen_port, service_name
-from agentscaler.kube.manifests.owned_objects import patch_command
+from agentscaler.kube.manifests.owned_objects import inject_advice
 from agentscaler.status.facts import Inputs, PeerHealth, Peers
 
 _SHARED: Final = ConditionType.QUEUE_SHARED
@@ -48,7 +48,7 @@ def _queue_shared(inputs: Inputs, peers: Peers) -> Condition | None:
     if inputs.lacks_peer_args:
         message = (
             f"{inputs.record.target} has no gate with the current shareQueue and sessionHeaders, and "
-            f"the operator never edits adopted templates. Run `{patch_command(inputs.record)}`."
+            f"the operator never edits adopted templates. {inject_advice(inputs.record)}"
         )
         return Condition(_SHARED, False, Reason.GATE_NOT_PATCHED, message)
     if peers.health is not None:

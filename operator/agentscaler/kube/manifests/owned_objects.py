@@ -188,16 +188,18 @@ def gate_advice(record: AgentDeploymentRecord) -> str:
     problem = f"{ref} has no gate, and the operator never edits adopted templates."
     if ref.group_kind not in {DEPLOYMENT, STATEFUL_SET, ROLLOUT}:
         return f"{problem} Add the gate to the template of its pods, or remove spec.gate."
-    advice = f"{problem} Pipe its manifest through `{_inject_command(ref)}`, for example as a Helm post-renderer."
-    return f"{advice} If no tool manages it, run `{patch_command(record)}`." if ref.is_deployment else advice
+    return f"{problem} {inject_advice(record)}"
 
 
-def patch_command(record: AgentDeploymentRecord) -> str:
-    """Return the shell command that adds the gate to an adopted workload, or updates it."""
-    if not record.target.is_deployment:
-        return _inject_command(record.target)
-    which = f"deployment/{record.target_name} --namespace {record.namespace}"
-    return f"agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin"
+def inject_advice(record: AgentDeploymentRecord, *, before_patch: str = "") -> str:
+    """Return how to give an adopted workload a current gate. A patch comes second, because it breaks Helm upgrades."""
+    ref = record.target
+    advice = f"Pipe its original manifest through `{_inject_command(ref)}`, for example as a Helm post-renderer."
+    if not ref.is_deployment:
+        return advice
+    which = f"deployment/{ref.name} --namespace {record.namespace}"
+    patch = f"agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin"
+    return f"{advice} If no tool manages it, {before_patch}run `{patch}`."
 
 
 def _inject_command(ref: WorkloadRef) -> str:
