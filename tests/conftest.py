@@ -21,7 +21,7 @@ FULL = bool(os.environ.get("FULL"))
 if not FULL:
     os.environ.setdefault(prebuilt.SWITCH, "only")
 
-COMPILED = re.compile("test_(cli_)?simulate")
+COMPILED = re.compile("test_(cli_)?simulate|test_bench_(control|mechanisms)")
 """Files that compile the simulator on first use, which takes half a minute. They share a worker to do it once."""
 
 

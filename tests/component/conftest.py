@@ -35,6 +35,7 @@ HTTP_CLIENTS = re.compile("test_gate|test_.*_(agent|client).py")
 TOGETHER = {
     "test_operator_": re.compile(r"test_operator_(?!long_waits)"),  # they share a stage
     "bare": re.compile("test_chart_install|test_without_crd"),  # they share a control plane without the CRDs
+    "simulate": re.compile("test_backtest"),  # the simulator is compiled once; see tests/conftest.py
     # These tests need no control plane, so the workers that run them do not start one.
     "agents": re.compile("test_.*_agents?.py|test_dotnet_client"),
     "servers": re.compile("test_signals_|test_harness_pro|test_chart_render|test_chart_values"),
