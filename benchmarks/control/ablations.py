@@ -120,7 +120,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation(
             "detecting that runs have grown",
             {"estimators.footprint._current_run_bytes": Argument(1, ("run",))},
-            (x.SUDDEN_GROWTH, x.CAPPED_GROWTH),
+            (x.SUDDEN_GROWTH, x.STEEP_GROWTH),
         ),
         Ablation(
             "following a drift in the size of runs", {"estimators.footprint.DRIFT_SAMPLES": 1e-9}, (x.SLOW_GROWTH,)

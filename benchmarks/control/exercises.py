@@ -96,12 +96,11 @@ SUDDEN_GROWTH = Exercise(
     Profile(steady(6)),
     replace(_LARGE_RUNS, growth=Growth(2, 1800, 1920)),
 )
-CAPPED_GROWTH = Exercise(
-    "capped-growth",
-    "runs of 40 MB double in size within 10 minutes, 6 runs/s, at most 3 replicas",
+STEEP_GROWTH = Exercise(
+    "steep-growth",
+    "runs of 5 MB grow tenfold within 5 minutes, 6 runs/s",
     Profile(steady(6)),
-    replace(_LARGE_RUNS, growth=Growth(2, 1800, 2400)),
-    (("replicas_max", 3),),
+    replace(service(AGENT.with_memory(BASE_MB, 5)), growth=Growth(10, 1800, 2100)),
 )
 SLOW_GROWTH = Exercise(
     "slow-growth",

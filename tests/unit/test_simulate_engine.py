@@ -131,6 +131,13 @@ def test_pod_above_its_limit_is_oom_killed_and_restarts() -> None:
     assert w.billed_seconds() == pytest.approx(62.0)
 
 
+def test_runs_that_start_near_the_memory_limit_are_counted() -> None:
+    # 80 % of 1 GiB are 859 MB. The fourth run takes the pod to 150 + 4 x 210 MB, and the fifth finds it empty.
+    w = world(workload([0.0, 1.0, 2.0, 3.0, 30.0], 20.0), 1, Variant(memory_limit_bytes=GIBIBYTE))
+    w.advance(60.0)
+    assert (w.state.ints[c.CROWDED_N], w.state.ints[c.OOM_KILLS]) == (1, 0)
+
+
 def test_above_its_cpu_limit_everything_in_a_pod_is_slower() -> None:
     w = world(workload([0.0, 0.0], [10.0, 10.0], cores=4.0), 1)
     w.advance(19.9)
