@@ -81,7 +81,10 @@ def generate() -> str:
     rules: defaultdict[str, list[str]] = defaultdict(list)
     for path, message in _rules(root, ""):
         rules[path].append(message)
-    columns = ((each["name"] + " (with `-o wide`)" * ("priority" in each), f"`{each['jsonPath']}`") for each in COLUMNS)
+    columns = (
+        (each["name"] + " (with `-o wide`)" * ("priority" in each), f"`{each['jsonPath']}`", each["description"])
+        for each in COLUMNS
+    )
     blocks = [
         _INTRODUCTION,
         markdown.bullets(_common_rules(message for _, message in _rules(root, ""))),
@@ -91,7 +94,7 @@ def generate() -> str:
     for part in ("spec", "status"):
         schema = root["properties"][part]
         blocks += [f"## `{part}`", markdown.bullets(_validations(rules[part])), *_fields(schema, part, rules, {})]
-    blocks += ["## Columns of `kubectl get agd`", markdown.table(("Column", "Source"), columns)]
+    blocks += ["## Columns of `kubectl get agd`", markdown.table(("Column", "Source", "Description"), columns)]
     return markdown.page("AgentDeployment API", "the CRD", blocks)
 
 

@@ -20,13 +20,14 @@ Each condition, event and decision has a machine-readable [reason](#reasons) and
 between versions, so you can use them in scripts and alerts. The wording of messages may change. To start from a symptom
 instead, see [Troubleshooting](../troubleshooting.md)."""
 _REASONS: Final = """\
-Each entry says where the reason appears, what it means and what to do. If an entry names no action, none is needed.
-Decisions appear in `status.lastDecision`, `status.records`, `agentscaler explain` and `agentscaler history`."""
+Each entry says where the reason appears, what it means and what to do. Except for warnings, an entry that names no
+action needs none. Decisions appear in `status.lastDecision`, `status.records`, `agentscaler explain` and
+`agentscaler history`."""
 _CONSTRAINTS: Final = """\
 A constraint is a lower or upper bound on replicas, workers or cache size. `agentscaler explain` prints the label of the
 constraint that determined a value, and decision records store it. The table lists the constraints from lowest to
 highest priority. In the messages, `<...>` stands for a value. For when each constraint applies, see
-[How scaling works](../concepts/scaling.md)."""
+[Scaling constraints and rules](constraints.md) and [How scaling works](../concepts/scaling.md)."""
 
 
 def generate() -> str:
