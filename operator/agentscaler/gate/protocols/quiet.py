@@ -18,10 +18,10 @@ _MONITORS: Final = (
 _READS: Final = ("GET", "HEAD")
 _MAX_PROBE_PATHS: Final = 4
 _HEALTH: Final = re.compile(
-    r"(?<![a-z])(is)?(health|ready|readiness|a?live|startup|status|ping|heartbeat|probe)|/(ok|up)/?$", re.IGNORECASE
+    r"(is)?(health(y|check)?|ready|readiness|alive|live(ness|liness)?|startup|status|ping|heartbeat|probe)z?",
+    re.IGNORECASE,
 )
-"""The probe paths that exist only for checks. Agents are also probed at `/`, `/v1/models` or their A2A agent card,
-whose content clients need."""
+_WORDS: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
 
 
 class Quiet(Enum):
@@ -61,5 +61,10 @@ class QuietRequests:
         # Clients also send MCP's headers when they read the server's OAuth metadata.
         if method == "GET" and is_mcp(headers.get) and "text/event-stream" in headers.get("Accept", ""):
             return Quiet.MCP_STREAM
-        is_check = path == "/metrics" or (path in self._probe_paths and _HEALTH.search(path) is not None)
+        is_check = path == "/metrics" or (path in self._probe_paths and _is_named_like_a_check(path))
         return Quiet.CHECK if is_ignored or is_check or headers.get("User-Agent", "").startswith(_MONITORS) else None
+
+
+def _is_named_like_a_check(path: str) -> bool:
+    """Agents are also probed at `/`, `/v1/models` or their A2A agent card, whose content clients need."""
+    return path.lower().rstrip("/").endswith(("/ok", "/up")) or any(map(_HEALTH.fullmatch, _WORDS.findall(path)))
