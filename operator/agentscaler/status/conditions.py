@@ -9,6 +9,7 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason, find_co
 from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.kube.client.errors import Problem, sentence
 from agentscaler.kube.manifests.gate_sidecar import CONTAINER
+from agentscaler.kube.manifests.owned_objects import inject_advice
 from agentscaler.kube.read.workload import Workload
 from agentscaler.status import delivery, gate, sharing
 from agentscaler.status.facts import Inputs, Outcome
@@ -250,7 +251,7 @@ def _no_pod_ready(inputs: Inputs, workload: Workload) -> str:
             f"No pod is ready ({stuck.kind}). The image {workload.template.gate_image} cannot be pulled. If its "
             f"registry is private, create a pull secret in namespace {workload.namespace} and list it in "
             "spec.gate.imagePullSecrets. To use another registry, set spec.gate.image."
-            + (" Then apply the patch from `agentscaler gate --patch` again." if inputs.live.adopted else "")
+            + (f" {inject_advice(inputs.record)}" if inputs.live.adopted else "")
         )
     if stuck.container == CONTAINER:
         pods = f"deployment/{workload.name}" if workload.ref.is_deployment else f"--selector '{workload.selector}'"
