@@ -64,8 +64,12 @@ def _site_path(root: Path, source: Path) -> Path:
 
 
 def _listing(root: Path, directory: Path) -> str:
-    entries = sorted(each.name for each in directory.iterdir() if each.is_file() or (each / "README.md").exists())
+    entries = sorted(each.name for each in directory.iterdir() if each.is_file() or _is_listed(each))
     return f"{_NOT_SEARCHED}# {directory.relative_to(root)}\n\n" + "".join(f"- [{each}]({each})\n" for each in entries)
+
+
+def _is_listed(directory: Path) -> bool:
+    return any((directory / name).exists() for name in ("README.md", "__init__.py"))
 
 
 def _source_page(root: Path, source: Path) -> str:
