@@ -12,7 +12,7 @@ from harness.process import wait_until
 from tests.component.chart_world import CRD
 from tests.component.operator_process import SLOW_SECONDS, running
 
-REMEDY = "agentscaler crds | kubectl apply"
+REMEDY = "agentscaler crds | kubectl apply --server-side -f -"
 
 
 def test_operator_exits_without_the_crd(bare: ControlPlane, tmp_path: Path) -> None:
@@ -25,7 +25,7 @@ def test_cli_prints_a_working_install_command(bare: ControlPlane) -> None:
     for command in (["status"], ["status", "x"], ["explain", "x"]):
         result = CliRunner().invoke(app, [*command, "--kubeconfig", str(bare.kubeconfig)])
         assert result.exit_code == 1
-        assert f"{REMEDY} -f -" in result.stderr
+        assert REMEDY in result.stderr
     assert bare.request("GET", CRD).status_code == 404
     bare.apply(CliRunner().invoke(app, ["crds"]).stdout)
     assert bare.request("GET", CRD).ok
