@@ -32,7 +32,6 @@ _COMMON_RULES: Final = {
     "requires providers, because the gate sees only": "Providers",
 }
 """A part of the message of each rule that several fields share, and the name under which the page lists the rule."""
-_NAME_LIST: Final = re.compile(r"(\w+)(?:, \w+){5,}")
 _INTRODUCTION: Final = f"""\
 An AgentDeployment has `apiVersion: {API_VERSION}` and `kind: {KIND}`. Its short name is `agd`,
 and `kubectl get all` lists it. [AgentDeployment](../concepts/agentdeployment.md) explains how it behaves, and
@@ -124,7 +123,7 @@ def _fields(schema: Schema, path: str, rules: Mapping[str, list[str]], seen: dic
                 default and f"Default: {default}",
                 f"Fields: the same as in {_link(earlier)}" if earlier else "",
                 *bounds,
-                *_validations(messages, description),
+                *_validations(messages),
             )
         )
         if earlier is None and not bounds:
@@ -200,17 +199,13 @@ def _common_rules(messages: Iterable[str]) -> Iterator[str]:
         yield f"**{name}:** {markdown.escape('; '.join(texts))}"
 
 
-def _validations(messages: list[str], description: str = "") -> Iterator[str]:
-    """Yield the rules of a field. Shared rules are links, and lists that the description contains are shortened."""
-
-    def shorten(names: re.Match[str]) -> str:
-        return f"{names[1]}, ..." if set(names[0].split(", ")) <= set(re.findall(r"\w+", description)) else names[0]
-
+def _validations(messages: list[str]) -> Iterator[str]:
+    """Yield the rules of a field. Shared rules are links."""
     for message in dict.fromkeys(_common_name(each) or each for each in messages):
         if message in _COMMON_RULES.values():
             yield f"Validation: [{message}](#validation)"
         else:
-            yield f"Validation: {markdown.escape(_NAME_LIST.sub(shorten, message))}"
+            yield f"Validation: {markdown.escape(message)}"
 
 
 def _rules(schema: Schema, path: str) -> Iterator[tuple[str, str]]:

@@ -14,7 +14,8 @@ from hack import markdown
 
 HEADER: Final = "# Default values, generated from values.schema.json by `make generate`. Do not edit.\n"
 WIDTH: Final = 110
-SECRET_REFERENCE: Final = "#/definitions/secretKey"  # noqa: S105 (the name of a definition)
+KEY_SELECTOR: Final = "#/definitions/secretKey"
+"""The definition of a reference to one key of a Secret."""
 
 Schema = dict[str, Any]
 
@@ -105,7 +106,7 @@ def _rows(root: Schema, node: Schema, prefix: str, *, expand_secrets: bool) -> I
         default = f"`{json.dumps(child['default'])}`" if "default" in child else ""
         entries = child.get("additionalProperties")
         keyed = entries if isinstance(entries, dict) and "x-key" in entries else {}
-        if not expand_secrets and SECRET_REFERENCE in (given.get("$ref"), keyed.get("$ref")):
+        if not expand_secrets and KEY_SELECTOR in (given.get("$ref"), keyed.get("$ref")):
             yield Row(path, "map of Secret references" if keyed else "Secret reference", default, child["description"])
             continue
         yield Row(path, _kind(root, child), default, child["description"])
