@@ -73,13 +73,15 @@ def test_every_condition_type_and_reason_has_a_description(enum: type[ConditionT
 def test_every_reason_and_constraint_is_on_the_page() -> None:
     page = conditions_reference.generate()
     assert set(re.findall(r"(?m)^#{3,4} (\w+)$", page)) >= {*Reason, *ConditionType}
-    assert [cause.label for cause in Cause if f"| `{cause.label}` |" not in page] == []
+    rows = re.findall(r"(?m)^\| `([a-z]\S*)` \| \[(\w+)\]", page)
+    assert rows == [(cause.label, cause.reason) for cause in Cause]
 
 
 def test_every_field_has_a_section_or_a_link_to_one() -> None:
     page = api_reference.generate()
     sections = dict(re.findall(r"(?ms)^#{3,4} `(\S+)`\n(.*?)(?=^#)", page))
-    linked = tuple(path for path, text in sections.items() if re.search(r"(?m)^(- Fields: |The same as )", text))
+    parents = [path for path, text in sections.items() if re.search(r"(?m)^(- Fields: |The same as )", text)]
+    linked = tuple(parent + separator for parent in parents for separator in (".", "[]"))
     root = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     paths = [path for part in ("spec", "status") for path, _ in api_reference.leaves(root[part], part)]
     assert [path for path in paths if path.removesuffix("[]") not in sections and not path.startswith(linked)] == []
