@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 from io import BytesIO
 from pathlib import Path
 
 import psutil
 import pytest
-from aiohttp import web
+from aiohttp import ClientResponse, web
 from yarl import URL
 
-from agentscaler.gate.egress.body import ALL_BODIES_BYTES
+from agentscaler.gate.egress.body import ALL_BODIES_BYTES, MAX_BODY_BYTES
 from agentscaler.gate.egress.upstream import forward_proxy
 from tests.component.agent_stage import until as until_true
 from tests.component.test_gate import metric
@@ -118,6 +119,22 @@ async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stag
     available = True
     assert await asyncio.gather(*calls) == [200] * len(calls)
     assert peak_resident_bytes(gate.pid) - at_rest < ALL_BODIES_BYTES + 16 * MIB
+
+
+async def test_a_large_call_waits_for_space_while_all_buffered_calls_are_between_attempts(stage: Stage) -> None:
+    def call(model: str) -> asyncio.Task[ClientResponse]:
+        content = BytesIO(json.dumps({"model": model}).ljust(MAX_BODY_BYTES).encode())
+        return asyncio.create_task(stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses", data=content))
+
+    stage.provider.answers = [status(503, Retry_After="25")] * 10
+    calls = [call(f"model-{number}") for number in range(ALL_BODIES_BYTES // MAX_BODY_BYTES)]
+    await metric(stage.session, stage.gate, HELD, len(calls))
+    calls.append(last := call("last"))
+    await until_metrics(stage.session, stage.gate, lambda found: found[HELD] == len(calls) or last.done())
+    assert "last" not in stage.sent(), "without a buffer, the call could not be retried"
+    for each in calls:
+        each.cancel()
+    await asyncio.wait(calls)
 
 
 async def test_a_body_too_large_to_buffer_is_retried_if_no_connection_was_opened(stage: Stage) -> None:

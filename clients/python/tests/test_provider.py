@@ -65,6 +65,23 @@ async def test_calls_wait_for_an_open_breaker_and_one_becomes_the_trial(tmp_path
         assert sample(runtime.metrics, "agent_upstream_errors_total", kind="5xx") == 2
 
 
+async def test_a_provider_is_failing_between_attempts_and_briefly_after_the_last_call(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with runtime_in(tmp_path) as runtime:
+        provider = runtime.provider("one")
+        await fail(runtime, "one")
+        assert (provider.is_failing, runtime.provider("other").is_failing) == (True, False)
+        monkeypatch.setattr("agentscaler_runtime.provider._NEXT_CALL_SECONDS", 0.0)
+        assert not provider.is_failing
+        pause = asyncio.create_task(provider.pause(600))
+        await settle()
+        assert provider.is_failing
+        pause.cancel()
+        await asyncio.wait([pause])
+        assert not provider.is_failing
+
+
 async def test_slow_trial_call_delays_the_others_only_briefly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agentscaler_runtime.provider._SLOW_SECONDS", 0.2)
     async with runtime_in(tmp_path) as runtime:

@@ -20,6 +20,8 @@ from agentscaler_runtime.upstream import (
 )
 
 HOLD_SECONDS: Final = 60.0
+_NEXT_CALL_SECONDS: Final = 2.0
+"""The time that a waiting call may need to read its request and take the place of one that has ended."""
 _SLOW_SECONDS: Final = 5.0
 """A trial call without a response after this time may just be long, so it stops blocking other trial calls."""
 _PAUSE_SECONDS: Final = (0.5, 1.0, 2.0)
@@ -113,10 +115,9 @@ class Provider:
 
     @property
     def is_failing(self) -> bool:
-        """Whether calls are in progress for a target whose latest attempts have failed."""
-        return any(
-            each.provider == self.name and each.calls and each.failing_since is not None for each in self._routes
-        )
+        """Whether calls are in progress, or have just ended, for a target whose latest attempts have failed."""
+        failing = (each for each in self._routes if each.provider == self.name and each.failing_since is not None)
+        return any(each.calls or time.monotonic() - each.called_at < _NEXT_CALL_SECONDS for each in failing)
 
     @property
     def held(self) -> int:
@@ -147,16 +148,13 @@ class Provider:
         """
         route = self._routes.get(self.name, target)
         earlier = history or CallHistory()
-        route.calls += 1
-        try:
+        with route.in_use():
             epoch = await self._admit(route, earlier, hold_seconds)
             try:
                 async with self._attempt(route, earlier, epoch) as call:
                     yield call
             finally:
                 self._calls.end()
-        finally:
-            route.calls -= 1
 
     def pause_seconds(
         self, attempt: int, status: int | None, headers: Mapping[str, str], *, target: Target = _WHOLE_PROVIDER
@@ -182,6 +180,11 @@ class Provider:
         if headers.get("x-should-retry") == "false":
             return None
         return max(retry_after_seconds(headers), _PAUSE_SECONDS[min(attempt, len(_PAUSE_SECONDS) - 1)])
+
+    async def pause(self, seconds: float, *, target: Target = _WHOLE_PROVIDER) -> None:
+        """Wait between two attempts of a call. The call stays in progress for `is_failing`."""
+        with self._routes.get(self.name, target).in_use():
+            await asyncio.sleep(seconds)
 
     def hold_limit_seconds(self, target: Target, history: CallHistory) -> float:
         """Return how much longer a call may be held before its client gets the chance to fall back, or infinity."""

@@ -3,6 +3,7 @@
 import math
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -75,6 +76,16 @@ class Route:
     failing_since: float | None = None
     failed_calls: int = 0
     last_status: int | None = None
+
+    @contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Count a call as waiting or in progress."""
+        self.calls += 1
+        try:
+            yield
+        finally:
+            self.calls -= 1
+            self.called_at = time.monotonic()
 
     def record_success(self, epoch: int | None, sent_at: float) -> None:
         """Record a successful attempt. `epoch` is None if the attempt bypassed the breaker."""

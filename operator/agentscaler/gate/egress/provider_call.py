@@ -118,7 +118,7 @@ class ProviderCall:
                 return attempted
             self._failed += 1
             with self._metrics.pausing(self._provider.name), self._rate_limit.holding():
-                await asyncio.sleep(attempted)
+                await self._provider.pause(attempted, target=self._target)
 
     async def _space_client_retry(self) -> None:
         """Delay the client's own retry during gateway errors, so that its few attempts outlast a short outage.
@@ -127,8 +127,9 @@ class ProviderCall:
         """
         seconds = _RETRY_SPACING_SECONDS * min(client_retries(self._request.headers), 2)
         if seconds and self._provider.last_status(self._target) in (502, 504):
+            seconds = min(seconds, self._client_timeout.left_seconds, self._hold_limit_seconds())
             with self._metrics.pausing(self._provider.name):
-                await asyncio.sleep(min(seconds, self._client_timeout.left_seconds, self._hold_limit_seconds()))
+                await self._provider.pause(seconds, target=self._target)
 
     async def _attempt(self, destination: Destination, recipient: Recipient) -> web.StreamResponse | float:
         """Send the call once.
