@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import random
 from bisect import bisect_left
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import accumulate
 from math import ceil, inf, log
 from statistics import fmean
@@ -163,7 +163,7 @@ class Service:
         self._next_scrape, self._next_decision = 0.0, 7.0
         self._counters: dict[Any, float] = Counter()
         self.horizon, self.preferred = DEFAULT_HORIZON_SECONDS, inf
-        self._cohort = Cohort(EPOCH, EPOCH)
+        self._start_cohort()
         self._scrapes: deque[Scrape] = deque(maxlen=ceil(600 / scrape) + 1)
 
     @property
@@ -218,6 +218,8 @@ class Service:
         self._until_arrival -= self.rate(self.now) * self.step
         while self._until_arrival <= 0:
             count, self._until_arrival = count + 1, self._until_arrival + self._load.expovariate(1.0)
+        if count <= 0:
+            return
         serving = [pod for pod in self.pods if pod.ready <= self.now and pod.terminating is None]
         for _ in range(count):
             run = Run(
@@ -268,7 +270,7 @@ class Service:
             pod.next_sample = self.now + (self.memory_lag and self.memory_lag * self._chance.uniform(0.67, 1.33))
 
     def _work(self, pod: Replica, shared_speed: float) -> None:
-        runs = sorted(pod.abandoned + pod.running, key=lambda run: run.started)
+        runs = sorted(pod.abandoned + pod.running, key=lambda run: run.started) if pod.abandoned else pod.running
         agent, busy = self.agent, int(min(len(runs), self.agent.pool))
         if not busy:
             return
@@ -276,21 +278,18 @@ class Service:
         self._counters["cpu"] += busy * agent.cpu * progress
         for run in runs[:busy]:
             run.remaining -= progress
-        pod.abandoned = [run for run in pod.abandoned if run.remaining > self.step / 2]
-        for run in [run for run in pod.running if run.remaining <= self.step / 2 or self._timed_out(run)]:
+        now, rest, timeout, counters = self.now, self.step / 2, agent.timeout, self._counters
+        pod.abandoned = pod.abandoned and [run for run in pod.abandoned if run.remaining > rest]
+        for run in [run for run in pod.running if run.remaining <= rest or now - run.arrived > timeout]:
             pod.running.remove(run)
             pod.served += 1
-            ok, end = run.remaining <= self.step / 2, self.now + self.step
+            ok, end = run.remaining <= rest, now + self.step
             bucket, run.succeeded = bisect_left(BUCKETS, end - run.arrived), end if ok else inf
-            counted = {
-                "ended": 1,
-                "failed": agent.error_ratio if ok else 1,
-                "seconds": end - run.started,
-                ("all", bucket): 1,
-                ("ok", bucket): ok,
-            }
-            for name, amount in counted.items():
-                self._counters[name] += amount
+            counters["ended"] += 1
+            counters["failed"] += agent.error_ratio if ok else 1
+            counters["seconds"] += end - run.started
+            counters["all", bucket] += 1
+            counters["ok", bucket] += ok
             self._end(run, "ok" if ok else "timed out")
             if not ok and not agent.cancels:
                 pod.abandoned.append(run)
@@ -341,7 +340,12 @@ class Service:
             if run.started - run.arrived > MAX_WAIT_SHARE * self.horizon:
                 continue
             speed = log(min(max(self.horizon / (run.succeeded - run.started), 1.0), MAX_SPEED))
-            self._cohort = self._cohort.joined(Cohort(0.0, 0.0, (Level(run.level, 1.0, speed),), speed * speed))
+            self._speeds[run.level].append(speed)
+            self._squares += speed * speed
+
+    def _start_cohort(self) -> None:
+        self._cohort_start, self._squares = self.epoch + self.now, 0.0
+        self._speeds: dict[int, list[float]] = defaultdict(list)
 
     def _decide(self) -> None:
         now, agent = self.now, self.agent
@@ -363,7 +367,7 @@ class Service:
         decision = decide(self.policy, target, self._observe(), self.state, self.epoch + now)
         self.state, size = decision.state, decision.settings.replicas
         self.workers, self.preferred = decision.settings.workers or self.workers, decision.preferred_runs or inf
-        self._cohort = Cohort(self.epoch + now, self.epoch + now)
+        self._start_cohort()
         if self.horizon != (horizon := decision.horizon_seconds or DEFAULT_HORIZON_SECONDS):
             self.horizon = horizon
             for pod in self.pods:
@@ -428,7 +432,8 @@ class Service:
         shares = zip(BUCKETS, accumulate(durations[:-1]), strict=True) if total else ()
         buckets = tuple((float(bound), count / total) for bound, count in shares)
         now, counts = self.epoch + self.now, self.agent.counts_cohorts
-        cohort = replace(self._cohort, end=now) if counts else None
+        levels = tuple(Level(level, float(len(each)), sum(each)) for level, each in sorted(self._speeds.items()))
+        cohort = Cohort(self._cohort_start, now, levels, self._squares) if counts else None
         return Observation(now, signals, buckets, (), self._rate_window, cohort, counts)
 
     def _rate(self, name: Any, window: float) -> float:

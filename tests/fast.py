@@ -58,3 +58,4 @@ def _is_slow_test(item: pytest.Item) -> bool:
 def pytest_collection_finish() -> None:
     """Keep the garbage collector from traversing the imported modules and the collected tests again and again."""
     gc.freeze()
+    gc.set_threshold(20_000)  # simulations allocate many objects, and few of them are in a cycle

@@ -57,7 +57,9 @@ def update(curve: Curve, cohort: Cohort) -> Curve:
     runs = sum(level.runs for level in cohort.levels)
     if runs < 2 or not cohort.squares:  # runs that all outlasted the horizon have no known duration
         return curve
-    fits = [_fit(cohort, candidate) for candidate in LEVELS]
+    # All candidates from the highest concurrency on predict the same flat curve.
+    highest, flat = max(level.concurrency for level in cohort.levels), _fit(cohort, LEVELS[-1])
+    fits = [_fit(cohort, candidate) if candidate < highest else flat for candidate in LEVELS]
     least, keep = min(fit.error for fit in fits), 0.5 ** (runs / HALF_LIFE_RUNS)
     squares, freedom = keep * curve.squares + max(least, 0.0), keep * curve.freedom + runs - 1
     losses = [(fit.error - least) / (2 * max(squares / freedom, MIN_VARIANCE)) for fit in fits]
