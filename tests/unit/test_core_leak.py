@@ -73,7 +73,7 @@ def test_leak_beneath_garbage_collection_is_replaced(seed: int) -> None:
     assert service.kills == []
 
 
-@pytest.mark.parametrize("seed", range(6, 10))
+@pytest.mark.parametrize("seed", range(10))
 def test_leak_is_found_although_a_busy_service_moves_runs_away_from_full_pods(seed: int) -> None:
     assert aging(leak, seed=seed, rate=lambda _: 8.0, step=2.5).run(1.1 * LIFETIME_SECONDS).kills == []
 
@@ -108,7 +108,7 @@ def sawtooth(chance: random.Random) -> Memory:
     return lambda age: floor + (top - floor) * (age / period % 1)
 
 
-@pytest.mark.parametrize("seed", range(8, 17))
+@pytest.mark.parametrize("seed", range(17))
 @pytest.mark.parametrize("shape", [warming, filling, fixed_heap, loaded_late, sawtooth])
 def test_growth_that_ends_is_not_a_leak(shape: Callable[[random.Random], Memory], seed: int) -> None:
     service = aging(shape(random.Random(seed)), seed=seed, step=2.5).run(2700)
