@@ -33,7 +33,6 @@ HERE = Path(__file__).parent
 _numbers = count(1)
 HTTP_CLIENTS = re.compile("test_gate|test_.*_(agent|client).py")
 TOGETHER = {
-    "test_operator_": re.compile(r"test_operator_(?!long_waits)"),  # they share a stage
     "bare": re.compile("test_chart_install|test_without_crd"),  # they share a control plane without the CRDs
     "simulate": re.compile("test_backtest"),  # the simulator is compiled once; see tests/conftest.py
     # These tests need no control plane, so the workers that run them do not start one.
@@ -42,7 +41,9 @@ TOGETHER = {
 }
 """Test groups by file name pattern. Every other file is its own group."""
 LONGEST_FIRST = (
-    "test_operator_",
+    "test_operator_prometheus.py",
+    "test_operator_faults.py",
+    "test_operator_live_tuning.py",
     "agents",
     "test_operator_long_waits.py",
     "test_lease.py",

@@ -153,6 +153,12 @@ class Service:
         self._load.set_body(memory_factor, 0)
         self._load.set_rate(rate_per_second)
 
+    def delete(self) -> None:
+        """Stop the load and delete the object, so that later tests do not share the CPU with its pods."""
+        if self._load is not None:
+            self._load.process.stop()
+        self.stage.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(NAMESPACE, self.name))
+
     def until_edited(self, **spec: Any) -> None:
         """Edit the spec, and wait until the operator has reconciled the change."""
         self.edit(**spec)

@@ -1,22 +1,21 @@
-"""The operator as a process, with a real API server, Prometheus and agents, for the test_operator_* modules.
-
-The modules share one stage, so that one can start a scenario that needs a minute and another can check its result.
-"""
+"""The operator as a process, with a real API server, Prometheus and agents, for the test_operator_* modules."""
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any, cast
 
-import pytest
 import requests
 import yaml
+from typer.testing import CliRunner
 
-from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, HORIZONTAL_POD_AUTOSCALERS
+from agentscaler.cli import app
+from agentscaler.kube.client.paths import HORIZONTAL_POD_AUTOSCALERS
 from harness.cluster import ControlPlane
 from harness.fleet import Fleet
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
@@ -136,7 +135,7 @@ class Stage:
     def close(self) -> None:
         """Stop all components and delete their objects from the cluster."""
         for service in self.services.values():
-            self.cluster.request("DELETE", AGENT_DEPLOYMENTS.path(NAMESPACE, service.name))
+            service.delete()
         namespace = f"/api/v1/namespaces/{NAMESPACE}"
         self.cluster.request("DELETE", namespace)
         # The pods need the fleet to terminate, and the next stage of this worker reuses the namespace.
@@ -170,18 +169,13 @@ class Stage:
         response.raise_for_status()
 
 
-_running: list[Stage] = []
-
-
-def shared_stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    """Yield the stage that a group of modules shares, and close it after the group's last module."""
-    if not _running:
-        _running.append(Stage(cluster))
-    yield _running[0]
-    groups = {item.path: item.get_closest_marker("xdist_group") for item in request.session.items}
-    users = [path for path, group in groups.items() if group == groups[request.path]]
-    if request.path == users[-1]:
-        _running.pop().close()
+def staged(cluster: ControlPlane) -> Iterator[Stage]:
+    """Yield the stage of one module. Afterwards, check that `replay` reproduces every decision of its tests."""
+    with closing(Stage(cluster)) as stage:
+        yield stage
+        stage.operator.stop()
+        result = CliRunner().invoke(app, ["replay", "-", "-o", "json"], input=stage.operator.log.read_text())
+        assert result.exit_code == 0, result.stderr or [each for each in json.loads(result.stdout) if not each["same"]]
 
 
 def growing(stage: Stage, name: str, **spec: Any) -> Service:

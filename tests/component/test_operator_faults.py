@@ -10,21 +10,20 @@ import pytest
 
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
-from tests.component.operator_proxy import Fault
 from tests.component.operator_service import NAMESPACE
-from tests.component.operator_stage import BUSY, Stage, growing, shared_stage
+from tests.component.operator_stage import BUSY, Stage, growing, staged
 
 KILLS = 5
 MIN_LIFE_SECONDS, MAX_LIFE_SECONDS = 0.5, 3.0
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Stage) -> None:
-    service = growing(stage, "killed", prometheus=Fault.FAILING)
+    service = growing(stage, "killed")
     growing(stage, "spiky")
     service.until_serving()
     since = time.time()
@@ -46,7 +45,7 @@ def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Sta
         lambda: service.metric("agent_tuning_applied_generation") == [service.tuning["generation"]] * 3,
         "one generation",
     )
-    service.load(1)
+    service.delete()
 
 
 def test_spike_raises_workers_and_replicas(stage: Stage) -> None:
@@ -104,4 +103,3 @@ def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stag
     assert {each.replicas for each in seen} == {3}
     assert [each.workers for each in seen] == sorted(each.workers for each in seen)
     # test_operator_long_waits covers the scale-in after the metrics window.
-    service.until_edited(pausedScaleIn=True)

@@ -10,15 +10,15 @@ import yaml
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from harness.cluster import ControlPlane
 from tests.component.operator_service import NAMESPACE, Json, Service, foreign, reference, template
-from tests.component.operator_stage import Stage, shared_stage
+from tests.component.operator_stage import Stage, staged
 
 MODES = {"client": (), "server": ("--server-side", "--field-manager=gitops")}
 TUNING = {"intervalSeconds": 5, "replicas": {"min": 2, "max": 2}, "workers": {"min": 3, "max": 3, "initial": 3}}
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 def manifests(mode: str) -> list[Json]:

@@ -10,12 +10,12 @@ import pytest
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
 from harness.cluster import ControlPlane
 from tests.component.operator_service import NAMESPACE, Service, foreign, reference, template
-from tests.component.operator_stage import Stage, shared_stage
+from tests.component.operator_stage import Stage, staged
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 class InvalidInput(NamedTuple):

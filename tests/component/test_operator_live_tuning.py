@@ -10,9 +10,8 @@ import pytest
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.component.operator_proxy import Fault
 from tests.component.operator_service import NAMESPACE, Service, template
-from tests.component.operator_stage import Stage, growing, shared_stage
+from tests.component.operator_stage import Stage, growing, staged
 
 MEBIBYTE = 2**20
 MEMORY_LIMIT_BYTES = 640 * MEBIBYTE
@@ -25,8 +24,8 @@ ALL_AUTO = {setting: {"mode": "Auto"} for setting in ("replicas", "workers", "ca
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -34,7 +33,6 @@ def services(stage: Stage) -> dict[str, Service]:
     """Create all services of this module at once, so that their waiting times overlap."""
     degraded = stage.service(
         "ill",
-        prometheus=Fault.SLOW,
         template=template(args=("--upstream", stage.failing_upstream.url)),
         signals={"windowSeconds": 60},
         tuning={
@@ -49,7 +47,6 @@ def services(stage: Stage) -> dict[str, Service]:
     )
     heavy = stage.service(
         "heavy",
-        prometheus=Fault.REFUSING,
         template=template(memory=f"{MEMORY_LIMIT_BYTES // MEBIBYTE}Mi", time_scale=0.1, args=REAL_RUNS),
         objectives={"memory": {"targetPercent": MEMORY_PERCENT}},
         signals={"windowSeconds": 60},
@@ -81,7 +78,7 @@ def services(stage: Stage) -> dict[str, Service]:
             "workers": {"mode": "Recommend", "min": 2, "max": 8, "initial": 2},
         },
     )
-    edited = growing(stage, "edited", prometheus=Fault.GARBAGE)
+    edited = growing(stage, "edited")
     found = {service.name: service for service in (degraded, heavy, unguarded, held, edited)}
     for service in found.values():
         service.until_serving()
@@ -114,7 +111,7 @@ def test_pause_stops_only_its_direction(services: dict[str, Service]) -> None:
     held.until_edited(pausedScaleOut=False, pausedScaleIn=True)
     held.until_size(3)
     held.until(lambda: any(limit > 2 for limit in held.metric("agent_worker_limit")), "more workers applied")
-    held.load(0)
+    held.delete()
 
 
 def test_provider_outage_tightens_the_breaker_and_keeps_replicas(stage: Stage, services: dict[str, Service]) -> None:
@@ -134,6 +131,7 @@ def test_provider_outage_tightens_the_breaker_and_keeps_replicas(stage: Stage, s
     outage = [each for each in seen if each.tuning["circuitBreaker"]["failureRateThresholdPercent"] < 50]
     assert {each.replicas for each in outage} == {outage[0].replicas}
     assert max(each.workers for each in outage) == outage[0].workers
+    degraded.delete()
 
 
 def test_memory_pressure_reduces_cache_and_workers_before_an_oom_kill(services: dict[str, Service]) -> None:
@@ -147,7 +145,7 @@ def test_memory_pressure_reduces_cache_and_workers_before_an_oom_kill(services: 
     goal = MEMORY_PERCENT / 100 * MEMORY_LIMIT_BYTES
     heavy.until(lambda: heavy.highest("process_resident_memory_bytes") < goal, "memory inside its objective")
     assert heavy.stage.fleet.stats()["totals"].get("oom_kills", 0) == kills
-    heavy.load(6, SMALL_RUNS)
+    heavy.delete()
 
 
 def test_oom_kills_reduce_workers_until_the_pod_survives(stage: Stage, services: dict[str, Service]) -> None:
@@ -169,7 +167,7 @@ def test_oom_kills_reduce_workers_until_the_pod_survives(stage: Stage, services:
         return unguarded.lowest("agent_queue_wait_seconds_count") >= 40 and unguarded.highest("agent_worker_limit") < 8
 
     unguarded.until(survives, "forty runs in a pod with fewer workers", 2 * WAIT_TIMEOUT_SECONDS)
-    unguarded.load(0)
+    unguarded.delete()
 
 
 def test_manually_edited_settings_are_restored_in_the_agents(stage: Stage, services: dict[str, Service]) -> None:

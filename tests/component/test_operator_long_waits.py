@@ -13,7 +13,7 @@ import pytest
 
 from harness.cluster import ControlPlane
 from tests.component.operator_service import NAMESPACE, Service, template
-from tests.component.operator_stage import BUSY, Stage, contested, growing, shared_stage
+from tests.component.operator_stage import BUSY, Stage, contested, growing, staged
 
 SIMULATED = template(real=False)
 """Simulated pods without metrics, so that only explicit requests change the replica count."""
@@ -25,8 +25,8 @@ LONG = 180.0
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 class Services(NamedTuple):

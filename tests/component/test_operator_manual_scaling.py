@@ -13,15 +13,15 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.operator_service import NAMESPACE, Service, foreign, reference, template
-from tests.component.operator_stage import Stage, contested, shared_stage
+from tests.component.operator_stage import Stage, contested, staged
 
 SIMULATED = template(real=False)
 """Simulated pods without metrics, so that only explicit requests change the replica count."""
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 def mounted(name: str) -> dict[str, Any]:

@@ -9,12 +9,12 @@ import pytest
 from harness.cluster import ControlPlane
 from harness.upstream import Upstream
 from tests.component.operator_service import TIME_SCALE, template
-from tests.component.operator_stage import Stage, shared_stage
+from tests.component.operator_stage import Stage, staged
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 def test_overload_and_rate_limits_are_exported(stage: Stage) -> None:

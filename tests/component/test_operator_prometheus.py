@@ -11,7 +11,7 @@ import pytest
 from harness.cluster import ControlPlane
 from tests.component.operator_proxy import Fault
 from tests.component.operator_service import Service
-from tests.component.operator_stage import Stage, growing, shared_stage
+from tests.component.operator_stage import Stage, growing, staged
 
 REASONS = {
     Fault.SLOW: "QueryFailed",
@@ -23,20 +23,23 @@ LAST_TICK_SECONDS = 10.0
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
-@pytest.fixture(scope="module")
-def services(stage: Stage) -> dict[Fault, Service]:
-    """One service for each fault. Services of other modules are reused if they are running."""
-    names = {Fault.SLOW: "ill", Fault.REFUSING: "heavy", Fault.FAILING: "killed", Fault.GARBAGE: "edited"}
-    found = {fault: growing(stage, name, prometheus=fault) for fault, name in names.items()}
+@pytest.fixture
+def services(stage: Stage) -> Iterator[dict[Fault, Service]]:
+    """One service for each fault, with more pods and workers than its minimum."""
+    found = {fault: growing(stage, fault.value, prometheus=fault, replicas=2) for fault in REASONS}
     for service in found.values():
         service.until_condition("MetricsAvailable", "True")
-        # Runs of the usual size do not fit into "heavy", and would reduce its workers.
+        service.until_size(2)
         service.load(2, memory_factor=0.01)
-    return found
+    for service in found.values():
+        service.until(lambda each=service: each.tuning["workers"]["maxConcurrent"] > 2, "more workers")
+    yield found
+    for service in found.values():
+        service.delete()
 
 
 def decided_by_memory(stage: Stage, service: Service, since: float) -> Iterator[int]:
@@ -65,7 +68,7 @@ def test_prometheus_faults_hold_capacity_until_they_end(stage: Stage, services: 
             # The load has just changed, so the last response before the fault may have shown larger runs.
             minimum = min([before[fault].workers, *decided_by_memory(stage, service, since - LAST_TICK_SECONDS)])
             assert all(each.workers >= minimum for each in service.seen(since)), fault
-        growing(stage, "spiky").until_condition("MetricsAvailable", "True")
+        growing(stage, "unaffected").until_condition("MetricsAvailable", "True")
     finally:
         stage.proxy.restore()
     for service in services.values():

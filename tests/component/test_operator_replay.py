@@ -16,20 +16,23 @@ from agentscaler.cli.operator_records import overviews
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.operator_service import NAMESPACE, Service
-from tests.component.operator_stage import Stage, growing, shared_stage
+from tests.component.operator_stage import BUSY, Stage, growing, staged
 
 NAME = "spiky"
 
 
 @pytest.fixture(scope="module")
-def stage(request: pytest.FixtureRequest, cluster: ControlPlane) -> Iterator[Stage]:
-    yield from shared_stage(request, cluster)
+def stage(cluster: ControlPlane) -> Iterator[Stage]:
+    yield from staged(cluster)
 
 
 @pytest.fixture(scope="module")
 def service(stage: Stage) -> Service:
     made = growing(stage, NAME)
-    wait_until(lambda: bool(change_times(stage)), WAIT_TIMEOUT_SECONDS, "a decision that changes a setting")
+    made.until_serving()
+    made.load(BUSY)
+    made.until(lambda: len(change_times(stage)) >= 3, "the first settings and two changes")
+    made.load(1)
     return made
 
 
