@@ -52,10 +52,10 @@ demo: linux setup ## Run the demo without a cluster (KEEP=1 leaves it running, O
 	$(BIN)/python -m demo
 
 test-fast: setup ## Run the tests that need no program, process or compilation
-	NUMBA_DISABLE_JIT=1 $(BIN)/python -m pytest --fast --quiet --numprocesses 3 --dist worksteal
+	$(BIN)/python -m pytest --fast --quiet --numprocesses 3 --dist worksteal
 
 # The tests start many Go servers. One processor and less frequent garbage collection save a sixth of their CPU time.
-test: tools ## Run unit, property and component tests (FULL=1 adds those that compile programs, COVERAGE=1 reports coverage)
+test: tools ## Run unit, property and component tests (FULL=1 adds those that need a compiler, COVERAGE=1 reports coverage)
 	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov)
 
 test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)

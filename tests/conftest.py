@@ -20,13 +20,15 @@ settings.load_profile("same")
 FULL = bool(os.environ.get("FULL"))
 if not FULL:
     os.environ.setdefault(prebuilt.SWITCH, "only")
+    # The interpreted kernel is slower, but Python checks its array indexes and reports its coverage.
+    os.environ.setdefault("NUMBA_DISABLE_JIT", "1")
 
 COMPILED = re.compile("test_(cli_)?simulate|test_bench_(control|mechanisms)")
-"""Files that compile the simulator on first use, which takes half a minute. They share a worker to do it once."""
+"""With FULL=1, these files compile the simulator, which takes half a minute. They share a worker to do it once."""
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if COMPILED.match(item.path.name):
+    if FULL and COMPILED.match(item.path.name):
         item.add_marker(pytest.mark.xdist_group("simulate"))
     if not FULL and item.get_closest_marker("full"):
         item.add_marker(pytest.mark.skip(reason="needs a compiler or a compiled program; set FULL=1"))

@@ -70,6 +70,7 @@ def backtest(cluster: ControlPlane, url: str, *arguments: object, name: str = "r
     return CliRunner().invoke(app, [str(word) for word in argv])
 
 
+@pytest.mark.full
 def test_backtest_compares_both_policies_and_marks_the_gap(
     cluster: ControlPlane, server: Prometheus, tmp_path: Path
 ) -> None:
@@ -99,6 +100,7 @@ def test_backtest_compares_both_policies_and_marks_the_gap(
     assert end == pytest.approx(NOW - GAP[0], abs=180)
 
 
+@pytest.mark.full
 def test_routing_changes_the_simulated_waits(cluster: ControlPlane, server: Prometheus) -> None:
     late = {}
     for routing in ("shared", "random"):
@@ -125,6 +127,7 @@ def test_a_changed_manifest_is_compared_with_the_current_one(
     assert rows["agentscaler"]["replica_hours"] < rows["nine.yaml"]["replica_hours"]
 
 
+@pytest.mark.full
 def test_schedule_applies_at_the_time_of_the_history(cluster: ControlPlane, server: Prometheus, tmp_path: Path) -> None:
     begin, end = (datetime.fromtimestamp(NOW - ago, UTC).strftime("%H:%M") for ago in (25 * 60, 5 * 60))
     spec = dict(cluster.get(f"{PATH.format(NAMESPACE)}/researcher")["spec"])
@@ -138,6 +141,7 @@ def test_schedule_applies_at_the_time_of_the_history(cluster: ControlPlane, serv
     assert hours["scheduled.yaml"] > hours["agentscaler"] + (25 - 9) * 20 / 60
 
 
+@pytest.mark.full
 def test_long_history_is_read_in_several_queries(
     cluster: ControlPlane, server: Prometheus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -198,6 +198,7 @@ def test_a_profile_changes_the_run_time_of_later_arrivals() -> None:
 
 
 @pytest.mark.parametrize(("name", "pods"), [("pool-of-4", 5), ("pool-of-10", 4), ("one-core", 5)])
+@pytest.mark.full
 def test_ceiling_scenarios_saturate_where_littles_law_says(name: str, pods: int) -> None:
     case = SCENARIOS[name].case(0)
     assert simulate(case, Static(pods - 1, 64)).failed_percent > 15

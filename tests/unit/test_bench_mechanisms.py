@@ -74,6 +74,7 @@ def test_every_ablation_changes_something_that_the_core_has() -> None:
         assert changes or vars(operator) != vars(With()), ablation.mechanism
 
 
+@pytest.mark.full
 def test_an_override_does_not_share_memoized_results_with_the_full_core() -> None:
     variant = Variant(routing=Routing.RANDOM).with_workers(1)
     case = prepare(Profile(steady(0.2, 900), 30).trace(0), variant, 0, reference=False)
@@ -83,6 +84,7 @@ def test_an_override_does_not_share_memoized_results_with_the_full_core() -> Non
     assert full == again < changed
 
 
+@pytest.mark.full
 def test_an_ablation_is_compared_with_the_full_core(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     load = Exercise("steady", "8 runs/s", Profile(steady(8, 300)), Variant())

@@ -100,6 +100,7 @@ def test_stdout_contains_only_json(load: Path) -> None:
     assert "static:replicas=2" in result.stderr
 
 
+@pytest.mark.full
 def test_the_report_has_a_plot_for_each_trace(load: Path, tmp_path: Path) -> None:
     report = tmp_path / "out.html"
     result = invoke("--trace", load, "synthetic:recurring", "--policy", "static:replicas=3", "--report", report)
@@ -129,6 +130,7 @@ def simulated(load: Path, *flags: object) -> tuple[dict[str, Any], str]:
     return json.loads(result.stdout)[0], result.stderr
 
 
+@pytest.mark.full
 def test_routing_is_simulated_and_reported(load: Path) -> None:
     assert set(map(str, RoutingChoice)) == set(map(str, Routing))
     late = {}
@@ -220,6 +222,7 @@ def test_static_policy_defaults_to_the_fewest_replicas_that_meet_the_objective(l
     assert row["late_percent"] <= 1.5
 
 
+@pytest.mark.full
 def test_hindsight_compares_each_row_with_the_best_fixed_pair(tmp_path: Path) -> None:
     load, out = tmp_path / "short.csv", tmp_path / "rows.json"
     load.write_text("t_seconds,rps\n0,2.0\n60,2.0\n120,2.0\n180,2.0\n")

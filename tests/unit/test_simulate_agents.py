@@ -52,6 +52,7 @@ def test_runs_beyond_the_pool_wait_inside_the_agent() -> None:
     assert w.state.counters[0, c.CPU_SECONDS] == pytest.approx(4 * 20 * 0.1)
 
 
+@pytest.mark.full
 def test_a_pool_has_the_latency_of_an_erlang_c_queue() -> None:
     w = world(poisson_workload(100_000, rate=2.4, mean=1.0, peak=10.0), 1, agent(pool_size=4, workers=64))
     w.advance(w.workload.duration_seconds + 100)
@@ -59,6 +60,7 @@ def test_a_pool_has_the_latency_of_an_erlang_c_queue() -> None:
     assert float(w.state.latency.mean()) == pytest.approx(1.0 + 0.1794, rel=0.02)
 
 
+@pytest.mark.full
 def test_one_core_has_the_latency_of_processor_sharing() -> None:
     given = poisson_workload(100_000, rate=0.7, mean=1.0, peak=10.0, cores=1.0)
     w = world(given, 1, agent(usable_cores=1, workers=64))
@@ -66,6 +68,7 @@ def test_one_core_has_the_latency_of_processor_sharing() -> None:
     assert float(w.state.latency.mean()) == pytest.approx(1 / (1 - 0.7), rel=0.05)
 
 
+@pytest.mark.full
 def test_more_pods_do_not_speed_up_a_shared_dependency() -> None:
     given = poisson_workload(50_000, rate=0.7, mean=1.0, peak=10.0)
     latencies = []

@@ -241,6 +241,7 @@ def test_the_same_seed_gives_the_same_run_and_policies_share_their_draws() -> No
     assert not np.array_equal(other.requests["peak"], fresh.requests["peak"])
 
 
+@pytest.mark.full
 def test_mean_waits_are_those_of_erlang() -> None:
     load, servers, mean = 6.4, 8, 1.0
     case = prepare(poisson(120_000, load, mean), Variant(), 0, reference=False)

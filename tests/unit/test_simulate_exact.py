@@ -31,6 +31,7 @@ def waits(arrivals: Floats, service: Floats, workers: int) -> Floats:
 
 
 @pytest.mark.parametrize(("load", "pods"), [("step", 4), ("step", 8), ("recurring", 3), ("bursts", 6)])
+@pytest.mark.full
 def test_waits_in_the_engine_are_those_of_a_plain_queue(load: str, pods: int) -> None:
     trace = synthetic.trace(load, seed=3).first(1800)
     workload = draw(trace, CALM, 3)

@@ -17,6 +17,7 @@ RATE = 2.0
 
 
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.full
 def test_pods_oom_killed_at_their_initial_workers_recover_with_fewer(seed: int) -> None:
     """Eight runs need 1.8 GB, and the memory limit is 1 GiB."""
     times = arrivals.poisson(np.full(SECONDS, RATE), 1.0, np.random.default_rng(seed))

@@ -25,6 +25,7 @@ def mean_wait(routing: Routing) -> float:
     return float(w.state.wait.mean())
 
 
+@pytest.mark.full
 def test_mean_wait_matches_queueing_theory() -> None:
     waits = {routing: mean_wait(routing) for routing in Routing}
     # Random routing splits the arrivals into four M/M/1 queues at 60 % load: the mean wait is 0.6 / (1 - 0.6).
