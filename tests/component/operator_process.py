@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -16,6 +14,7 @@ import requests
 from agentscaler.kube.client.permissions import RULES
 from harness.cluster import ControlPlane
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
+from tests.component.forked import ForkedProcess
 
 ROOT = Path(__file__).parents[2]
 SLOW_SECONDS = WAIT_TIMEOUT_SECONDS
@@ -39,17 +38,13 @@ class Running:
         start = ["-c", program] if program else ["-m", "agentscaler"]
         argv = [sys.executable, *start, "run", "--kubeconfig", str(kubeconfig), "--port", "0"]
         servers = ["--prometheus", f"default={prometheus}"] if prometheus else []
-        with self.log.open("wb") as log:
-            self.process = subprocess.Popen(
-                [*argv, *servers, "--tick-seconds", "1", *arguments],
-                stderr=log,
-                env={
-                    **os.environ,
-                    "PYTHONPATH": str(ROOT / "operator"),
-                    "AGENTSCALER_HEALTH_ADDRESS": "127.0.0.1",
-                    **(environ or {}),
-                },
-            )
+        self.log.write_bytes(b"")
+        self.process = ForkedProcess(
+            [*argv, *servers, "--tick-seconds", "1", *arguments],
+            self.log,
+            env={"PYTHONPATH": str(ROOT / "operator"), "AGENTSCALER_HEALTH_ADDRESS": "127.0.0.1", **(environ or {})},
+        )
+        self.process.start()
 
     @property
     def lines(self) -> list[dict[str, Any]]:
@@ -73,12 +68,13 @@ class Running:
 
     def summary(self) -> str:
         """Return its state and the end of its log, because CI keeps only the output of a failed test."""
-        code = self.process.poll()
+        code = self.process.returncode
         lines = [_brief(line) for line in self.log.read_text().splitlines()[-30:]]
         return "\n".join([f"The operator {'is running' if code is None else f'exited with {code}'}. Its log:", *lines])
 
     def exit_code(self) -> int:
-        return self.process.wait(SLOW_SECONDS)
+        wait_until(lambda: not self.process.alive, SLOW_SECONDS, "the operator's exit")
+        return self.process.returncode
 
 
 def _brief(line: str) -> str:
@@ -98,7 +94,6 @@ def running(directory: Path, kubeconfig: Path, *arguments: str, **options: Any) 
         raise
     finally:
         operator.process.kill()
-        operator.process.wait()
 
 
 def agent(namespace: str, name: str) -> dict[str, Any]:

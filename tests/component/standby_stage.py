@@ -8,7 +8,8 @@ from dataclasses import replace
 
 from agentscaler.gate.standby_messages import Backends, Report
 from agentscaler.gate.transport.address import Address
-from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
+from harness.process import WAIT_TIMEOUT_SECONDS, free_port
+from tests.component.forked import ForkedProcess
 from tests.component.test_gate import ROOT, until
 
 
@@ -20,7 +21,7 @@ class Standby:
         self.url, self.admin_url = f"http://127.0.0.1:{self.listen_port}", f"http://127.0.0.1:{admin}"
         argv = [sys.executable, "-m", "agentscaler", "gate", f"--standby={self.file}", "--drain-seconds=0.5"]
         argv += [f"--listen=127.0.0.1:{self.listen_port}", f"--admin=127.0.0.1:{admin}", *options]
-        self.process = Process(argv, log=directory / "gate.log", cwd=ROOT)
+        self.process = ForkedProcess(argv, log=directory / "gate.log", cwd=ROOT)
 
     def name(self, *ready, starting=(), workers=None):
         lists = (tuple(Address("127.0.0.1", pod.listen_port) for pod in pods) for pods in (ready, starting))

@@ -38,7 +38,7 @@ def test_operator_reconciles_an_object_and_exits_cleanly(cluster: ControlPlane, 
         records = operator.get(f"/records?namespace={namespace}&name=one").json()["records"]
         assert records[-1]["name"] == "one"
         assert operator.get("/records").status_code == 400
-        operator.process.send_signal(signal.SIGTERM)
+        operator.process.signal(signal.SIGTERM)
         assert operator.exit_code() == 0
         assert operator.lines[-1]["message"] == "stopped"
         assert [line for line in operator.lines if line["level"] == "error"] == []
@@ -120,9 +120,9 @@ def test_operator_waits_for_the_api_server_and_survives_its_outage(
             assert operator.get("/livez").ok
             assert operator.get("/readyz").status_code == 503
             # kopf discovers kinds only once, so the operator must not see an incomplete discovery document.
-            operator.process.send_signal(signal.SIGSTOP)
+            operator.process.signal(signal.SIGSTOP)
             cluster.end_outage()
-            operator.process.send_signal(signal.SIGCONT)
+            operator.process.signal(signal.SIGCONT)
             wait_until(lambda: operator.get("/readyz").ok, SLOW_SECONDS, "readiness")
             cluster.apiserver.kill()
             ticks = operator.metric("agentscaler_tick_duration_seconds_count")
@@ -135,7 +135,7 @@ def test_operator_waits_for_the_api_server_and_survives_its_outage(
             wait_until(
                 lambda: exists(cluster, DEPLOYMENTS.path(namespace, "late")), 2 * SLOW_SECONDS, "the late Deployment"
             )
-            operator.process.send_signal(signal.SIGINT)
+            operator.process.signal(signal.SIGINT)
             assert operator.exit_code() == 0
     finally:
         cluster.end_outage()

@@ -16,7 +16,8 @@ from agentscaler.kube.manifests.owned_objects import TOUCHED, deployment
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL, standby_deployment
 from agentscaler.kube.watch.store import project
 from harness.administrator import is_true
-from harness.process import Process, free_port, wait_until
+from harness.process import free_port, wait_until
+from tests.component.forked import ForkedProcess
 from tests.component.operator_process import ROOT, SLOW_SECONDS, agent, running
 
 
@@ -36,7 +37,7 @@ class Asleep:
         self.url = f"http://127.0.0.1:{free_port()}"
         argv = [sys.executable, "-m", "agentscaler", "gate", f"--standby={self.file}", "--max-hold-seconds=5"]
         argv += [f"--listen={self.url.removeprefix('http://')}", f"--admin={address}:15091"]
-        self.process = Process(argv, directory / "standby.log", cwd=ROOT)
+        self.process = ForkedProcess(argv, directory / "standby.log", cwd=ROOT)
         self.process.start_serving(f"{self.url}/metrics", "the standby")
 
     @staticmethod

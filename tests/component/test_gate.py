@@ -33,6 +33,7 @@ from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import CONNECT_WAIT_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.component.agent_stage import until as until_true
+from tests.component.forked import ForkedProcess
 
 ROOT = Path(__file__).parents[2]
 PIECE = 1 << 20
@@ -148,6 +149,8 @@ class Server:
 class Gate:
     """A gate process in front of the fake agent."""
 
+    launcher = ForkedProcess
+
     def __init__(self, directory: Path, *more: str) -> None:
         self.directory = directory
         self.agent_port, self.listen_port, self.admin = free_port(), free_port(), free_port()
@@ -157,7 +160,7 @@ class Gate:
             f"--admin=127.0.0.1:{self.admin}",
             f"--settings-dir={directory}",
         ]
-        self.process = Process([*argv, "--drain-seconds=0.5", *more], log=directory / "gate.log", cwd=ROOT)
+        self.process = self.launcher([*argv, "--drain-seconds=0.5", *more], log=directory / "gate.log", cwd=ROOT)
         self.url = f"http://127.0.0.1:{self.listen_port}"
         self.admin_url = f"http://127.0.0.1:{self.admin}"
 

@@ -139,12 +139,18 @@ async def flood(stack: ExitStack, port: int, count: int, data: bytes) -> None:
             sock.send(data)
 
 
+class UnforkedGate(Gate):
+    """A gate without the operator's modules in its memory."""
+
+    launcher = Process
+
+
 async def test_the_gate_stays_inside_its_memory_limit(tmp_path: Path) -> None:
     """Each flood exceeds the memory budget. They hit one process in turn, so that fragmentation counts too."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     egress = free_port()
-    gate = Gate(tmp_path, f"--egress-listen=127.0.0.1:{egress}")
+    gate = UnforkedGate(tmp_path, f"--egress-listen=127.0.0.1:{egress}")
     gate.process.argv.append(f"--provider=own=http://127.0.0.1:{gate.agent_port}")
     large = (b"X-Large: " + b"a" * 15_000 + b"\r\n") * 4
     floods = [

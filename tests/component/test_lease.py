@@ -22,7 +22,7 @@ MANY = 24
 LEASE_SECONDS = 8
 STOPPED_RENEWING = "stopped reading the Lease"
 STOPS_RENEWING = f"""
-import asyncio, logging, signal
+import asyncio, dataclasses, logging, signal
 from agentscaler.kube.client import election, lease
 
 begin = election.Election.__init__
@@ -39,7 +39,8 @@ async def hang(_):
     await asyncio.sleep(600)
 
 def stop_renewing(*_):
-    elections[0]._timings = lease.Timings(601, 600, 1)
+    # The Lease keeps its duration, because a renewal in progress still extends the term by it.
+    elections[0]._timings = dataclasses.replace(elections[0]._timings, renew_deadline_seconds=600)
     lease.Lease.attempt = hang
 
 signal.signal(signal.SIGUSR1, stop_renewing)
@@ -137,11 +138,11 @@ def test_terminated_leader_hands_over_at_once(pair: Pair) -> None:
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
     second = pair.start("second")
     wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
-    first.process.send_signal(signal.SIGTERM)
+    first.process.signal(signal.SIGTERM)
     assert first.exit_code() == 0
     assert first.logged("released the leader Lease")
     wait_until(lambda: leads(second) and has_ticked(second), SLOW_SECONDS, "the standby's first tick")
-    second.process.send_signal(signal.SIGTERM)
+    second.process.signal(signal.SIGTERM)
     assert second.exit_code() == 0
     assert pair.holder == ""
 
@@ -152,7 +153,7 @@ def test_terminated_standby_leaves_the_lease_alone(pair: Pair) -> None:
     second = pair.start("second")
     wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
     before = pair.holder
-    second.process.send_signal(signal.SIGTERM)
+    second.process.signal(signal.SIGTERM)
     assert second.exit_code() == 0
     assert pair.holder == before
     assert leads(first)
@@ -168,10 +169,10 @@ def test_paused_leader_writes_nothing_after_it_resumes(cluster: ControlPlane, na
     cluster.apply([agent(namespace, f"many-{number}") for number in range(MANY)])
     wait_until(lambda: len(of_first.writes) >= 8, SLOW_SECONDS, "writes in progress")
 
-    first.process.send_signal(signal.SIGSTOP)
+    first.process.signal(signal.SIGSTOP)
     wait_until(lambda: leads(second) and of_second.writes, SLOW_SECONDS, "writes of the new leader")
     woken_at = time.monotonic()
-    first.process.send_signal(signal.SIGCONT)
+    first.process.signal(signal.SIGCONT)
 
     wait_until(lambda: not leads(first), SLOW_SECONDS, "standby mode")
     wait_until(
@@ -184,7 +185,7 @@ def test_paused_leader_writes_nothing_after_it_resumes(cluster: ControlPlane, na
     assert first.get("/livez").ok
     wait_until(lambda: first.get("/readyz").ok, SLOW_SECONDS, "readiness as a standby")
 
-    second.process.send_signal(signal.SIGTERM)
+    second.process.signal(signal.SIGTERM)
     wait_until(lambda: leads(first) and has_ticked(first), SLOW_SECONDS, "its next term")
     path = AGENT_DEPLOYMENTS.path(namespace, "many-0")
     cluster.request("PATCH", path, {"spec": {"replicas": 3}}, "application/merge-patch+json").raise_for_status()
@@ -203,12 +204,12 @@ def test_paused_leader_is_stopped_by_its_deadline_without_reading_the_lease(
     of_first.delay_seconds = 1.0
     cluster.apply([agent(namespace, f"many-{number}") for number in range(MANY)])
     wait_until(lambda: len(of_first.writes) >= 8, SLOW_SECONDS, "writes in progress")
-    first.process.send_signal(signal.SIGUSR1)
+    first.process.signal(signal.SIGUSR1)
     first.logged(STOPPED_RENEWING)
-    first.process.send_signal(signal.SIGSTOP)
+    first.process.signal(signal.SIGSTOP)
     wait_until(lambda: leads(second) and of_second.writes, SLOW_SECONDS, "the standby's first write")
     woken_at = time.monotonic()
-    first.process.send_signal(signal.SIGCONT)
+    first.process.signal(signal.SIGCONT)
     refused = 'agentscaler_kube_request_failures_total{error="NotLeader"}'
     wait_until(lambda: first.metric(refused) > 0, SLOW_SECONDS, "refused writes")
     assert leads(first), "it must still consider itself the leader, or the test proves nothing"

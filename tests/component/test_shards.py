@@ -98,7 +98,7 @@ class Replicas:
         return [each.at for each in self.recorders[name].writes if part in each.path and each.at > since]
 
     def terminate(self, name: str) -> None:
-        self.operators[name].process.send_signal(signal.SIGTERM)
+        self.operators[name].process.signal(signal.SIGTERM)
         assert self.operators[name].exit_code() == 0
 
 
@@ -128,12 +128,12 @@ def test_shards_are_spread_and_survive_a_pause_and_a_kill(cluster: ControlPlane,
     since = time.monotonic()
     replicas.edit()
     wait_until(lambda: replicas.writes("first", since=since), SLOW_SECONDS, "writes in progress")
-    first.process.send_signal(signal.SIGSTOP)
+    first.process.signal(signal.SIGSTOP)
     replicas.recorders["first"].delay_seconds = 0.0
     replicas.until_holding(second=4)
     assert replicas.writers() == [{"second"}] * SHARDS
     woken_at = time.monotonic()
-    first.process.send_signal(signal.SIGCONT)
+    first.process.signal(signal.SIGCONT)
     first.logged("lost the leader Lease; standing by")
     held = replicas.until_holding(first=2, second=2)
     assert replicas.writers() == holders(held, SHARDS, replicas.namespaces)
