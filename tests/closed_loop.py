@@ -278,12 +278,12 @@ class Service:
         self._counters["cpu"] += busy * agent.cpu * progress
         for run in runs[:busy]:
             run.remaining -= progress
-        now, rest, timeout, counters = self.now, self.step / 2, agent.timeout, self._counters
-        pod.abandoned = pod.abandoned and [run for run in pod.abandoned if run.remaining > rest]
-        for run in [run for run in pod.running if run.remaining <= rest or now - run.arrived > timeout]:
+        rest, counters = self.step / 2, self._counters
+        pod.abandoned = [run for run in pod.abandoned if run.remaining > rest]
+        for run in [run for run in pod.running if run.remaining <= rest or self._timed_out(run)]:
             pod.running.remove(run)
             pod.served += 1
-            ok, end = run.remaining <= rest, now + self.step
+            ok, end = run.remaining <= rest, self.now + self.step
             bucket, run.succeeded = bisect_left(BUCKETS, end - run.arrived), end if ok else inf
             counters["ended"] += 1
             counters["failed"] += agent.error_ratio if ok else 1
