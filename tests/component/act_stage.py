@@ -132,9 +132,10 @@ class Stage:
 
     async def tick(self, times: int = 1) -> None:
         for _ in range(times):
-            await catch_up(self.cluster, *self.targets.sources.caches)
             # Replaces kopf. The list is consistent, so it includes all earlier writes.
-            self.store.resync(await self.api.list(AGENT_DEPLOYMENTS.path(self.namespace), resource_version=""))
+            objects = await self.api.list(AGENT_DEPLOYMENTS.path(self.namespace), resource_version="")
+            await catch_up(self.cluster, *self.targets.sources.caches, revision=objects.list_version)
+            self.store.resync(objects)
             await self.loop.tick(self.now)
             await self.loop.finish()
             self.now += 5
@@ -175,13 +176,20 @@ class Stage:
         )
 
     async def settle(self, name: str = "one") -> None:
-        """Run passes until the object is Ready, is not Reconciling, and a pass has written nothing."""
+        """Run passes until the object is Ready, is not Reconciling, and a later decision has written nothing.
+
+        A quiet pass is not enough, because most passes make no decision.
+        """
         written: Counter[tuple[str, str]] | None = None
+        since = self.now
 
         def is_quiet() -> bool:
-            nonlocal written
-            before, written = written, self.writes()
-            return self.is_settled(name) and written == before
+            nonlocal written, since
+            if not self.is_settled(name) or self.writes() != written:
+                written, since = self.writes(), self.now
+                return False
+            states = (each.state for each in self.loop._scheduler.objects.values() if each.record.name == name)
+            return any(state is not None and state.decided_at >= since for state in states)
 
         await self.until(is_quiet, f"{name} Ready and not Reconciling")
 

@@ -8,7 +8,8 @@ from contextlib import suppress
 
 from aiohttp import ClientError, web
 
-from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
+from harness.process import WAIT_TIMEOUT_SECONDS, free_port
+from tests.component.forked import ForkedProcess
 from tests.component.test_gate import ROOT, metrics
 
 SESSION = "X-Chat"
@@ -118,7 +119,7 @@ class GatedPod(Pod):
         options += [f"--egress-listen=127.0.0.1:{egress}", f"--provider=own={self.provider_url}", "--cache"]
         options += [f"--peers=peers.test:{port}", f"--session-header={SESSION}", f"--settings-dir={directory}/{number}"]
         argv = [sys.executable, "-c", WITH_MOCK_DNS, str(self._records), "gate", *options]
-        self.process = Process(argv, directory / f"gate-{number}.log", cwd=ROOT)
+        self.process = ForkedProcess(argv, directory / f"gate-{number}.log", cwd=ROOT)
         self.url, self.provider_url = f"http://{self.host}:{port}", f"http://127.0.0.1:{egress}/own"
         self.admin_url = f"http://127.0.0.1:{admin}"
 

@@ -1,4 +1,4 @@
-"""Starts `python -m agentscaler` as a fork of a process that has already imported it.
+"""Starts `python -m agentscaler`, or a `-c` program, as a fork of a process that has already imported Agentscaler.
 
 The tests start about 300 gates and operators, which would spend most of their CPU time on imports. A test of startup,
 of imports or of absolute memory use needs a plain `Process`.
@@ -19,10 +19,8 @@ from pathlib import Path
 from typing import cast
 
 import agentscaler
-from agentscaler.__main__ import main
 from harness.process import Process
 
-COMMAND = [sys.executable, "-m", "agentscaler"]
 ROOT = Path(__file__).parents[2]
 PR_SET_PDEATHSIG = 1
 
@@ -33,13 +31,18 @@ _lock = threading.RLock()
 
 
 class ForkedProcess(Process):
-    """A `Process` that is forked if its command is `python -m agentscaler`."""
+    """A `Process` that is forked if its command is `python -m agentscaler` or `python -c`."""
 
     def _spawn(self) -> subprocess.Popen[bytes]:
-        if self.argv[: len(COMMAND)] != COMMAND:
-            return super()._spawn()
+        match self.argv:
+            case [sys.executable, "-m", "agentscaler", *arguments]:
+                program = "from agentscaler.__main__ import main; main()"
+            case [sys.executable, "-c", program, *arguments]:
+                pass
+            case _:
+                return super()._spawn()
         self.log.parent.mkdir(parents=True, exist_ok=True)
-        child = _Child(self.argv[len(COMMAND) :], self.log, {**os.environ, **self.env}, self.cwd or Path.cwd())
+        child = _Child(program, arguments, self.log, {**os.environ, **self.env}, self.cwd or Path.cwd())
         return cast("subprocess.Popen[bytes]", child)
 
 
@@ -58,7 +61,7 @@ class _Child:
 
     def wait(self, timeout: float | None = None) -> int | None:
         if self.poll() is None and not multiprocessing.connection.wait([self._process.sentinel], timeout):
-            raise subprocess.TimeoutExpired(COMMAND, timeout or 0.0)
+            raise subprocess.TimeoutExpired("agentscaler", timeout or 0.0)
         return self.poll()
 
     def send_signal(self, number: int) -> None:
@@ -77,7 +80,7 @@ def end_with_parent() -> None:
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def _run(arguments: list[str], log: Path, environment: dict[str, str], directory: Path) -> None:
+def _run(program: str, arguments: list[str], log: Path, environment: dict[str, str], directory: Path) -> None:
     end_with_parent()
     os.setsid()
     with log.open("ab") as file:
@@ -88,4 +91,4 @@ def _run(arguments: list[str], log: Path, environment: dict[str, str], directory
     os.environ.clear()
     os.environ.update(environment)
     sys.argv = ["agentscaler", *arguments]
-    main()
+    exec(program, {"__name__": "__main__"})

@@ -215,10 +215,6 @@ class Service:
         """Return the lowest value of the ready agents, or -inf if none is ready, as happens briefly under load."""
         return min(self.metric(name), default=-inf)
 
-    def highest(self, name: str) -> float:
-        """Return the highest value of the ready agents, or inf if none is ready."""
-        return max(self.metric(name), default=inf)
-
     def until(self, condition: Callable[[], Any], what: str, seconds: float = WAIT_TIMEOUT_SECONDS) -> None:
         """Wait for a condition, and add the current state to a timeout. Polling is slow, to save CPU."""
         poll_at, failure = 0.0, "none"

@@ -15,13 +15,13 @@ import yaml
 from typer.testing import CliRunner
 
 from agentscaler.cli import app
-from agentscaler.kube.client.paths import HORIZONTAL_POD_AUTOSCALERS
 from harness.cluster import ControlPlane
 from harness.fleet import Fleet
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from harness.prometheus import Prometheus
 from harness.upstream import Upstream
 from harness.workspace import Workspace
+from tests.component.forked import ForkedProcess
 from tests.component.operator_proxy import Fault, Proxy
 from tests.component.operator_service import (
     NAMESPACE,
@@ -29,7 +29,6 @@ from tests.component.operator_service import (
     Json,
     Service,
     Watcher,
-    reference,
     template,
 )
 
@@ -37,23 +36,6 @@ ROOT = Path(__file__).parents[2]
 TICK_SECONDS = 1
 BUSY = 12.0
 """Runs per second at which a `growing` service needs all three pods, even after its first queue has drained."""
-RIVAL: Json = {
-    "apiVersion": "autoscaling/v2",
-    "kind": "HorizontalPodAutoscaler",
-    "metadata": {"name": "rival", "namespace": NAMESPACE},
-    "spec": {
-        "scaleTargetRef": reference("contested"),
-        "minReplicas": 1,
-        "maxReplicas": 2,
-        "metrics": [
-            {
-                "type": "Resource",
-                "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}},
-            }
-        ],
-    },
-}
-"""An HPA that is created before the operator starts, because autoscalers are read only at startup and every 30 s."""
 
 
 class Stage:
@@ -71,10 +53,8 @@ class Stage:
 
     def _start(self) -> None:
         self.directory = self.stack.enter_context(Workspace(None, "stage")).path
-        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
-        self.cluster.apply([namespace, RIVAL])
+        self.cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})
         self.upstream = self.stack.enter_context(Upstream(time_scale=TIME_SCALE))
-        self.failing_upstream = self.stack.enter_context(Upstream(time_scale=TIME_SCALE))
         self.fleet = self.stack.enter_context(Fleet(self.cluster.kubeconfig, self.upstream.url, namespace=NAMESPACE))
         self.prometheus = self.stack.enter_context(
             Prometheus(scrape_interval_seconds=1, http_sd_urls=[self.fleet.sd_url])
@@ -104,7 +84,7 @@ class Stage:
             "--kubeconfig",
             str(self.cluster.kubeconfig),
         ]
-        return Process(
+        return ForkedProcess(
             [*argv, "--namespace", NAMESPACE, "--port", str(self.port)],
             self.directory / "operator.log",
             env={"PYTHONPATH": f"{ROOT / 'operator'}:{os.environ.get('PYTHONPATH', '')}"},
@@ -150,10 +130,6 @@ class Stage:
             self.services[name] = Service(self, name, target or name)
         return self.services[name]
 
-    def remove_rival(self) -> None:
-        """Delete the HPA if it still exists."""
-        self.cluster.request("DELETE", HORIZONTAL_POD_AUTOSCALERS.path(NAMESPACE, "rival"))
-
     @staticmethod
     def manifest(name: str, **spec: Any) -> Json:
         metadata = {"name": name, "namespace": NAMESPACE}
@@ -190,9 +166,3 @@ def growing(stage: Stage, name: str, **spec: Any) -> Service:
             "workers": {"min": 2, "max": 8, "initial": 2},
         },
     )
-
-
-def contested(stage: Stage) -> Service:
-    """Return a service without metrics whose Deployment is also the target of an HPA."""
-    tuning = {"intervalSeconds": 5, "replicas": {"min": 1, "max": 9}}
-    return stage.service("contested", template=template(real=False), tuning=tuning)

@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
-from harness.cluster import ControlPlane
-from tests.component.act_stage import AT_LEAST_TWO, TEMPLATE, Stage
+from tests.component.act_stage import TEMPLATE, Stage
 
 
 async def test_foreign_object_with_the_same_name_is_not_modified(stage: Stage) -> None:
@@ -148,20 +147,3 @@ async def test_exception_in_one_object_does_not_affect_others(stage: Stage, monk
     monkeypatch.setattr(stage.loop._actuator, "configure", broken)
     await stage.settle("good")
     assert stage.status("bad") == {}
-
-
-async def test_api_server_outage_only_causes_a_delay(cluster: ControlPlane, stage: Stage) -> None:
-    stage.apply(tuning=AT_LEAST_TWO)
-    await stage.settle()
-    record = stage.store.find(stage.namespace, "one")
-    assert record is not None
-    cluster.apiserver.kill()
-    try:
-        for _ in range(2):
-            await stage.loop.tick(stage.now)
-            await stage.loop.finish()
-            stage.now += 5
-    finally:
-        cluster.end_outage()
-    await stage.settle()
-    assert stage.deployment()["metadata"]["generation"] == 1

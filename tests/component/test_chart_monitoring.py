@@ -25,6 +25,7 @@ from harness.fleet import Fleet
 from harness.load import Load
 from harness.process import REQUEST_SECONDS, Process, free_port, wait_until
 from harness.prometheus import Prometheus
+from tests.component.forked import ForkedProcess
 from tests.component.helm import CHART, RELEASE, ROOT, Helm, Json, of
 from tests.component.operator_process import as_rbac, until_applied
 from tests.component.operator_service import template
@@ -189,7 +190,7 @@ def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> It
         config.write_text(of(objects, "ConfigMap")["data"]["operator.yaml"])
         until_applied(cluster, NAMESPACE, as_rbac(), RELEASE)
         kubeconfig = cluster.user_kubeconfig(NAMESPACE, RELEASE)
-        operator = Process(
+        operator = ForkedProcess(
             [sys.executable, "-m", "agentscaler", "run", "--config", config, "--kubeconfig", kubeconfig],
             directory / "operator.log",
             env={"PYTHONPATH": f"{ROOT / 'operator'}:{os.environ.get('PYTHONPATH', '')}"},

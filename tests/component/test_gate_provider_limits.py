@@ -93,8 +93,10 @@ async def test_a_limit_on_one_tier_passes_through(stage):
 
 async def open_the_breaker(stage):
     stage.respond(a=status(500))
-    assert await stage.call("a") >= 500
+    call = asyncio.create_task(stage.call("a"))  # the gate would retry it for half a minute
     await reaches(stage, BREAKER, 2)
+    call.cancel()
+    await asyncio.wait([call])
 
 
 async def test_a_run_waits_for_an_open_breaker(stage):

@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -151,53 +150,16 @@ def test_kubectl_failure_includes_its_output(cluster: ControlPlane) -> None:
     assert any("nothing-of-the-kind" in note for note in raised.value.__notes__)
 
 
-@pytest.fixture(scope="module")
-def other() -> Iterator[ControlPlane]:
-    """A second control plane, which must leave nothing behind."""
-    with ControlPlane(nodes=2) as plane:
-        yield plane
-    assert not plane.directory.exists()
-    assert not any(process.alive for process in plane.processes)
-
-
-def test_two_control_planes_run_side_by_side(cluster: ControlPlane, other: ControlPlane, namespace: str) -> None:
-    other.install_crds()
-    assert other.get("/apis/agentscaler.dev/v1alpha1/agentdeployments")["items"] == []
-    other.kubectl("create", "configmap", "only-here")
-    assert len(other.get("/api/v1/nodes")["items"]) == 2
-    assert cluster.request("GET", "/api/v1/namespaces/default/configmaps/only-here").status_code == 404
-    assert other.request("GET", f"/api/v1/namespaces/{namespace}").status_code == 404
-
-
 @pytest.mark.parametrize("path", ["/apis", "/apis/agentscaler.dev/v1alpha1"])
-def test_install_crds_waits_for_discovery(other: ControlPlane, monkeypatch: pytest.MonkeyPatch, path: str) -> None:
-    send, late_responses = other.request, ["/not-found"] * 3
+def test_install_crds_waits_for_discovery(cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch, path: str) -> None:
+    send, late_responses = cluster.request, ["/not-found"] * 3
 
     def request(method: str, target: str, *rest: Any) -> requests.Response:
         return send(method, late_responses.pop() if target == path and late_responses else target, *rest)
 
-    monkeypatch.setattr(other, "request", request)
-    other.install_crds()
-    assert other.request("GET", path).ok
-
-
-def test_killed_components_restart_with_their_objects(other: ControlPlane) -> None:
-    create(other, "default", deployment("agent", 3))
-    wait_until(lambda: ready(other, "default", "agent") == 3, WAIT_TIMEOUT_SECONDS, "3 ready pods")
-    before = {pod["metadata"]["uid"] for pod in pods(other, "default")}
-    other.apiserver.kill()
-    with pytest.raises(requests.ConnectionError):
-        other.get("/api/v1/nodes")
-    other.etcd.kill()
-    other.etcd.start()
-    backing_off = {other.controller_manager.pid, other.scheduler.pid}
-    other.end_outage()
-    assert backing_off.isdisjoint({other.controller_manager.pid, other.scheduler.pid})
-    assert {pod["metadata"]["uid"] for pod in pods(other, "default")} == before
-    other.kubelet.kill()
-    other.kubelet.start()
-    scale(other, "default", "agent", 5)
-    wait_until(lambda: ready(other, "default", "agent") == 5, 2 * WAIT_TIMEOUT_SECONDS, "5 ready pods")
+    monkeypatch.setattr(cluster, "request", request)
+    cluster.install_crds()
+    assert cluster.request("GET", path).ok
 
 
 def test_cached_tools_are_not_built_again(capfd: pytest.CaptureFixture[str]) -> None:

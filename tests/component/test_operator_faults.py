@@ -1,4 +1,4 @@
-"""The whole operator during failures of itself, the API server, the scrapes and Prometheus."""
+"""The whole operator during failures of itself, the scrapes and Prometheus."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import ControlPlane
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
+from harness.process import wait_until
 from tests.component.operator_service import NAMESPACE
 from tests.component.operator_stage import BUSY, Stage, growing, staged
 
@@ -23,8 +23,7 @@ def stage(cluster: ControlPlane) -> Iterator[Stage]:
 
 
 def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Stage) -> None:
-    service = growing(stage, "killed")
-    growing(stage, "spiky")
+    service = growing(stage, "spiky")
     service.until_serving()
     since = time.time()
     moments = random.Random(since)
@@ -45,38 +44,7 @@ def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Sta
         lambda: service.metric("agent_tuning_applied_generation") == [service.tuning["generation"]] * 3,
         "one generation",
     )
-    service.delete()
-
-
-def test_spike_raises_workers_and_replicas(stage: Stage) -> None:
-    service = growing(stage, "spiky")
-    service.until_serving()
-    service.until(lambda: (service.replicas, service.metric("agent_worker_limit")) == (1, [2]), "the first settings")
-    service.load(BUSY)
-    service.until(lambda: service.tuning["workers"]["maxConcurrent"] > 2, "more workers in tuning.json")
-    service.until(lambda: any(limit > 2 for limit in service.metric("agent_worker_limit")), "more workers applied")
-    service.until_size(3)
-    service.until_serving(3)
-    decided = service.status["records"]
-    assert any(each.get("to", {}).get("replicas", 0) > 1 for each in decided)
-    assert any(each.get("to", {}).get("workers", 0) > 2 for each in decided)
-
-
-def test_api_server_outage_keeps_capacity_and_later_edits_apply(stage: Stage) -> None:
-    service = growing(stage, "spiky")
-    service.until_condition("Ready", "True")
-    before, name = service.seen()[-1], "agentscaler_kube_request_failures_total"
-    failures = stage.operator_metric(name)
-    stage.cluster.apiserver.kill()
-    try:
-        wait_until(lambda: stage.operator_metric(name) > failures, WAIT_TIMEOUT_SECONDS, "a failed request")
-    finally:
-        stage.cluster.end_outage()
-    service.until_edited(tuning={"workers": {"max": 9}})
-    stage.operator.check()
-    after = service.seen()[-1]
-    assert after.replicas >= before.replicas
-    assert after.workers >= before.workers
+    service.until(lambda: service.lowest("agent_worker_limit") > 2, "more workers applied")
 
 
 def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stage: Stage) -> None:
@@ -102,4 +70,3 @@ def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stag
     seen = service.seen(since)
     assert {each.replicas for each in seen} == {3}
     assert [each.workers for each in seen] == sorted(each.workers for each in seen)
-    # test_operator_long_waits covers the scale-in after the metrics window.

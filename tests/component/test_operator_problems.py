@@ -7,8 +7,6 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import ControlPlane
-from harness.upstream import Upstream
-from tests.component.operator_service import TIME_SCALE, template
 from tests.component.operator_stage import Stage, staged
 
 
@@ -18,10 +16,8 @@ def stage(cluster: ControlPlane) -> Iterator[Stage]:
 
 
 def test_overload_and_rate_limits_are_exported(stage: Stage) -> None:
-    upstream = stage.stack.enter_context(Upstream(time_scale=TIME_SCALE))
     service = stage.service(
         "capped",
-        template=template(args=("--upstream", upstream.url)),
         objectives={"queueWait": {"quantile": "0.95", "targetMilliseconds": 100}},
         signals={"windowSeconds": 60},
         tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 1}, "workers": {"min": 1, "max": 1}},
@@ -32,7 +28,7 @@ def test_overload_and_rate_limits_are_exported(stage: Stage) -> None:
     try:
         overloaded = {("AtMaximum", "BoundedMax"), ("ObjectiveMissed", "queueWait")}
         service.until(lambda: overloaded <= service.problems, "the problems of an overload")
-        upstream.mode(mode="rate_limited", requests_per_second=0.1)
+        stage.upstream.mode(mode="rate_limited", requests_per_second=0.1)
         service.until(lambda: ("Throttled", "RateLimited") in service.problems, "the provider's rate limit")
     finally:
         service.load(0)

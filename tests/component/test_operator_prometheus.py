@@ -13,6 +13,8 @@ from tests.component.operator_proxy import Fault
 from tests.component.operator_service import Service
 from tests.component.operator_stage import Stage, growing, staged
 
+pytestmark = pytest.mark.full  # each fault has to last for more than a minute
+
 REASONS = {
     Fault.SLOW: "QueryFailed",
     Fault.REFUSING: "QueryRefused",

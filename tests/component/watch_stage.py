@@ -5,11 +5,17 @@ from __future__ import annotations
 import asyncio
 import time
 from typing import Any
+from weakref import WeakKeyDictionary
 
+from agentscaler.kube.client.paths import LEASES
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.cache import Cache
+from agentscaler.kube.watch.reflector import Reflector
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS
+
+_current_at: WeakKeyDictionary[Reflector, str] = WeakKeyDictionary()
+"""The revision at which each watch was last compared with a LIST. Most passes change nothing, and need no new one."""
 
 
 def is_current(cache: Cache[Any], scope: str, cluster: ControlPlane) -> bool:
@@ -25,15 +31,21 @@ def is_current(cache: Cache[Any], scope: str, cluster: ControlPlane) -> bool:
     return listed.keys() == entries.keys() | skipped and all(same_versions)
 
 
-async def catch_up(cluster: ControlPlane, *caches: Cache[Any]) -> None:
-    """Wait until each watch has delivered all earlier changes, or has failed."""
+async def catch_up(cluster: ControlPlane, *caches: Cache[Any], revision: str = "") -> None:
+    """Wait until each watch has delivered all earlier changes, or has failed.
+
+    `revision` is the resourceVersion of any consistent LIST. It changes with every write to the cluster.
+    """
     deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
+    await asyncio.sleep(0.002)
+    revision = revision or cluster.get(LEASES.path("default"))["metadata"]["resourceVersion"]
     for cache in caches:
         for scope, reflector in list(cache._reflectors.items()):
-            while True:
-                await asyncio.sleep(0.002)
-                if reflector.error is not None or is_current(cache, scope, cluster):
+            while reflector.error is None and _current_at.get(reflector) != revision:
+                if is_current(cache, scope, cluster):
+                    _current_at[reflector] = revision
                     break
+                await asyncio.sleep(0.002)
                 assert time.monotonic() < deadline, f"the cache of {cache.kind.resource.plural} never caught up"
 
 
