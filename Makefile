@@ -55,7 +55,7 @@ test-fast: setup ## Run the tests that need no program, process or compilation
 	$(BIN)/python -m pytest --fast --quiet --numprocesses 3 --dist worksteal
 
 # The tests start many Go servers. One processor and less frequent garbage collection save a sixth of their CPU time.
-test: tools ## Run unit, property and component tests (FULL=1 adds those that need a compiler, COVERAGE=1 reports coverage)
+test: tools ## Run unit, property and component tests (FULL=1 adds compiled programs, the slowest tests and all seeds; COVERAGE=1 reports coverage)
 	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov)
 
 test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)

@@ -12,12 +12,14 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from harness import prebuilt
+from tests.effort import FULL, scaled
 
-settings.register_profile("same", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "same", max_examples=scaled(100), deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.register_profile("search", settings.get_profile("same"), derandomize=False, print_blob=True)
 settings.load_profile("same")
 
-FULL = bool(os.environ.get("FULL"))
 if not FULL:
     os.environ.setdefault(prebuilt.SWITCH, "only")
     # The interpreted kernel is slower, but Python checks its array indexes and reports its coverage.
@@ -31,4 +33,4 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     if FULL and COMPILED.match(item.path.name):
         item.add_marker(pytest.mark.xdist_group("simulate"))
     if not FULL and item.get_closest_marker("full"):
-        item.add_marker(pytest.mark.skip(reason="needs a compiler or a compiled program; set FULL=1"))
+        item.add_marker(pytest.mark.skip(reason="runs only with FULL=1"))

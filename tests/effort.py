@@ -1,14 +1,39 @@
-"""The effort of property tests: `make search EFFORT=20` draws twenty times as many examples, and new ones."""
+"""How many cases the randomized and the exhaustive tests try.
+
+`make test` tries a quarter, and `make test FULL=1`, which CI runs, tries all. `make search EFFORT=20` draws
+twenty times as many examples, and new ones.
+"""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
+from math import ceil
+from typing import TypeVar
 
 from hypothesis import settings
 
-EFFORT = int(os.environ.get("EFFORT", "1"))
+T = TypeVar("T")
+
+FULL = bool(os.environ.get("FULL"))
+EFFORT = float(os.environ.get("EFFORT") or (1 if FULL else 1 / 4))
+
+
+def scaled(count: int) -> int:
+    """Return the number of cases to try, of the `count` that CI tries."""
+    return ceil(count * EFFORT)
+
+
+def seeds(count: int) -> range:
+    """Return the seeds to try. They start at zero, so that none is chosen for its result."""
+    return range(scaled(count))
 
 
 def examples(count: int) -> settings:
-    """Return Hypothesis settings for `count` examples, multiplied by the effort."""
-    return settings(max_examples=count * EFFORT)
+    """Return the Hypothesis settings for a test of which CI tries `count` examples."""
+    return settings(max_examples=scaled(count))
+
+
+def sampled(cases: Iterable[T]) -> list[T]:
+    """Return the cases of an exhaustive list to try: all in CI, and otherwise every fourth, from the first."""
+    return list(cases)[:: ceil(1 / EFFORT)]

@@ -37,26 +37,29 @@ TOGETHER = {
     "simulate": re.compile("test_backtest"),  # the simulator is compiled once; see tests/conftest.py
     # These tests need no control plane, so the workers that run them do not start one.
     "agents": re.compile("test_.*_agents?.py|test_dotnet_client"),
+    "egress": re.compile("test_gate_(egress|provider|cache)"),
+    "gates": re.compile("test_gate"),
     "servers": re.compile("test_signals_|test_harness_pro|test_chart_render|test_chart_values"),
 }
 """Test groups by file name pattern. Every other file is its own group."""
+WITHOUT_CLUSTER = ("egress", "gates", "servers")
+"""Groups that wait for minutes and need no control plane."""
 LONGEST_FIRST = (
     "test_operator_prometheus.py",
     "test_operator_faults.py",
-    "test_operator_live_tuning.py",
-    "agents",
-    "test_operator_long_waits.py",
+    "bare",
     "test_lease.py",
     "test_shards.py",
-    "bare",
-    "servers",
+    "agents",
     "test_act_kill.py",
-    "test_fleet.py",
+    "test_control_plane.py",
     "test_app_trouble.py",
     "test_app.py",
     "simulate",
 )
-"""Groups that take a minute or more. Started last, they would leave the other workers idle."""
+"""Other groups that take a minute or more. Started last, they would leave the other workers idle."""
+LAST_SHARE = 0.15
+"""The share of the ungrouped tests that keeps workers busy while the last groups finish."""
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -67,20 +70,18 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Order the tests: the longest groups, then the other groups interleaved with ungrouped tests, then the rest.
+    """Order the tests so that all CPUs stay busy, and control planes, which use CPU time even when idle, start late.
 
-    Groups mostly wait for processes and ungrouped tests mostly compute, so interleaving them keeps all CPUs busy. `make
-    test` makes xdist keep this order. By default, xdist starts with the groups that have the most tests.
+    Groups mostly wait for processes, and ungrouped tests mostly compute. `make test` makes xdist keep this order. By
+    default, xdist starts with the groups that have the most tests.
     """
-    groups: dict[str, list[pytest.Item]] = {name: [] for name in LONGEST_FIRST}
+    groups: dict[str, list[pytest.Item]] = {name: [] for name in (*WITHOUT_CLUSTER, *LONGEST_FIRST)}
     free: list[pytest.Item] = []
     for item in items:
         group = item.get_closest_marker("xdist_group")
         (groups.setdefault(group.args[0], []) if group else free).append(item)
-    first, others = [groups.pop(name) for name in LONGEST_FIRST], list(groups.values())
-    share = len(free) // (2 * max(len(others), 1))
-    mixed = (chain(each, free[at * share : (at + 1) * share]) for at, each in enumerate(others))
-    items[:] = chain(*first, *mixed, free[len(others) * share :])
+    first, split = [groups.pop(name) for name in WITHOUT_CLUSTER], round((1 - LAST_SHARE) * len(free))
+    items[:] = chain(*first, free[:split], *groups.values(), free[split:])
 
 
 def _group(item: pytest.Item) -> str:
@@ -120,7 +121,7 @@ async def session() -> AsyncIterator[ClientSession]:
 @pytest.fixture(scope="session")
 def cluster() -> Iterator[ControlPlane]:
     """A control plane with the CRDs, shared by the whole session. Isolate each test with ``namespace``."""
-    with ControlPlane() as control_plane:
+    with ControlPlane(pod_startup_seconds=0) as control_plane:
         control_plane.install_crds()
         yield control_plane
 

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
 import yaml
 
 from harness import tools
@@ -14,6 +15,10 @@ from harness import tools
 ROOT: Final = Path(__file__).parents[2]
 CHART: Final = ROOT / "charts" / "agentscaler"
 VERSIONS: Final = ("helm", "helm3")
+LATEST_UNLESS_FULL: Final = ("helm", pytest.param("helm3", marks=pytest.mark.full))
+"""Fixture parameters for tests that only `make test FULL=1` repeats with Helm 3."""
+FRUGAL: Final = {"GOMAXPROCS": "1", "GOGC": "400"}
+"""Go's settings for less CPU time."""
 RELEASE: Final = "agentscaler"
 NAMESPACE: Final = "agentscaler-system"
 URL: Final = {"prometheus": {"main": {"url": "http://prometheus:9090"}}}
@@ -57,7 +62,13 @@ class Helm:
             capture_output=True,
             text=True,
             check=False,
-            env={"PATH": "/usr/bin:/bin", "HOME": str(self.directory), "KUBECONFIG": str(self.kubeconfig), **homes},
+            env={
+                "PATH": "/usr/bin:/bin",
+                "HOME": str(self.directory),
+                "KUBECONFIG": str(self.kubeconfig),
+                **homes,
+                **FRUGAL,
+            },
         )
         if finished.returncode != 0:
             raise HelmError(finished.stderr)

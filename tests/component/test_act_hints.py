@@ -11,12 +11,11 @@ from agentscaler.controller.decide import decisions
 from agentscaler.core.decide import decide as core_decide
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from agentscaler.kube.manifests.owned_objects import TOUCHED
-from tests.component.act_stage import TEMPLATE, Stage
+from tests.component.act_stage import Stage
 
 GATE = {"port": 8000}
 SHARED = {**GATE, "shareQueue": True}
 FIXED = {"replicas": {"min": 1, "max": 1}, "workers": {"min": 2, "max": 2}}
-INSTANT = {**TEMPLATE, "metadata": {"annotations": {"agentscaler.dev/start-up-seconds": "0"}}}
 Hints = dict[str, int | None]
 
 
@@ -42,7 +41,7 @@ def visible(stage: Stage) -> list[Any]:
 
 @pytest.mark.parametrize("mode", ["Hot", "Restart"])
 async def test_changed_hint_reaches_a_gate_and_changes_nothing_else(stage: Stage, hints: Hints, mode: str) -> None:
-    stage.apply(template=INSTANT, gate=SHARED, tuning=FIXED, delivery={"mode": mode})
+    stage.apply(gate=SHARED, tuning=FIXED, delivery={"mode": mode})
     await stage.settle()
     assert written(stage) == (40, 1)
     before, marks = visible(stage), [pod["metadata"]["annotations"].get(TOUCHED) for pod in stage.pods()]
@@ -69,13 +68,13 @@ async def test_pods_receive_only_the_hints_that_they_can_use(
 
 @pytest.mark.usefixtures("hints")
 async def test_operator_restart_keeps_the_file_and_later_settings_keep_the_hints(stage: Stage) -> None:
-    stage.apply(template=INSTANT, gate=SHARED, tuning=FIXED)
+    stage.apply(gate=SHARED, tuning=FIXED)
     await stage.settle()
     before = stage.config_map()
     stage.start()
     await stage.tick(4)
     assert stage.config_map() == before
-    stage.apply(template=INSTANT, gate=SHARED, tuning=FIXED | {"workers": {"min": 3, "max": 3}})
+    stage.apply(gate=SHARED, tuning=FIXED | {"workers": {"min": 3, "max": 3}})
     await stage.tick()
     assert stage.tuning()["workers"] == {"maxConcurrent": 3, "preferredConcurrent": 1}
     assert "Restored" not in dict(stage.events())

@@ -11,10 +11,9 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import Request
 from tests.component.act_stage import TEMPLATE, Agents, Stage
+from tests.effort import sampled
 
 MAX_WRITES = 20
-INSTANT_STARTUP = {"annotations": {"agentscaler.dev/start-up-seconds": "0"}}
-"""Pod metadata for pods that become ready at once."""
 
 
 class Killed(BaseException):
@@ -74,7 +73,7 @@ def spec(version: int) -> dict[str, Any]:
     """Return one of two specs that differ in template, replica count and settings."""
     container = {**TEMPLATE["spec"]["containers"][0], "image": f"agent:{version}"}
     return {
-        "template": {"metadata": INSTANT_STARTUP, "spec": {"containers": [container]}},
+        "template": {"spec": {"containers": [container]}},
         "tuning": {
             "intervalSeconds": 5,
             "replicas": {"min": version, "max": version},
@@ -96,7 +95,7 @@ async def test_update_converges_after_a_kill_at_any_write(stage: Stage) -> None:
         expected[version] = await converge(stage)
     assert expected[1] != expected[2]
     at_any_write = {1: False, 2: False}
-    for writes in range(1, MAX_WRITES):
+    for writes in sampled(range(1, MAX_WRITES)):
         for version in (1, 2):
             stage.apply(**spec(version))
             kill_after(stage.api, writes)
@@ -111,10 +110,9 @@ async def test_update_converges_after_a_kill_at_any_write(stage: Stage) -> None:
 
 async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stage) -> None:
     tuning = {"replicas": {"min": 1, "max": 20}}
-    template = {**TEMPLATE, "metadata": INSTANT_STARTUP}
-    stage.apply(template=template, tuning=tuning, replicas=5)
+    stage.apply(tuning=tuning, replicas=5)
     at_any_write = {1: False, 5: False}
-    for writes in range(1, MAX_WRITES):
+    for writes in sampled(range(1, MAX_WRITES)):
         for size in (1, 5):
             stage.agents.values = Agents().values
             await stage.settle()
@@ -122,7 +120,7 @@ async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stag
             stage.agents.values = {}
             await stage.tick(2)
             assert stage.deployment()["spec"]["replicas"] != size
-            stage.apply(template=template, tuning=tuning, replicas=size)
+            stage.apply(tuning=tuning, replicas=size)
             kill_after(stage.api, writes)
             killed = await ticks_until_killed(stage, 8)
             at_any_write[size] = not killed
@@ -136,7 +134,7 @@ async def test_kill_after_any_write_loses_no_requested_replica_count(stage: Stag
 
 async def test_creation_converges_after_a_kill_at_any_write(stage: Stage) -> None:
     expected: dict[str, Any] = {}
-    for writes in range(1, MAX_WRITES):
+    for writes in sampled(range(1, MAX_WRITES)):
         name = f"o{writes}"
         stage.agents.values.pop(SignalName.APPLIED_GENERATION, None)
         stage.apply(name, **spec(2))
@@ -166,11 +164,11 @@ async def test_applied_spec_replicas_is_stored_at_once_so_that_the_previous_valu
     stage: Stage, signals: str
 ) -> None:
     """The operator detects a request by comparing `spec.replicas` with the value stored in the status."""
-    template, tuning = {**TEMPLATE, "metadata": INSTANT_STARTUP}, {"replicas": {"min": 1, "max": 20}}
+    tuning = {"replicas": {"min": 1, "max": 20}}
     first, second = (5, 2) if signals == "known" else (2, 5)
-    stage.apply(template=template, tuning=tuning, replicas=first)
+    stage.apply(tuning=tuning, replicas=first)
     await stage.settle()
-    stage.apply(template=template, tuning=tuning, replicas=second)
+    stage.apply(tuning=tuning, replicas=second)
     if signals == "just gone":
         stage.agents.values = {}
         kill_after(stage.api, 1)
@@ -178,7 +176,7 @@ async def test_applied_spec_replicas_is_stored_at_once_so_that_the_previous_valu
         stage.start()
     await stage.tick()
     assert stage.deployment()["spec"]["replicas"] == second
-    stage.apply(template=template, tuning=tuning, replicas=first)
+    stage.apply(tuning=tuning, replicas=first)
     stage.start()
     await stage.tick(4)
     assert stage.deployment()["spec"]["replicas"] == first

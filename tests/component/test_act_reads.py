@@ -20,6 +20,7 @@ from tests.component.api_recorder import Fault, Kind, Recorder
 from tests.component.test_act_native_settings import BASE, put_base
 from tests.component.test_watch import until
 from tests.component.watch_stage import abort_closing_connections, failed_watches
+from tests.effort import sampled
 
 OWNED = (r"/deployments\?labelSelector", r"/configmaps\?labelSelector")
 ADOPTED = r"/deployments\?(?!labelSelector)"
@@ -109,7 +110,7 @@ async def test_reads_of_owned_objects(stage: Stage, recorder: Recorder) -> None:
     put_base(stage, BASE)
     stage.apply(framework="aiecs", delivery={"baseConfigMap": {"name": "mine"}}, tuning=EACH_TICK)
     await stage.settle()
-    for part in (*OWNED, BASES, HPAS, SCALED_OBJECTS):
+    for part in sampled((*OWNED, BASES, HPAS, SCALED_OBJECTS)):
         await check_faults(stage, recorder, part)
 
 

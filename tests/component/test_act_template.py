@@ -21,6 +21,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.status.facts import Delivered, DeliveryState, Inputs
 from harness.cluster import ControlPlane
 from tests.component.act_stage import TEMPLATE, Stage
+from tests.effort import sampled, scaled
 
 TERM = {"key": "a", "operator": "In", "values": ["b"]}
 FULL_TEMPLATE: dict[str, Any] = {
@@ -193,7 +194,7 @@ def bench(cluster: ControlPlane, api: KubeApi, namespace: str) -> Bench:
 async def test_removed_template_fields_leave_nothing_behind(bench: Bench) -> None:
     assert await bench.put(FULL_TEMPLATE) == ""
     tried, different = 0, {}
-    for place, value in [*((place, None) for place in places(FULL_TEMPLATE)), *SWAPS]:
+    for place, value in [*((place, None) for place in sampled(places(FULL_TEMPLATE))), *SWAPS]:
         template = changed(place, value)
         expected = bench.fresh(template)
         if isinstance(expected, str):
@@ -204,7 +205,7 @@ async def test_removed_template_fields_leave_nothing_behind(bench: Bench) -> Non
         if refused or bench.live() != expected:
             different[place] = refused or "left behind"
     assert different == {}
-    assert tried > 100
+    assert tried > min(scaled(100), 100)
 
 
 async def test_removing_the_service_account_restores_the_default(stage: Stage) -> None:

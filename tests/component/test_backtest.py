@@ -119,11 +119,11 @@ def test_a_changed_manifest_is_compared_with_the_current_one(
     body["spec"]["tuning"]["replicas"] |= {"min": 9, "max": 9}
     changed, rows_file = tmp_path / "nine.yaml", tmp_path / "rows.json"
     changed.write_text(yaml.safe_dump({key: body[key] for key in ("apiVersion", "kind", "metadata", "spec")}))
-    result = backtest(cluster, server.url, "--since", "50m", "--with", changed, "--json", rows_file)
+    result = backtest(cluster, server.url, "--since", "30m", "--with", changed, "--json", rows_file)
     assert result.exit_code == 0, result.output
     rows = {row["policy"]: row for row in json.loads(rows_file.read_text())}
     assert list(rows) == ["agentscaler", "hpa-inflight", "nine.yaml"]
-    assert rows["nine.yaml"]["replica_hours"] == pytest.approx(9 * 50 / 60, rel=0.1)
+    assert rows["nine.yaml"]["replica_hours"] == pytest.approx(9 * 30 / 60, rel=0.1)
     assert rows["agentscaler"]["replica_hours"] < rows["nine.yaml"]["replica_hours"]
 
 

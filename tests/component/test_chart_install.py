@@ -18,14 +18,14 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.chart_world import CRD, agent, config, knows_paused, made_in, older, restarts
-from tests.component.helm import CHART, RELEASE, VERSIONS, Helm, HelmError
+from tests.component.helm import CHART, LATEST_UNLESS_FULL, RELEASE, VERSIONS, Helm, HelmError
 from tests.component.operator_process import running
 
 WAIT = ("--wait", "--timeout", "300s")
 _numbers = itertools.count(1)
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=LATEST_UNLESS_FULL)
 def helm(request: pytest.FixtureRequest, bare: ControlPlane, tmp_path: Path) -> Helm:
     return Helm(request.param, tmp_path, bare.kubeconfig)
 
@@ -99,6 +99,7 @@ def test_release_with_several_replicas_and_all_volumes_becomes_ready(
     assert bare.request("GET", f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies/{RELEASE}").ok
 
 
+@pytest.mark.full
 def test_helm_test_checks_readiness(helm4: Helm, bare: ControlPlane, space: Callable[[], str]) -> None:
     namespace = space()
     helm4.install(*WAIT, namespace=namespace)
@@ -126,6 +127,7 @@ def test_helm_test_checks_readiness(helm4: Helm, bare: ControlPlane, space: Call
             asking.result()
 
 
+@pytest.mark.full
 def test_kept_crd_is_taken_over_by_another_release_only_on_request(
     helm: Helm, bare: ControlPlane, space: Callable[[], str]
 ) -> None:
@@ -141,6 +143,7 @@ def test_kept_crd_is_taken_over_by_another_release_only_on_request(
     assert bare.get(CRD)["metadata"]["annotations"]["meta.helm.sh/release-name"] == "second"
 
 
+@pytest.mark.full
 def test_a_second_operator_of_the_same_scope_is_refused(
     helm4: Helm, bare: ControlPlane, space: Callable[[], str]
 ) -> None:
@@ -163,6 +166,7 @@ def test_a_second_operator_of_the_same_scope_is_refused(
     install(values={"namespaces": [others], "crds": {"install": False}})
 
 
+@pytest.mark.full
 def test_older_crd_is_reported_and_upgraded_on_request(
     helm: Helm, bare: ControlPlane, space: Callable[[], str]
 ) -> None:
@@ -197,6 +201,7 @@ def test_an_upgrade_upgrades_the_crd_and_leaves_the_objects(
     assert bare.get(AGENT_DEPLOYMENTS.path(namespace, "researcher"))["metadata"] == before
 
 
+@pytest.mark.full
 def test_failed_release_can_be_rolled_back(helm: Helm, bare: ControlPlane, space: Callable[[], str]) -> None:
     namespace = space()
     flag = "--rollback-on-failure" if helm.version == "helm" else "--atomic"
@@ -240,6 +245,7 @@ def test_missing_namespace_fails_before_creating_resources(
     assert bare.request("GET", CRD).status_code == 404
 
 
+@pytest.mark.full
 def test_missing_namespace_permissions_install_nothing(
     helm4: Helm, bare: ControlPlane, space: Callable[[], str], tmp_path: Path
 ) -> None:

@@ -19,6 +19,7 @@ from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import AT_LEAST_TWO, TEMPLATE, Stage
 from tests.component.helm import RELEASE, Helm, Json, kinds
+from tests.effort import sampled
 
 AGENTS = "rbac-agents"
 SYSTEM = "rbac-system"
@@ -42,7 +43,9 @@ class Permission(NamedTuple):
         return f"no-{self.verb}-{self.resource}".replace("/", "-")
 
 
-PERMISSIONS = [Permission(rule.group, rule.resource, verb) for rule in (*RULES, LEASE_RULE) for verb in rule.verbs]
+PERMISSIONS = sampled(
+    Permission(rule.group, rule.resource, verb) for rule in (*RULES, LEASE_RULE) for verb in rule.verbs
+)
 
 
 def without(role: Json, permission: Permission) -> Json:
@@ -117,8 +120,9 @@ async def test_removed_permission_is_reported(
     accounts: ControlPlane, permission: Permission, caplog: pytest.LogCaptureFixture
 ) -> None:
     optional = (permission.group, permission.resource) in OPTIONAL
-    await check_permissions(accounts, permission.account, 0 if optional else 1)
-    caplog.clear()  # discard logs from before the API server saw its roles
+    if optional:
+        await check_permissions(accounts, permission.account, 0)
+        caplog.clear()  # discard logs from before the API server saw its roles
     messages = await check_permissions(accounts, permission.account, 0 if optional else 1)
     if optional:
         assert messages == []

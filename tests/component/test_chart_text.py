@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from hack import chart_values
-from tests.component.helm import CHART, VERSIONS, Helm, HelmError, Json, of, operator_config
+from tests.component.helm import CHART, LATEST_UNLESS_FULL, Helm, HelmError, Json, of, operator_config
 
 NAMES = ("0123", "20240115", "1e3", "true", "null", "yes", "y", "2026-12-18", "0x1f")
 """Valid names of a namespace, label or Secret that YAML does not read as strings."""
@@ -151,7 +151,7 @@ def ordered(objects: list[Json]) -> list[Json]:
     return [each for _, each in sorted(zip(map(str, places), objects, strict=True), key=lambda pair: pair[0])]
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=LATEST_UNLESS_FULL)
 def helm(request: pytest.FixtureRequest, tmp_path: Path) -> Helm:
     return Helm(request.param, tmp_path)
 

@@ -11,12 +11,12 @@ import yaml
 
 from agentscaler.operator_settings import MAX_SHARDS, OperatorSettings
 from hack import chart_values
-from tests.component.helm import CHART, VERSIONS, Helm, HelmError, Json
+from tests.component.helm import CHART, LATEST_UNLESS_FULL, Helm, HelmError, Json
 
 SECRET = {"secret": "prometheus", "key": "it"}
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=LATEST_UNLESS_FULL)
 def helm(request: pytest.FixtureRequest, tmp_path: Path) -> Helm:
     return Helm(request.param, tmp_path)
 

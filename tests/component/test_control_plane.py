@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from harness.cluster import ControlPlane
 from harness.process import wait_until
@@ -37,6 +39,7 @@ def until_recorded(cluster, namespace):
     wait_until(have_state, SLOW_SECONDS, "the first status")
 
 
+@pytest.mark.full
 def test_operator_scales_with_three_seconds_added_to_every_response(cluster, namespace, tmp_path):
     cluster.apply(agent(namespace, "one"))
     with Recorder(cluster, tmp_path) as recorder:
@@ -48,6 +51,7 @@ def test_operator_scales_with_three_seconds_added_to_every_response(cluster, nam
             assert operator.metric('agentscaler_leader_election_failures_total{cause="deadline"}') == 0
 
 
+@pytest.mark.full
 def test_operator_follows_a_restored_etcd_without_a_restart(tmp_path):
     namespace = "default"
     with ControlPlane(pod_startup_seconds=0) as cluster:

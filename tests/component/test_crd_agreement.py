@@ -12,6 +12,7 @@ from agentscaler.api.crd import API_VERSION, KIND, PLURAL, render
 from agentscaler.api.signals import OVERRIDABLE
 from agentscaler.api.spec import SpecError, parse_spec
 from tests.api_corpus import TARGET, TEMPLATE
+from tests.effort import scaled
 
 if TYPE_CHECKING:
     from harness.cluster import ControlPlane
@@ -110,7 +111,7 @@ def verdicts(cluster: ControlPlane, spec: dict[str, Any]) -> tuple[bool, bool, s
 def test_models_and_api_server_agree(cluster: ControlPlane, name: str) -> None:
     examples = 100 if name in {"tuning", "signals", "objectives"} else 15
 
-    @settings(max_examples=examples, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+    @settings(max_examples=scaled(examples), deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
     @given(one_block(name))
     def agree(spec: dict[str, Any]) -> None:
         server, models, messages = verdicts(cluster, spec)
@@ -124,7 +125,7 @@ def test_models_and_api_server_agree_on_each_setting(cluster: ControlPlane, sett
     block = _value(SPEC["properties"]["tuning"]["properties"][setting], key=setting)
     seen: set[bool] = set()
 
-    @settings(max_examples=60, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+    @settings(max_examples=scaled(60), deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
     @given(block)
     def agree(value: Any) -> None:
         server, models, messages = verdicts(cluster, {"template": TEMPLATE, "tuning": {setting: value}})

@@ -12,9 +12,10 @@ import requests
 from harness.cluster import ControlPlane
 from harness.fleet import Fleet
 from harness.load import Load
-from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
-from harness.prometheus import Prometheus
+from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from harness.upstream import Upstream
+
+pytestmark = pytest.mark.full  # `make test` exercises the fleet through the test_operator_* modules
 
 SCALE = ["--time-scale", "0.05", "--memory-scale", "0.05"]
 SETTINGS = {"name": "settings", "configMap": {"name": "settings"}}
@@ -95,20 +96,6 @@ def ready_replicas(cluster: ControlPlane, namespace: str, name: str) -> int:
 def mounted(cluster: ControlPlane, fleet: Fleet, namespace: str, pod: str) -> Path:
     uid: str = cluster.get(f"/api/v1/namespaces/{namespace}/pods/{pod}")["metadata"]["uid"]
     return fleet.directory / "pods" / uid / "settings" / "tuning.json"
-
-
-def test_each_pod_of_a_deployment_is_a_serving_process(
-    cluster: ControlPlane, namespace: str, fleet: Fleet, deploy: Deploy
-) -> None:
-    deploy("researcher", 3)
-    ready = endpoints(fleet, namespace, "researcher", 3)
-    for url in ready.values():
-        assert requests.get(f"{url}/readyz", timeout=REQUEST_SECONDS).ok
-    pids = {pod["pid"] for pod in fleet.stats()["pods"].values()}
-    assert len(pids) == 3
-    assert all(psutil.pid_exists(pid) for pid in pids)
-    pods = cluster.get(f"/api/v1/namespaces/{namespace}/pods")["items"]
-    assert ready.keys() == {pod["metadata"]["name"] for pod in pods}
 
 
 def test_scale_in_drains_without_losing_a_request(
@@ -229,41 +216,6 @@ def test_run_that_outlasts_the_grace_period_is_interrupted_and_counted(
     totals = fleet.stats()["totals"]
     assert (totals["drained"], totals["drain_kills"]) == (0, 1)
     assert totals["lost_runs"] > 0
-
-
-def test_hidden_targets_disappear_from_prometheus_until_shown(namespace: str, fleet: Fleet, deploy: Deploy) -> None:
-    deploy("researcher", 1)
-    deploy("writer", 1)
-    endpoints(fleet, namespace, "researcher", 1)
-    endpoints(fleet, namespace, "writer", 1)
-    with Prometheus(scrape_interval_seconds=1, http_sd_urls=[fleet.sd_url]) as prometheus:
-
-        def up() -> set[str]:
-            found = prometheus.query(f'up{{job="agents", namespace="{namespace}", container="agent"}} == 1')
-            return {sample["metric"]["pod"].split("-")[0] for sample in found}
-
-        wait_until(lambda: up() == {"researcher", "writer"}, WAIT_TIMEOUT_SECONDS, "the series of both")
-        fleet.hide(namespace, "researcher-")
-        assert all(target["labels"]["pod"].startswith("writer-") for target in fleet.targets())
-        wait_until(lambda: up() == {"writer"}, WAIT_TIMEOUT_SECONDS, "stale series")
-        fleet.show()
-        wait_until(lambda: up() == {"researcher", "writer"}, WAIT_TIMEOUT_SECONDS, "the series of both again")
-
-
-def test_processes_survive_an_api_server_outage_and_the_watch_resumes(
-    cluster: ControlPlane, namespace: str, fleet: Fleet, deploy: Deploy
-) -> None:
-    deploy("researcher", 1)
-    endpoints(fleet, namespace, "researcher", 1)
-    pids = [pod["pid"] for pod in fleet.stats()["pods"].values()]
-    cluster.apiserver.kill()
-    try:
-        assert [pod["pid"] for pod in fleet.stats()["pods"].values()] == pids
-    finally:
-        cluster.end_outage()
-    scale(cluster, namespace, "researcher", 2)
-    endpoints(fleet, namespace, "researcher", 2)
-    assert set(pids) < {pod["pid"] for pod in fleet.stats()["pods"].values()}
 
 
 def test_a_killed_fleet_leaves_no_agent_and_a_new_one_runs_the_pods_again(

@@ -46,6 +46,7 @@ def pods(cluster: ControlPlane, namespace: str, fleet: Fleet) -> list[str]:
     return [endpoint.pod for endpoint in fleet.endpoints(namespace, NAME)]
 
 
+@pytest.mark.full
 def test_runs_and_provider_calls_pass_the_gate_and_scale_in_loses_no_run(
     cluster: ControlPlane, namespace: str, fleet: Fleet, upstream: Upstream, pods: list[str]
 ) -> None:

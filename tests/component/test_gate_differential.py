@@ -30,9 +30,10 @@ from aiohttp import ClientSession, TCPConnector
 
 from harness.process import free_port
 from tests.component.differential_stage import KINDS, GatedPod, Pod, Service, send, serve
+from tests.effort import seeds
 
 RUNS_PER_SECOND, FAULT_SECONDS, PODS = 8.0, 3.0, 4
-SEEDS = range(int(os.environ.get("EFFORT", "2")))
+SEEDS = seeds(2)
 
 
 @dataclass

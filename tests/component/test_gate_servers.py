@@ -145,6 +145,7 @@ class UnforkedGate(Gate):
     launcher = Process
 
 
+@pytest.mark.full
 async def test_the_gate_stays_inside_its_memory_limit(tmp_path: Path) -> None:
     """Each flood exceeds the memory budget. They hit one process in turn, so that fragmentation counts too."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]

@@ -12,7 +12,7 @@ from agentscaler.kube.client.paths import DEPLOYMENTS
 from agentscaler.yaml_files import documents
 from harness.cluster import ControlPlane
 from harness.user_chart import NAME, Release
-from tests.component.helm import VERSIONS
+from tests.component.helm import LATEST_UNLESS_FULL
 from tests.unit.inject_manifests import CHART, DEPLOYMENT, SERVICE, agent_deployment
 
 
@@ -37,13 +37,14 @@ def scale(cluster: ControlPlane, namespace: str, replicas: int) -> None:
     cluster.request("PATCH", path, {"spec": {"replicas": replicas}}, "application/merge-patch+json").raise_for_status()
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=LATEST_UNLESS_FULL)
 def release(request: pytest.FixtureRequest, cluster: ControlPlane, namespace: str, tmp_path: Path) -> Release:
     release = Release(request.param, tmp_path, cluster.kubeconfig, namespace)
     release.values = {"replicaCount": 2}
     return release
 
 
+@pytest.mark.full
 def test_install_upgrade_and_rollback_keep_gate_and_replicas(
     cluster: ControlPlane, namespace: str, release: Release
 ) -> None:
@@ -55,6 +56,7 @@ def test_install_upgrade_and_rollback_keep_gate_and_replicas(
     assert state(cluster, namespace) == (3, True)
 
 
+@pytest.mark.full
 def test_first_upgrade_resets_replicas_without_handover(
     cluster: ControlPlane, namespace: str, release: Release
 ) -> None:

@@ -51,7 +51,7 @@ app()
 
 
 class Pair:
-    """Two operators that share one Lease. Each reaches the API server through its own recorder."""
+    """Operators that share one Lease. Each reaches the API server through its own recorder."""
 
     def __init__(self, cluster: ControlPlane, namespace: str, directory: Path, stack: ExitStack) -> None:
         self._cluster, self._namespace, self._directory, self._stack = cluster, namespace, directory, stack
@@ -133,11 +133,16 @@ def test_standby_writes_nothing_and_takes_over_from_a_killed_leader(
     wait_until(lambda: exists(cluster, DEPLOYMENTS.path(namespace, "two")), SLOW_SECONDS, "the new leader's Deployment")
 
 
-def test_terminated_leader_hands_over_at_once(pair: Pair) -> None:
+def test_only_a_terminated_leader_releases_the_lease_and_it_hands_over_at_once(pair: Pair) -> None:
     first = pair.start("first")
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
-    second = pair.start("second")
-    wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
+    second, third = pair.start("second"), pair.start("third")
+    wait_until(lambda: second.get("/readyz").ok and third.get("/readyz").ok, SLOW_SECONDS, "ready standbys")
+    before = pair.holder
+    third.process.signal(signal.SIGTERM)
+    assert third.exit_code() == 0
+    assert (pair.holder, leads(first)) == (before, True)
+
     first.process.signal(signal.SIGTERM)
     assert first.exit_code() == 0
     assert first.logged("released the leader Lease")
@@ -147,18 +152,7 @@ def test_terminated_leader_hands_over_at_once(pair: Pair) -> None:
     assert pair.holder == ""
 
 
-def test_terminated_standby_leaves_the_lease_alone(pair: Pair) -> None:
-    first = pair.start("first")
-    wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
-    second = pair.start("second")
-    wait_until(lambda: second.get("/readyz").ok, SLOW_SECONDS, "a ready standby")
-    before = pair.holder
-    second.process.signal(signal.SIGTERM)
-    assert second.exit_code() == 0
-    assert pair.holder == before
-    assert leads(first)
-
-
+@pytest.mark.full
 def test_paused_leader_writes_nothing_after_it_resumes(cluster: ControlPlane, namespace: str, pair: Pair) -> None:
     first = pair.start("first")
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
@@ -193,6 +187,7 @@ def test_paused_leader_writes_nothing_after_it_resumes(cluster: ControlPlane, na
     wait_until(lambda: cluster.get(deployment)["spec"]["replicas"] == 3, SLOW_SECONDS, "a scale-out in its next term")
 
 
+@pytest.mark.full
 def test_paused_leader_is_stopped_by_its_deadline_without_reading_the_lease(
     cluster: ControlPlane, namespace: str, pair: Pair
 ) -> None:
@@ -217,6 +212,7 @@ def test_paused_leader_is_stopped_by_its_deadline_without_reading_the_lease(
     assert max(each.at for each in of_first.writes) < min(each.at for each in of_second.writes)
 
 
+@pytest.mark.full
 def test_leader_steps_down_during_an_api_server_outage_and_recovers(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:

@@ -8,7 +8,6 @@ starts is in neither count until the sample of running jobs arrives. The stabili
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 from dataclasses import dataclass, replace
 
@@ -23,9 +22,10 @@ from agentscaler.status.conditions import conditions
 from agentscaler.status.facts import Inputs, Outcome
 from tests.api_corpus import owned
 from tests.component.signals_stage import NOW, Stage, collector
+from tests.effort import seeds
 from tests.unit.test_status_document import DELIVERED, live
 
-SEEDS = range(15 * int(os.environ.get("EFFORT", "2")))
+SEEDS = seeds(30)
 SECONDS, STEP_SECONDS, FIRST_FAULT = 1500, 15, 120
 NOTICE_SECONDS = 75
 """A sample may be three intervals old, and a little more once its series has stopped. Then comes one decision."""

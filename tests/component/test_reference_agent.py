@@ -20,6 +20,8 @@ from tests.component.agent_stage import HASTY, LONG_RUNS, PATIENT, TIME_SCALE, A
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
+pytestmark = pytest.mark.full  # `make test` exercises this agent through the test_operator_* modules
+
 ROOT = Path(__file__).parents[2]
 RUNS = 300  # enough to keep twenty workers busy for seconds
 

@@ -150,6 +150,7 @@ def test_shards_are_spread_and_survive_a_pause_and_a_kill(cluster: ControlPlane,
     assert [replicas.lease(name)["spec"].get("holderIdentity", "") for name in names] == [""] * len(names)
 
 
+@pytest.mark.full
 def test_shard_counts_never_act_together_during_rolling_upgrades(replicas: Replicas) -> None:
     replicas.start("single", 1)
     replicas.until_holding(single=1)

@@ -27,6 +27,7 @@ from harness.prometheus import Prometheus
 from tests.component.signals_fake import Clock
 from tests.component.signals_proxies import VictoriaMetrics, in_front_of
 from tests.component.signals_stage import NOW, PAST_SECONDS, Stage, pod_name, request, server
+from tests.effort import sampled
 
 INTERVALS: Final = (5, 10, 15, 20, 30, 60, 120)
 AT: Final = NOW - 1
@@ -257,7 +258,7 @@ async def test_detection_costs_two_queries_in_five_minutes_for_any_number_of_obj
     assert sent == [2, 0, 0, 2]
 
 
-@pytest.mark.parametrize("preset", sorted(PRESETS))
+@pytest.mark.parametrize("preset", sampled(sorted(PRESETS)))
 async def test_the_query_of_every_preset_fits_the_limits_of_victoriametrics(url: str, preset: str) -> None:
     async with in_front_of(url, VictoriaMetrics()) as proxy, detecting(proxy.url) as signals:
         await signals.collect([request_for("every-60", preset=preset)], AT)

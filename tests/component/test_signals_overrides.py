@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import requests
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api.conditions import Reason
@@ -19,6 +19,7 @@ from agentscaler.signals.query.request import Override
 from harness.process import REQUEST_SECONDS
 from harness.prometheus import Prometheus
 from tests.component.signals_stage import NOW, Stage, collector, request, server
+from tests.effort import examples
 
 LABELS = {"namespace": "agents", "pod": "own-5d9c7b-bcdfg", "job": "agents", "instance": "a"}
 IN_FLIGHT = Override("in_flight", Metric("my_busy", MetricKind.GAUGE, (("pool", 'a "quoted" \\ one'),)))
@@ -134,7 +135,7 @@ async def test_invalid_override_is_never_sent(prometheus_with_own_metrics: Prome
 
 
 @pytest.mark.full
-@settings(max_examples=150, deadline=None)
+@examples(150)
 @given(
     value=st.text(max_size=40).filter(lambda text: not text.startswith("~")),
     label=st.from_regex(r"[a-zA-Z_][a-zA-Z0-9_]{0,8}", fullmatch=True).filter(lambda name: not name.startswith("__")),
@@ -159,7 +160,7 @@ def test_user_input_always_yields_one_selector_with_that_value(
 
 
 @pytest.mark.full
-@settings(max_examples=50, deadline=None)
+@examples(50)
 @given(names=st.lists(st.text(min_size=1, max_size=10), min_size=1, max_size=4, unique=True))
 def test_namespaces_are_matched_literally(prometheus_with_own_metrics: Prometheus, names: list[str]) -> None:
     dialect = Dialect(server("http://localhost"), tuple(names))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from collections import Counter
 
+import pytest
+
 from agentscaler.api.conditions import Reason
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import load_configuration
@@ -196,6 +198,7 @@ async def test_rbac_denial_is_reported_and_the_state_is_unknown(world: World, cl
     assert 'resources ["deployments"], verbs ["list"]' in problem.message
 
 
+@pytest.mark.full
 async def test_state_is_unknown_during_an_api_server_outage_and_recovers(world: World) -> None:
     world.agent("one")
     await world.make("one")

@@ -156,6 +156,7 @@ async def test_watch_works_for_a_uid_without_a_passwd_entry(
         await until(lambda: names(store) == {"seen"}, "the object")
 
 
+@pytest.mark.full
 async def test_objects_deleted_in_a_watch_gap_are_gone_after_one_resync(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:

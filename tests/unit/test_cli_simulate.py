@@ -20,6 +20,7 @@ from agentscaler.cli.simulate_options import RoutingChoice, ValuesChoice
 from agentscaler.simulate.engine.model import Routing
 from agentscaler.simulate.traces.columns import Values
 from tests.api_corpus import owned
+from tests.effort import sampled
 
 FIELDS = [
     "trace",
@@ -53,6 +54,14 @@ def load(tmp_path: Path) -> Path:
     """Twenty minutes of one request per second."""
     file = tmp_path / "load.csv"
     file.write_text("t_seconds,rps\n" + "".join(f"{60 * minute},1.0\n" for minute in range(20)))
+    return file
+
+
+@pytest.fixture
+def brief(tmp_path: Path) -> Path:
+    """Six minutes of the same load, for tests that need no steady state."""
+    file = tmp_path / "brief.csv"
+    file.write_text("t_seconds,rps\n" + "".join(f"{60 * minute},1.0\n" for minute in range(6)))
     return file
 
 
@@ -93,8 +102,8 @@ def test_rows_have_the_published_fields_in_their_order(load: Path, tmp_path: Pat
     ]
 
 
-def test_stdout_contains_only_json(load: Path) -> None:
-    result = invoke("--trace", load, "--policy", "static:replicas=2", "--json", "-")
+def test_stdout_contains_only_json(brief: Path) -> None:
+    result = invoke("--trace", brief, "--policy", "static:replicas=2", "--json", "-")
     assert result.exit_code == 0, result.output
     assert len(json.loads(result.stdout)) == 1
     assert "static:replicas=2" in result.stderr
@@ -110,10 +119,10 @@ def test_the_report_has_a_plot_for_each_trace(load: Path, tmp_path: Path) -> Non
     assert "Worst minutes of static:replicas=3" in html  # bursts of 16 requests a second on 24 workers
 
 
-def test_rows_record_the_variant(load: Path, tmp_path: Path) -> None:
+def test_rows_record_the_variant(brief: Path, tmp_path: Path) -> None:
     out = tmp_path / "rows.json"
     flags = ("--memory", "heavy", "--startup", "lognormal", "--outages", "--scrape-seconds", 5)
-    assert invoke("--trace", load, "--policy", "static:replicas=3", "--json", out, *flags).exit_code == 0
+    assert invoke("--trace", brief, "--policy", "static:replicas=3", "--json", out, *flags).exit_code == 0
     (row,) = rows_of(out)
     assert (row["workers"], row["memory"], row["startup"], row["outages"], row["scrape_seconds"]) == (
         "free",
@@ -151,9 +160,9 @@ def test_routing_is_simulated_and_reported(load: Path) -> None:
         (["--dependency-limit", 4], "serves 4 runs"),
     ],
 )
-def test_overloaded_agents_fail_runs(load: Path, flags: list[object], expected: str) -> None:
-    healthy, _ = simulated(load, "--timeout-seconds", 120)
-    overloaded, text = simulated(load, "--timeout-seconds", 120, *flags)
+def test_overloaded_agents_fail_runs(brief: Path, flags: list[object], expected: str) -> None:
+    healthy, _ = simulated(brief, "--timeout-seconds", 120)
+    overloaded, text = simulated(brief, "--timeout-seconds", 120, *flags)
     assert expected in text
     assert healthy["failed_percent"] < 0.5
     assert overloaded["failed_percent"] > 5
@@ -171,7 +180,7 @@ def test_overloaded_agents_fail_runs(load: Path, flags: list[object], expected: 
     ],
 )
 def test_flags_reach_the_simulator(
-    load: Path, monkeypatch: pytest.MonkeyPatch, flags: list[object], expected: Any
+    brief: Path, monkeypatch: pytest.MonkeyPatch, flags: list[object], expected: Any
 ) -> None:
     variants, compare = [], simulate_run.compare
 
@@ -180,7 +189,7 @@ def test_flags_reach_the_simulator(
         return compare(trace, policies, variant, *rest, **options)
 
     monkeypatch.setattr(simulate_run, "compare", recording)
-    simulated(load, *flags)
+    simulated(brief, *flags)
     assert [expected(variant) for variant in variants] == [True]
 
 
@@ -232,10 +241,10 @@ def test_hindsight_compares_each_row_with_the_best_fixed_pair(tmp_path: Path) ->
     assert all(row["cost_ratio_hindsight"] > 1.5 for row in rows_of(out))
 
 
-def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Path) -> None:
+def test_each_run_of_the_same_seed_gives_the_same_rows(brief: Path, tmp_path: Path) -> None:
     files = [tmp_path / f"{number}.json" for number in range(2)]
     for file in files:
-        assert invoke("--trace", load, "--policy", "agentscaler", "--json", file).exit_code == 0
+        assert invoke("--trace", brief, "--policy", "agentscaler", "--json", file).exit_code == 0
     assert files[0].read_text() == files[1].read_text()
 
 
@@ -261,8 +270,8 @@ def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Pat
         (["--trace", "/does/not/exist.csv"], "Check the path"),
     ],
 )
-def test_invalid_input_exits_2_with_a_remedy(load: Path, arguments: list[str], expected: str) -> None:
-    result = invoke(*(each.format(load=load) for each in arguments))
+def test_invalid_input_exits_2_with_a_remedy(brief: Path, arguments: list[str], expected: str) -> None:
+    result = invoke(*(each.format(load=brief) for each in arguments))
     assert result.exit_code == 2, result.output
     assert expected in result.stderr
 
@@ -275,7 +284,7 @@ def test_invalid_trace_row_is_named(tmp_path: Path) -> None:
     assert "bad.csv, row 3: rps is 'nan'" in result.stderr
 
 
-@pytest.mark.parametrize("package", ["numpy", "numba", "plotly"])
+@pytest.mark.parametrize("package", sampled(["numpy", "numba", "plotly"]))
 def test_missing_package_error_names_the_extra(load: Path, package: str) -> None:
     words = ["simulate", "--trace", str(load)]
     script = f"import sys; sys.modules[{package!r}] = None; from agentscaler.cli import app; app({words!r})"

@@ -19,6 +19,7 @@ from agentscaler.core.model.state import ControllerState, Lateness
 from agentscaler.core.model.target import Pod
 from agentscaler.stored.stored_memory import decode, encode
 from tests.closed_loop import Agent, Service
+from tests.effort import seeds
 from tests.flow import BASE_BYTES, RUN_BYTES, Flow
 from tests.worlds import (
     BUSY,
@@ -133,7 +134,7 @@ def small_pod() -> Loop:
 
 
 @pytest.mark.parametrize("ticks_a_step", [3, 8, 40])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_lowering_workers_for_growing_runs_does_not_flatten_the_line(ticks_a_step: int, seed: int) -> None:
     """Falling workers keep memory level, so a pod uses as much with three runs as it did with eight."""
     loop, chance, limit = small_pod(), random.Random(seed), 8

@@ -16,9 +16,10 @@ from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.stored import stored_memory
 from tests.closed_loop import HOUR, MIB, Service
+from tests.effort import sampled, seeds
 from tests.leaking import BASE_MIB, LIFETIME_SECONDS, LIMIT_MIB, REPLACING, aging, leak
 
-SEEDS = range(4)
+SEEDS = seeds(4)
 Memory = Callable[[float], float]
 
 
@@ -73,7 +74,7 @@ def test_leak_beneath_garbage_collection_is_replaced(seed: int) -> None:
     assert service.kills == []
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", seeds(10))
 def test_leak_is_found_although_a_busy_service_moves_runs_away_from_full_pods(seed: int) -> None:
     assert aging(leak, seed=seed, rate=lambda _: 8.0, step=2.5).run(1.1 * LIFETIME_SECONDS).kills == []
 
@@ -108,7 +109,7 @@ def sawtooth(chance: random.Random) -> Memory:
     return lambda age: floor + (top - floor) * (age / period % 1)
 
 
-@pytest.mark.parametrize("seed", range(17))
+@pytest.mark.parametrize("seed", seeds(17))
 @pytest.mark.parametrize("shape", [warming, filling, fixed_heap, loaded_late, sawtooth])
 def test_growth_that_ends_is_not_a_leak(shape: Callable[[random.Random], Memory], seed: int) -> None:
     service = aging(shape(random.Random(seed)), seed=seed, step=2.5).run(2700)
@@ -206,7 +207,7 @@ def test_no_pod_is_removed_on_unknown_data(missing: SignalName | None, monkeypat
 
 
 @pytest.mark.parametrize("is_recorded", [True, False])
-@pytest.mark.parametrize("seconds", [0, 15, 30, 45, 60])
+@pytest.mark.parametrize("seconds", sampled([0, 15, 30, 45, 60]))
 def test_restart_at_any_step_loses_no_capacity_and_leaves_no_extra_pod(seconds: int, is_recorded: bool) -> None:
     service = begun().run(seconds)
     stored = service.state if is_recorded else service.decisions[-2][1].state

@@ -11,11 +11,12 @@ import pytest
 
 from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.target import Target
+from tests.effort import seeds
 from tests.worlds import MEBIBYTE, POLICY, Loop, cache_bytes, workers
 
 FITS = 34
 """The runs of 40 MiB that fit into 80 % of 2 GiB, with a base of 200 MiB and the minimum cache."""
-SEEDS = range(10)
+SEEDS = seeds(10)
 
 
 def settings_over_time(runs: float, seed: int, hours: int = 1) -> list[tuple[int, int]]:

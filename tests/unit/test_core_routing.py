@@ -19,6 +19,7 @@ from tests.worlds import POLICY, TARGET, Loop, condition, without_hold
 SPEC = {"tuning": {"replicas": {"max": 20}}}
 
 
+@pytest.mark.full
 def test_long_runs_get_more_headroom_behind_random_routing() -> None:
     agent = Agent(seconds=300, per_run=60, timeout=1e9, grace=7200)
     at_random, balanced = (

@@ -10,10 +10,11 @@ from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.state import Capacity
 from agentscaler.stored import stored_memory
 from tests.closed_loop import Agent, Service, least_loaded
+from tests.effort import seeds
 from tests.worlds import condition
 
 POOL = Agent(pool=4, timeout=60)
-SEEDS = range(3)
+SEEDS = seeds(3)
 
 
 def spec(latency_ms=None, **tuning):
@@ -201,7 +202,7 @@ def test_the_first_scrape_of_a_jump_in_arrivals_adds_pods_although_workers_are_i
 
 
 def test_a_steady_load_rarely_looks_like_a_jump():
-    services = [steady(Agent(seconds=19), 2, seed=seed, step=2.5).run(1500) for seed in SEEDS]
+    services = [steady(Agent(seconds=19), 2, seed=seed, step=2.5).run(1500) for seed in range(3)]
     assert fmean(each.work.jumped for service in services for at, each in service.decisions if at > 120) < 0.02
 
 

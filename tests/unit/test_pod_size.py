@@ -20,6 +20,7 @@ from agentscaler.kube.read.live_state_parser import template_of
 from agentscaler.kube.read.workload import Limits
 from agentscaler.stored import stored_memory
 from tests.closed_loop import HOUR, MIB, Agent, Service
+from tests.effort import seeds
 from tests.leaking import aging
 from tests.worlds import FOOTPRINT, POLICY, Loop
 
@@ -41,7 +42,7 @@ def sized(service: Service) -> Resources:
     return recommend_size(service.policy, target, service.state).recommended
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_recommended_size_serves_the_same_load_and_is_not_recommended_away(seed: int) -> None:
     def run(limit_mib: float) -> Service:
         agent = Agent(limit=limit_mib, per_run=20, cpu=0.05)

@@ -13,6 +13,7 @@ from agentscaler.core.learn import build_context
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.target import Pod
 from tests.closed_loop import HOUR, Agent, Service, least_loaded
+from tests.effort import seeds
 from tests.worlds import FLOOD, POLICY, START, TARGET, Loop, condition, observe, without_hold
 
 UP_TO_20 = {"tuning": {"replicas": {"max": 20}}}
@@ -127,7 +128,7 @@ def test_open_sessions_hold_their_pods_when_only_short_ones_have_ended() -> None
     assert (decision.needed, decision.settings.replicas, decision.kept[0].limit) == (1, 3, "running-runs")
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_long_sessions_are_not_cut_when_the_load_falls(seed: int) -> None:
     agent = Agent(seconds=1800, sigma=1, per_run=0.5, timeout=1e9, grace=600)
     spec = {"tuning": {"replicas": {"max": 20}, "intervalSeconds": 60}}

@@ -5,7 +5,7 @@ import random
 import re
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api.signals import Signals
@@ -21,6 +21,7 @@ from agentscaler.signals.query.item import quantile_row
 from agentscaler.signals.query.plan import MAX_QUERIES, plan
 from agentscaler.signals.query.promql import Dialect, quote, spellings
 from agentscaler.signals.query.request import FIELDS, Override, SignalRequest, overrides_of
+from tests.effort import examples
 
 SERVER = Server("main", "http://host", scrape_interval_seconds=5, matchers=(("cluster", 'a"b'),))
 GENERIC = PRESETS["generic"].metrics
@@ -56,14 +57,14 @@ requests_ = st.lists(
 )
 
 
-@settings(max_examples=30)
+@examples(30)
 @given(requests_)
 def test_no_mixture_of_objects_exceeds_the_budget(requests: list[SignalRequest]) -> None:
     made = plan(SERVER, GENERIC, requests)
     assert len(made.quick) + min(made.slow_slots, len(made.slow)) <= MAX_QUERIES
 
 
-@settings(max_examples=30)
+@examples(30)
 @given(requests_, st.randoms(use_true_random=False))
 def test_the_order_of_objects_changes_nothing(requests: list[SignalRequest], rng: random.Random) -> None:
     shuffled = requests[:]

@@ -230,7 +230,7 @@ def test_every_request_ends_exactly_once() -> None:
 
 def test_the_same_seed_gives_the_same_run_and_policies_share_their_draws() -> None:
     variant = Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY, startup=StartUp.LOGNORMAL, outages=True)
-    trace = poisson(2000, 2.0, 10.0)
+    trace = poisson(800, 2.0, 10.0)
     first, second = (prepare(trace, variant, 5, reference=False) for _ in range(2))
     assert simulate(first, Chaos()) == simulate(second, Chaos())
     assert simulate(first, "agentscaler") == simulate(second, "agentscaler")

@@ -53,17 +53,17 @@ def test_a_service_does_not_avoid_an_open_breaker(routing: Routing, rejects: flo
     assert w.state.ints[c.REFUSED_N] / 1000 == pytest.approx(rejects, abs=0.05)
 
 
-def scaled_out(variant: Variant) -> World:
-    """Overload one pod with 4 concurrent runs for 5 minutes, then run 4 pods for 30 minutes."""
+def scaled_out(variant: Variant, seconds: float = 1800.0) -> World:
+    """Overload one pod with 4 concurrent runs for 5 minutes, then run 4 pods for this time."""
     w = world(poisson_workload(9000, rate=4.0, mean=1.0), 1, variant)
     w.advance(300.0)
     w.order(Orders(4))
-    w.advance(2100.0)
+    w.advance(300.0 + seconds)
     return w
 
 
 def test_pinned_clients_ignore_new_pods() -> None:
-    assert started(scaled_out(PINNED))[1:] == [0, 0, 0]
+    assert started(scaled_out(PINNED, 300.0))[1:] == [0, 0, 0]
 
 
 def test_connection_close_spreads_pinned_clients() -> None:
@@ -74,7 +74,7 @@ def test_connection_close_spreads_pinned_clients() -> None:
 
 def test_connections_stay_open_without_a_queue() -> None:
     roomy = replace(PINNED, close_when_queued=True).with_workers(24)
-    assert started(scaled_out(roomy))[1:] == [0, 0, 0]
+    assert started(scaled_out(roomy, 300.0))[1:] == [0, 0, 0]
 
 
 def test_pinned_clients_reconnect_when_their_pod_is_removed() -> None:

@@ -62,7 +62,7 @@ def test_static_replicas_is_the_minimum_that_meets_the_slo() -> None:
 
 
 def test_rows_have_the_published_fields_and_add_up() -> None:
-    case = prepare(trace(), Variant(), 0)
+    case = prepare(trace(seconds=600.0), Variant(), 0)
     row = simulate(case, Static(1))
     assert tuple(row.published()) == ROW_FIELDS
     assert row.late_percent == pytest.approx(100 * (row.late + row.timed_out) / row.offered)
@@ -89,7 +89,7 @@ def test_reversal_is_an_opposite_change_within_five_minutes() -> None:
 
 
 def test_a_timeline_has_one_entry_for_each_decision() -> None:
-    case = prepare(trace(), Variant(), 0, reference=False)
+    case = prepare(trace(rate=0.2), Variant(), 0, reference=False)
     noted = Timeline()
     row = simulate(case, Static(2), noted)
     assert len(noted.seconds) == len(noted.running) == len(noted.pod_seconds) == 120
