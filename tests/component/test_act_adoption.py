@@ -39,6 +39,7 @@ async def test_foreign_pod_with_matching_labels_is_not_annotated(stage: Stage) -
         scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"},
         tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 5}},
     )
+    await stage.until_rolled_out("theirs")
     await stage.tick(2)
     stage.agents.in_flight = {
         pod["metadata"]["name"]: 0.0 for pod in stage.pods("app=theirs") if pod["metadata"]["name"] != "canary"
@@ -56,8 +57,8 @@ async def test_missing_mount_is_reported_with_instructions(stage: Stage) -> None
     await stage.tick(2)
     delivered = stage.condition("Delivered")
     assert (delivered["status"], delivered["reason"]) == ("False", "NotMounted")
-    assert "one-settings" in delivered["message"]
-    assert "/etc/agentscaler" in delivered["message"]
+    assert "configMap: {name: one-settings, optional: true}" in delivered["message"]
+    assert "mountPath: /etc/agentscaler" in delivered["message"]
 
 
 async def test_target_not_found_clears_when_the_deployment_appears(stage: Stage) -> None:

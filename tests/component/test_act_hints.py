@@ -44,12 +44,12 @@ async def test_changed_hint_reaches_a_gate_and_changes_nothing_else(stage: Stage
     stage.apply(gate=SHARED, tuning=FIXED, delivery={"mode": mode})
     await stage.settle()
     assert written(stage) == (40, 1)
-    before, marks = visible(stage), [pod["metadata"]["annotations"].get(TOUCHED) for pod in stage.pods()]
+    before, marks = visible(stage), [pod["metadata"].get("annotations", {}).get(TOUCHED) for pod in stage.pods()]
     hints.update(horizon_seconds=120, preferred_runs=None)
     await stage.tick(6)
     assert written(stage) == (120, None)
     assert visible(stage) == before
-    assert [pod["metadata"]["annotations"].get(TOUCHED) for pod in stage.pods()] != marks
+    assert [pod["metadata"].get("annotations", {}).get(TOUCHED) for pod in stage.pods()] != marks
 
 
 @pytest.mark.usefixtures("hints")
@@ -90,3 +90,4 @@ async def test_dry_run_writes_no_hints(stage: Stage, hints: Hints) -> None:
     await stage.tick(4)
     assert stage.find(path) == before
     assert "horizonSeconds" not in str(before)
+    assert stage.condition("ScalingActive")["reason"] == "RecommendOnly"

@@ -25,7 +25,8 @@ async def test_rollout_and_scale_in_keep_the_service_ready(stage: Stage) -> None
     await stage.settle()
     ready = stage.condition("Ready")
     containers = [{**TEMPLATE["spec"]["containers"][0], "image": "agent:2"}]
-    for change in ({"template": {"spec": {"containers": containers}}}, {"replicas": 1}):
+    starts_slowly = {"annotations": {"agentscaler.dev/start-up-seconds": "1"}}
+    for change in ({"template": {"metadata": starts_slowly, "spec": {"containers": containers}}}, {"replicas": 1}):
         stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": change})
         await stage.settle()
     assert [pod["spec"]["containers"][0]["image"] for pod in stage.pods()] == ["agent:2"]

@@ -158,6 +158,18 @@ async def test_idle_service_scales_in_only_when_not_paused(stage: Stage) -> None
     await until_size(stage, 1)
 
 
+async def test_busy_service_scales_out_only_when_that_direction_is_not_paused(stage: Stage) -> None:
+    stage.agents.values |= dict.fromkeys((SignalName.IN_FLIGHT, *RATES), 12.0)
+    stage.apply(tuning=tuning(max=3), paused=True)
+    assert await sizes_in(stage, 3) == [1] * 3
+    assert state_of(stage, "ScalingActive") == ("False", "Paused")
+    stage.apply(tuning=tuning(max=3), pausedScaleOut=True)
+    assert await sizes_in(stage, 3) == [1] * 3
+    assert stage.conditions()["ScalingActive"] == "True"
+    stage.apply(tuning=tuning(max=3), pausedScaleIn=True)
+    await until_size(stage, 3)
+
+
 async def test_hpa_on_the_target_is_not_overridden_until_it_is_deleted(blind: Stage) -> None:
     metadata = {"name": "rival", "namespace": blind.namespace}
     spec = {"scaleTargetRef": THEIRS, "maxReplicas": 2}

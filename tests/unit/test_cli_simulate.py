@@ -241,10 +241,10 @@ def test_hindsight_compares_each_row_with_the_best_fixed_pair(tmp_path: Path) ->
     assert all(row["cost_ratio_hindsight"] > 1.5 for row in rows_of(out))
 
 
-def test_each_run_of_the_same_seed_gives_the_same_rows(brief: Path, tmp_path: Path) -> None:
+def test_each_run_of_the_same_seed_gives_the_same_rows(load: Path, tmp_path: Path) -> None:
     files = [tmp_path / f"{number}.json" for number in range(2)]
     for file in files:
-        assert invoke("--trace", brief, "--policy", "agentscaler", "--json", file).exit_code == 0
+        assert invoke("--trace", load, "--policy", "agentscaler", "--json", file).exit_code == 0
     assert files[0].read_text() == files[1].read_text()
 
 

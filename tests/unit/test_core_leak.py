@@ -16,7 +16,7 @@ from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.stored import stored_memory
 from tests.closed_loop import HOUR, MIB, Service
-from tests.effort import sampled, seeds
+from tests.effort import seeds
 from tests.leaking import BASE_MIB, LIFETIME_SECONDS, LIMIT_MIB, REPLACING, aging, leak
 
 SEEDS = seeds(4)
@@ -207,7 +207,7 @@ def test_no_pod_is_removed_on_unknown_data(missing: SignalName | None, monkeypat
 
 
 @pytest.mark.parametrize("is_recorded", [True, False])
-@pytest.mark.parametrize("seconds", sampled([0, 15, 30, 45, 60]))
+@pytest.mark.parametrize("seconds", [0, 15, 30, 45, 60])
 def test_restart_at_any_step_loses_no_capacity_and_leaves_no_extra_pod(seconds: int, is_recorded: bool) -> None:
     service = begun().run(seconds)
     stored = service.state if is_recorded else service.decisions[-2][1].state

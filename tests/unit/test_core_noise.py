@@ -63,4 +63,4 @@ def test_workers_approach_the_fit_from_below_and_settle() -> None:
     assert min(hour[-1][0] for hour in hours) >= 0.8 * FITS
     assert sum(map(len, hours)) <= 13 * len(hours)
     later = sum(len(distinct(each)) for each in both) - sum(map(len, hours))
-    assert later <= 2, "changes in the second hour, of all seeds together"
+    assert later <= len(SEEDS) / 5, "changes in the second hour, of all seeds together"

@@ -251,6 +251,7 @@ async def test_connection_failure_is_unavailable_with_a_stable_message() -> None
             await api.get(DEPLOYMENTS.path("a", "b"))
         messages.add(str(raised.value))
     assert len(messages) == 1
+    assert api.failures["Unavailable"] >= 2
     api.close()
 
 

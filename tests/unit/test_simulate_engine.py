@@ -24,6 +24,7 @@ from agentscaler.simulate.engine.world import Orders, TooManyPodsError, World
 from agentscaler.simulate.policies import Static
 from agentscaler.simulate.run import play, prepare, simulate
 from agentscaler.simulate.traces.recording import Trace
+from tests.effort import scaled
 from tests.simulated import workload, world
 
 ONE_SLOT = Variant().with_workers(1)
@@ -230,7 +231,7 @@ def test_every_request_ends_exactly_once() -> None:
 
 def test_the_same_seed_gives_the_same_run_and_policies_share_their_draws() -> None:
     variant = Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY, startup=StartUp.LOGNORMAL, outages=True)
-    trace = poisson(800, 2.0, 10.0)
+    trace = poisson(scaled(2000), 2.0, 10.0)
     first, second = (prepare(trace, variant, 5, reference=False) for _ in range(2))
     assert simulate(first, Chaos()) == simulate(second, Chaos())
     assert simulate(first, "agentscaler") == simulate(second, "agentscaler")

@@ -10,6 +10,7 @@ import pytest
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.model import RESILIENCE4J, Routing, Variant
 from agentscaler.simulate.engine.world import Orders, World
+from tests.effort import scaled
 from tests.simulated import poisson_workload, workload, world
 
 PINNED = Variant(routing=Routing.PINNED).with_workers(2)
@@ -63,7 +64,7 @@ def scaled_out(variant: Variant, seconds: float = 1800.0) -> World:
 
 
 def test_pinned_clients_ignore_new_pods() -> None:
-    assert started(scaled_out(PINNED, 300.0))[1:] == [0, 0, 0]
+    assert started(scaled_out(PINNED, scaled(1800)))[1:] == [0, 0, 0]
 
 
 def test_connection_close_spreads_pinned_clients() -> None:
@@ -74,7 +75,7 @@ def test_connection_close_spreads_pinned_clients() -> None:
 
 def test_connections_stay_open_without_a_queue() -> None:
     roomy = replace(PINNED, close_when_queued=True).with_workers(24)
-    assert started(scaled_out(roomy, 300.0))[1:] == [0, 0, 0]
+    assert started(scaled_out(roomy, scaled(1800)))[1:] == [0, 0, 0]
 
 
 def test_pinned_clients_reconnect_when_their_pod_is_removed() -> None:

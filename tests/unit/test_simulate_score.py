@@ -89,9 +89,9 @@ def test_reversal_is_an_opposite_change_within_five_minutes() -> None:
 
 
 def test_a_timeline_has_one_entry_for_each_decision() -> None:
-    case = prepare(trace(rate=0.2), Variant(), 0, reference=False)
+    case = prepare(trace(rate=0.2, service=80.0), Variant(), 0, reference=False)
     noted = Timeline()
     row = simulate(case, Static(2), noted)
     assert len(noted.seconds) == len(noted.running) == len(noted.pod_seconds) == 120
-    assert noted.late[-1] <= row.late
+    assert 0 < noted.late[-1] <= row.late
     assert set(noted.wanted[1:]) == {2}
