@@ -176,20 +176,21 @@ class Stage:
         )
 
     async def settle(self, name: str = "one") -> None:
-        """Run passes until the object is Ready, is not Reconciling, and a later decision has written nothing.
+        """Run passes until the object is Ready, is not Reconciling, a decision has seen that, and a pass is quiet.
 
-        A quiet pass is not enough, because most passes make no decision.
+        Most passes make no decision, and the first decision on the ready pods can write the status.
         """
         written: Counter[tuple[str, str]] | None = None
         since = self.now
 
         def is_quiet() -> bool:
             nonlocal written, since
-            if not self.is_settled(name) or self.writes() != written:
-                written, since = self.writes(), self.now
+            before, written = written, self.writes()
+            if not self.is_settled(name) or before is None:
+                since = self.now
                 return False
             states = (each.state for each in self.loop._scheduler.objects.values() if each.record.name == name)
-            return any(state is not None and state.decided_at >= since for state in states)
+            return written == before and any(state is not None and state.decided_at >= since for state in states)
 
         await self.until(is_quiet, f"{name} Ready and not Reconciling")
 
