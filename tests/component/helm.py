@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from pathlib import Path
 from typing import Any, Final
@@ -17,8 +18,8 @@ CHART: Final = ROOT / "charts" / "agentscaler"
 VERSIONS: Final = ("helm", "helm3")
 LATEST_UNLESS_FULL: Final = ("helm", pytest.param("helm3", marks=pytest.mark.full))
 """Fixture parameters for tests that only `make test FULL=1` repeats with Helm 3."""
-FRUGAL: Final = {"GOMAXPROCS": "1", "GOGC": "400"}
-"""Go's settings for less CPU time."""
+GO_SETTINGS: Final = {name: os.environ[name] for name in ("GOMAXPROCS", "GOGC") if name in os.environ}
+"""The settings with which `make test` saves CPU time."""
 RELEASE: Final = "agentscaler"
 NAMESPACE: Final = "agentscaler-system"
 URL: Final = {"prometheus": {"main": {"url": "http://prometheus:9090"}}}
@@ -67,7 +68,7 @@ class Helm:
                 "HOME": str(self.directory),
                 "KUBECONFIG": str(self.kubeconfig),
                 **homes,
-                **FRUGAL,
+                **GO_SETTINGS,
             },
         )
         if finished.returncode != 0:

@@ -11,9 +11,9 @@ from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, HORIZONTAL_POD_AUTOSCALERS
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.act_stage import RATES, Stage
+from tests.component.test_act_sizes import THEIRS
 
 EVERY_DAY = {"start": "00:00", "end": "24:00"}
-THEIRS = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "theirs"}
 UNSTABILIZED = {"scaleDown": {"stabilizationWindowSeconds": 0}}
 
 

@@ -15,7 +15,7 @@ from aiohttp import ClientError
 
 from tests.component.peers_stage import Pod, stage  # noqa: F401 - a fixture
 from tests.component.standby_stage import Standby
-from tests.conftest import FULL
+from tests.effort import FULL
 
 SERVICES, CYCLES = 5, 20 if FULL else 2
 """With FULL=1, there are 100 cycles in all."""
