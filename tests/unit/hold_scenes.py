@@ -24,7 +24,7 @@ class Stage:
     """A gate between an agent that makes one call per run, and a provider that answers with `answer`."""
 
     def __init__(self, stack):
-        self._stack, self.received, self.finished = stack, Counter(), []
+        self._stack, self.received, self.finished, self.failed = stack, Counter(), [], []
 
     @property
     def now(self):
@@ -42,8 +42,8 @@ class Stage:
 
         async def agent(request):
             prompt = await request.text()
-            if (status := await self.call(prompt, retries=2)) == 200:
-                self.finished.append(prompt)
+            status = await self.call(prompt, retries=2)
+            (self.finished if status == 200 else self.failed).append(prompt)
             return web.Response(status=200 if status == 200 else 502)
 
         self._listen, admin, self._egress = (Address(HOST, free_port()) for _ in range(3))
@@ -78,7 +78,7 @@ class Stage:
                 result = "timeout" if isinstance(error, TimeoutError) else "connection error"
                 continue
             result = reply.status
-            if result < 500 or reply.headers.get("x-should-retry") == "false":
+            if (result < 500 and result != 429) or reply.headers.get("x-should-retry") == "false":
                 break
         return result
 
@@ -193,6 +193,22 @@ async def short_hold(stage):
     return await asyncio.gather(*calls)
 
 
+async def tight_limit(stage):
+    """Two runs per second send the same prompt. After 8 s, the limit falls from one call per second to a tenth."""
+    free_at = 0
+
+    async def answer(*_):
+        nonlocal free_at
+        if stage.now < free_at:
+            return 429
+        free_at = stage.now + (1 if stage.now < 8 else 10)
+        return 200
+
+    await stage.start(answer, workers=8)
+    await asyncio.gather(*(stage.run("same", each / 2) for each in range(120)))
+    return len(stage.finished), len(stage.failed)
+
+
 async def play(scene):
     random.seed(0)
     async with AsyncExitStack() as stack:
@@ -202,5 +218,6 @@ async def play(scene):
 if __name__ == "__main__":
     logging.disable(logging.WARNING)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, bad_prompt, short_hold)
+    scenes += (tight_limit,)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

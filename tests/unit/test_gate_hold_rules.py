@@ -85,6 +85,21 @@ def test_a_limit_is_worth_a_retry_only_after_it_has_passed():
     assert not kind.is_worth_a_retry(6)
 
 
+def test_a_tight_limit_keeps_recovering_if_new_calls_take_its_quota():
+    def recovers_after_a_minute(*, has_recovered, refusals):
+        kind = RateLimits().kind(*CHAT)
+        kind.succeeded(0, failures=int(has_recovered))
+        for now in range(10, 70, 10):
+            for ago in refusals:
+                kind.throttled(now - ago, failures=1)
+            kind.succeeded(now, failures=0)
+        return kind.recovers(60)
+
+    assert recovers_after_a_minute(has_recovered=True, refusals=(9, 1))
+    assert not recovers_after_a_minute(has_recovered=False, refusals=(9, 1)), "the prompts may be too large"
+    assert not recovers_after_a_minute(has_recovered=True, refusals=(1,)), "the limit has never refused all calls"
+
+
 def test_the_flex_tier_is_never_held():
     assert holds(RateLimits(), OTHERS["tier"]) == [0, 0, 0]
 

@@ -70,3 +70,9 @@ def test_a_full_hold_neither_ends_the_retries_of_an_sdk_nor_delays_its_fallback_
     (few, few_seconds), (many, _) = seen["short_hold"]
     assert (few, many) == (503, 200)
     assert few_seconds < 35
+
+
+def test_a_tight_limit_rejects_runs_before_they_start_even_if_their_prompts_are_the_same(seen):
+    finished, failed_after_start = seen["tight_limit"]
+    assert finished >= 12
+    assert failed_after_start <= 4

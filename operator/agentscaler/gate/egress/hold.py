@@ -95,8 +95,9 @@ class Holds:
         self.runtime, self.work, self._never = runtime, work, never
         self.limits = RateLimits()
         self.waiting: set[Hold] = set()
-        self.returned: TTLCache[Hashable, tuple[int, float]] = TTLCache(2_000, 60)
-        """The number of failures, and the time of the first, of the calls whose client has just got a 429."""
+        self.returned: TTLCache[Hashable, list[tuple[int, float]]] = TTLCache(2_000, 60)
+        """The number of failures, and the time of the first, of each call whose client has just got a 429. Several
+        runs can send the same prompt, and the retry of each must be held."""
         self.calls: TTLCache[Hashable, _Call] = TTLCache(2_000, 120)
         """The calls that have failed, by their identity and the number of the SDK's next retry."""
         self._targets: LRUCache[Route, _Health] = LRUCache(MAX_ROUTES)
@@ -172,7 +173,8 @@ class Hold:
         self._call = (holds.calls.get((self._identity(), retries)) if retries else None) or _Call(now)
         spacing = _SPACING_SECONDS * min(retries, 2) if self.applies and self._route.last_status in (502, 504) else 0
         self._turn = Turn(now, now + min(spacing, self._left_seconds_of_outage()) if spacing else now)
-        earlier = holds.returned.pop(self._identity(), None) if holds.returned else None
+        alike = holds.returned.get(self._identity()) if holds.returned else None
+        earlier = alike.pop(0) if alike else None
         self._throttled, self._throttled_since = earlier or (0, now)
         self._earlier_seconds = -math.inf if timeout.asks_for_hold else earlier and now - self._throttled_since
         # The client's retry after a 429 needs the budget too, because refused calls may count against the limit.
@@ -337,7 +339,8 @@ class Hold:
         if self.applies:
             self._holds.calls[self._identity(), self._retries + 1] = self._call
         if self._status == 429 and self.is_repeatable:
-            self._holds.returned[self._identity()] = self._throttled, self._throttled_since
+            alike = self._holds.returned.get(self._identity(), [])
+            self._holds.returned[self._identity()] = [*alike, (self._throttled, self._throttled_since)]
 
     def _identity(self) -> Hashable:
         return id(self._kind), len(self.body.content), zlib.crc32(self.body.content)

@@ -31,7 +31,7 @@ class Kind:
     """The history of the calls that a provider cannot tell apart, except by their prompts.
 
     Attributes:
-        recovered_at: When a throttled call last succeeded.
+        recovered_at: When a throttled call last succeeded, or a new call took the quota that it was waiting for.
         refused_share: The moving average of the first attempts that were throttled.
         refused_since: The first 429 since the last success.
         blocked_at: When calls last got nothing but 429 for a while.
@@ -62,10 +62,11 @@ class Kind:
 
     def succeeded(self, now: float, failures: int) -> None:
         """Record the success of a call that was throttled this often before."""
-        self.worked_at, self.refused_since, self.has_resumed = now, math.inf, self.throttled_at > -math.inf
-        if failures:
+        # A tight limit admits few calls, and any may be a new one. If the recovery lapsed, the whole queue would start.
+        if failures or (self.blocked_at > self.worked_at and self.recovers(now)):
             self.recovered_at = now
-        else:
+        self.worked_at, self.refused_since, self.has_resumed = now, math.inf, self.throttled_at > -math.inf
+        if not failures:
             self.refused_share -= _SMOOTHING * self.refused_share
 
     def throttled(self, now: float, failures: int) -> None:
