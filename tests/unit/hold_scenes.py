@@ -209,6 +209,24 @@ async def tight_limit(stage):
     return len(stage.finished), len(stage.failed)
 
 
+async def late(stage):
+    """Calls need 22 of their 30 s, and the provider refuses them from second 30 to 42."""
+    paid = Counter()
+
+    async def answer(_, prompt):
+        if 30 <= stage.now < 42:
+            return 503
+        paid[prompt] += 1
+        return await asyncio.sleep(22, 200)
+
+    async def call(at_seconds):
+        await asyncio.sleep(at_seconds)
+        return await stage.call(str(at_seconds), timeout_seconds=30, retries=2)
+
+    await stage.start(answer)
+    return await asyncio.gather(*map(call, (0, 31, 32, 38))), list(paid.values())
+
+
 async def play(scene):
     random.seed(0)
     async with AsyncExitStack() as stack:
@@ -218,6 +236,6 @@ async def play(scene):
 if __name__ == "__main__":
     logging.disable(logging.WARNING)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, bad_prompt, short_hold)
-    scenes += (tight_limit,)
+    scenes += (tight_limit, late)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -76,3 +76,7 @@ def test_a_tight_limit_rejects_runs_before_they_start_even_if_their_prompts_are_
     finished, failed_after_start = seen["tight_limit"]
     assert finished >= 12
     assert failed_after_start <= 4
+
+
+def test_a_held_call_is_not_sent_with_too_little_of_its_timeout_left(seen):
+    assert seen["late"] == [[200] * 4, [1] * 4]

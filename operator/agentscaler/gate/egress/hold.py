@@ -40,6 +40,7 @@ PROBES_PER_OPEN_PERIOD: Final = 10
 _SPACING_SECONDS: Final = 4.0
 """Delay of a client's first retry after a 502 or 504, which only the client may repeat. Later ones wait twice that."""
 _POLL_SECONDS: Final = 0.25
+_ANSWER_DECAY: Final = 0.9
 _STATELESS: Final = re.compile(
     r"(/(moderations|rerank|count_tokens|input_tokens|tokenize|interactions|images/\w+|audio/(speech|trans\w+))"
     r"|:(countTokens|predict))/?$"
@@ -62,6 +63,7 @@ class _Health:
         failed_in: The duration of the latest failed attempt.
         hang_seconds: The longest timeout with which a call would wait in vain as that one did, or 0 if it was quick.
         is_silent: Whether that attempt ended without a status.
+        answer_seconds: The longest time that a recent success took to begin its response.
     """
 
     route: Route
@@ -72,6 +74,7 @@ class _Health:
     failed_in: float = 0.0
     hang_seconds: float = 0.0
     is_silent: bool = False
+    answer_seconds: float = 0.0
 
 
 @dataclass(slots=True)
@@ -146,6 +149,7 @@ class Hold:
         applies: Whether the call may be held at all.
         is_repeatable: Whether the call may be held and creates nothing, so that it can be sent twice.
         history: What the circuit breaker knows about the call.
+        health: The state of its target.
         has_waited: Whether the request has been held.
     """
 
@@ -162,8 +166,8 @@ class Hold:
         now, retries = time.monotonic(), client_retries(request.headers)
         self._holds, self.body, self.provider, self.target, self.timeout = holds, body, provider, target, timeout
         self._route = provider.route(target)
-        self._health = holds.health(self._route)
-        self.applies = self._health.holds
+        self.health = holds.health(self._route)
+        self.applies = self.health.holds
         self.is_repeatable = self.applies and _creates_nothing(request, target, body)
         self.history = CallHistory(
             counted=retries > 0, release_at=timeout.release_at, counts_rate_limits=False, is_paced=True
@@ -190,13 +194,13 @@ class Hold:
         return is_overload and self._status == 429 and now - self._throttled_since >= STUCK_SECONDS
 
     @property
-    def is_silent(self) -> bool:
-        """Whether the target's latest failure had no status."""
-        return self._health.is_silent
+    def is_late(self) -> bool:
+        """Whether the hold has left too little time. The provider would bill the call, and then the client's retry."""
+        return self.has_waited and self.timeout.needs_restart(self.health.answer_seconds)
 
     async def wait(self) -> bool:
-        """Wait for the next attempt. Return False if the client should get the last 429 or the breaker's refusal."""
-        budget = self._health.budget
+        """Wait for the next attempt. Return False if the client should get the last 429 or the gate's refusal."""
+        budget = self.health.budget
         budget.waiting.add(self._turn)
         self._holds.waiting.add(self)
         try:
@@ -209,14 +213,15 @@ class Hold:
         finally:
             budget.waiting.remove(self._turn)
             self._holds.waiting.remove(self)
-        if not is_sent:
-            self._remember()
-        return is_sent
+        if is_sent and not self.is_late:
+            return True
+        self._remember()
+        return False
 
     @contextmanager
     def attempt(self) -> Iterator[None]:
         """Record the start of an attempt, and watch it for a sign of recovery."""
-        ended, health = self._holds.work.ended_runs, self._health
+        ended, health = self._holds.work.ended_runs, self.health
         self._sent_at, self._was_open = time.monotonic(), self._route.circuit.state is not BreakerState.CLOSED
         if not self._route.failed_calls:
             health.runs_before = ended
@@ -230,13 +235,15 @@ class Hold:
 
     def succeeded(self) -> None:
         """Record a successful attempt."""
-        self._health.budget.succeeded(ends_outage=self._is_probe)
+        now, health = time.monotonic(), self.health
+        health.budget.succeeded(ends_outage=self._is_probe)
+        health.answer_seconds = max(now - self._sent_at, _ANSWER_DECAY * health.answer_seconds)
         if self.applies:
-            self._kind.succeeded(time.monotonic(), self._throttled)
+            self._kind.succeeded(now, self._throttled)
 
     def timed_out(self, *, by_client: bool) -> None:
         """Record an attempt that its client or the gate has given up."""
-        health = self._health
+        health = self.health
         health.failed_in, health.is_silent = time.monotonic() - self._sent_at, by_client
         limit_seconds = (self.timeout.seconds or 0.0) if by_client else math.inf
         health.hang_seconds = limit_seconds if health.failed_in >= HANG_SECONDS else 0.0
@@ -248,7 +255,7 @@ class Hold:
             status: The status that the failure amounts to, or None if the call has certainly not reached the provider.
             delay_seconds: The delay that the provider asks for. It is infinite if the call must not be repeated.
         """
-        now, turn, health = time.monotonic(), self._turn, self._health
+        now, turn, health = time.monotonic(), self._turn, self.health
         health.budget.failed(now, is_throttled=status == 429)
         health.failed_at, health.failed_in, health.is_silent = now, now - self._sent_at, not self._route.last_status
         health.hang_seconds = math.inf if status != 429 and health.failed_in >= HANG_SECONDS else 0.0
@@ -277,7 +284,7 @@ class Hold:
 
     def _accepted(self) -> None:
         """End an outage of quick refusals, because this attempt is not refused. Its answer may take minutes."""
-        route, health = self._route, self._health
+        route, health = self._route, self.health
         if self._is_probe and route.failed_calls and route.failed_at <= self._sent_at and not health.hang_seconds:
             route.circuit.close()
             health.budget.succeeded(ends_outage=True)
@@ -291,7 +298,7 @@ class Hold:
 
     def _decide(self) -> bool | None:
         """Return whether the call is sent now or not at all, or None if it waits."""
-        now, budget, is_open = time.monotonic(), self._health.budget, self._holds.is_open(self._route)
+        now, budget, is_open = time.monotonic(), self.health.budget, self._holds.is_open(self._route)
         if not self._turn.failures and self._route.worked_at > self._turn.arrived_at:
             return True  # a later call has succeeded, so there is no outage to wait for
         # Pods share a limit. With the budget alone, one that has few successes would fall further behind.
@@ -305,14 +312,14 @@ class Hold:
             return None
         # A provider that fails quickly can give its own answer. A client that waits may outlast one that hangs.
         has_429 = self._is_throttled and self._failed_at < math.inf
-        hang_seconds = self._health.hang_seconds
+        hang_seconds = self.health.hang_seconds
         would_hang = is_open and SHORT_TIMEOUT_SECONDS < (self.timeout.seconds or hang_seconds) <= hang_seconds
         has_fallback = self.timeout.is_capped or (not self.applies and self._retries <= FREE_RETRIES)
         return not (has_429 or (would_hang and has_fallback))
 
     @property
     def _is_throttled(self) -> bool:
-        return self._status == 429 and self._health.budget.is_throttled
+        return self._status == 429 and self.health.budget.is_throttled
 
     @property
     def _is_over(self) -> bool:

@@ -81,10 +81,12 @@ class ProviderCall:
             with self._metrics.pausing(self._provider.name):
                 is_sent = await self._hold.wait()
             if not is_sent:
-                what = f"Provider {self._provider.name} is not responding, so its circuit breaker is open."
                 if self._throttled is not None:
                     return self._throttled
-                return self._error(recipient, 503, what, is_silent=self._hold.is_silent)
+                if self._hold.is_late:
+                    return refusal(503, "The call was held, and too little of its timeout is left. Send it again.", 1)
+                what = f"Provider {self._provider.name} is not responding, so its circuit breaker is open."
+                return self._error(recipient, 503, what, is_silent=self._hold.health.is_silent)
             self._throttled = None
             if (response := await self._attempt(destination, recipient)) is not None:
                 return response
