@@ -67,8 +67,8 @@ class _Health:
     """
 
     route: Route
+    holds: bool
     budget: RetryBudget = field(default_factory=RetryBudget)
-    holds: bool = True
     runs_before: int = 0
     failed_at: float = -math.inf
     failed_in: float = 0.0
@@ -107,15 +107,12 @@ class Holds:
 
     def applies(self, provider: str, operation: Operation) -> bool:
         """Return whether such calls may be held."""
-        return provider not in self._never and not (
-            operation is Operation.EMBEDDING and provider + EMBEDDINGS in self._never
-        )
+        name = provider + EMBEDDINGS if operation is Operation.EMBEDDING else provider
+        return provider not in self._never and name not in self._never
 
     def health(self, route: Route) -> _Health:
         """Return the state of a target."""
-        return self._targets.setdefault(
-            route, _Health(route, holds=self.applies(route.provider, route.target.operation))
-        )
+        return self._targets.setdefault(route, _Health(route, self.applies(route.provider, route.target.operation)))
 
     def is_open(self, route: Route) -> bool:
         """Return whether a breaker acts. One that no call has tested for its open duration does not."""
@@ -165,7 +162,7 @@ class Hold:
     ) -> None:
         now, retries = time.monotonic(), client_retries(request.headers)
         self._holds, self.body, self.provider, self.target, self.timeout = holds, body, provider, target, timeout
-        self._route = provider.route(target)
+        self.request, self._route = request, provider.route(target)
         self.health = holds.health(self._route)
         self.applies = self.health.holds
         self.is_repeatable = self.applies and _creates_nothing(request, target, body)

@@ -52,30 +52,26 @@ class _TimedOutError(_HungUpError, TimeoutError):
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """Where a call is sent."""
+    """Where a call is sent. `timeout_seconds` limits each attempt, including its response."""
 
     session: ClientSession
     upstream: Upstream
     url: URL
     follow_ups: FollowUps
+    timeout_seconds: float | None
 
 
 class ProviderCall:
-    """One proxied call. Headers and bodies are never logged, because they contain API keys and user content.
+    """One proxied call. Headers and bodies are never logged, because they contain API keys and user content."""
 
-    `timeout_seconds` limits each attempt, including its response.
-    """
-
-    def __init__(
-        self, request: web.BaseRequest, hold: Hold, metrics: EgressMetrics, timeout_seconds: float | None
-    ) -> None:
-        self._request, self._hold, self._metrics = request, hold, metrics
-        self._body, self._provider, self._client_timeout = hold.body, hold.provider, hold.timeout
-        self._timeout_seconds = None if "Upgrade" in request.headers else timeout_seconds
+    def __init__(self, hold: Hold, metrics: EgressMetrics, destination: Destination, recipient: Recipient) -> None:
+        self._hold, self._metrics, self._destination, self._recipient = hold, metrics, destination, recipient
+        self._request, self._provider, self._client_timeout = hold.request, hold.provider, hold.timeout
+        self._timeout_seconds = None if "Upgrade" in hold.request.headers else destination.timeout_seconds
         self._throttled: web.Response | None = None
         self._has_warned = False
 
-    async def forward(self, destination: Destination, recipient: Recipient) -> web.StreamResponse:
+    async def forward(self) -> web.StreamResponse:
         """Retry the call until the provider responds or the hold time is over."""
         while True:
             with self._metrics.pausing(self._provider.name):
@@ -86,12 +82,12 @@ class ProviderCall:
                 if self._hold.is_late:
                     return refusal(503, "The call was held, and too little of its timeout is left. Send it again.", 1)
                 what = f"Provider {self._provider.name} is not responding, so its circuit breaker is open."
-                return self._error(recipient, 503, what, is_silent=self._hold.health.is_silent)
+                return self._error(503, what, is_silent=self._hold.health.is_silent)
             self._throttled = None
-            if (response := await self._attempt(destination, recipient)) is not None:
+            if (response := await self._attempt()) is not None:
                 return response
 
-    async def _attempt(self, destination: Destination, recipient: Recipient) -> web.StreamResponse | None:
+    async def _attempt(self) -> web.StreamResponse | None:
         """Send the call once. Return the response for the agent, or None if the call is held."""
         call: Call | None = None
         limit = asyncio.timeout(None)
@@ -100,9 +96,9 @@ class ProviderCall:
                 try:
                     with self._hold.attempt():
                         async with asyncio.timeout(self._timeout_seconds) as limit:
-                            return await self._send(call, destination, recipient)
+                            return await self._send(call)
                 except (asyncio.CancelledError, ConnectionError) as error:
-                    if not recipient.gone:
+                    if not self._recipient.gone:
                         raise
                     raise (_TimedOutError if self._client_timeout.exhausted else _HungUpError) from error
                 except ClientError as error:
@@ -113,20 +109,20 @@ class ProviderCall:
                 self._hold.timed_out(by_client=True)
             return Written(status=499)
         except ClientError as error:
-            return self._disconnected(error, recipient)
+            return self._disconnected(error)
         except TimeoutError:
             if not limit.expired():
                 raise
             self._hold.timed_out(by_client=False)
             what = f"Provider {self._provider.name} did not respond within {self._timeout_seconds:g} s."
-            return self._error(recipient, 504, f"{what} To wait longer, raise spec.gate.callTimeoutSeconds.")
+            return self._error(504, f"{what} To wait longer, raise spec.gate.callTimeoutSeconds.")
         finally:
             # An exhausted quota has no outcome for the breaker, but users should see it here.
             if call is not None and (outcome := call.outcome or ("429" if call.status == 429 else None)):
                 self._metrics.calls.labels(self._provider.name, outcome).inc()
 
-    async def _send(self, call: Call, destination: Destination, recipient: Recipient) -> web.StreamResponse | None:
-        request, upstream, url = self._request, destination.upstream, destination.url
+    async def _send(self, call: Call) -> web.StreamResponse | None:
+        request, to = self._request, self._destination
         headers = end_to_end(request.headers)
         for name in ("Host", "Expect", MAX_HOLD_HEADER):
             headers.popall(name, None)
@@ -135,14 +131,14 @@ class ProviderCall:
         if socket:
             headers["Connection"], headers["Upgrade"] = "Upgrade", "websocket"
             headers.popall("Sec-WebSocket-Extensions", None)  # the same holds for compressed frames
-        async with destination.session.request(
+        async with to.session.request(
             request.method,
-            url,
+            to.url,
             headers=headers,
-            data=self._body.pieces() if request.body_exists else None,
+            data=self._hold.body.pieces() if request.body_exists else None,
             allow_redirects=False,
-            proxy=upstream.proxy,
-            ssl=upstream.tls,
+            proxy=to.upstream.proxy,
+            ssl=to.upstream.tls,
         ) as provider_response:
             start = ResponseStart(provider_response.status, provider_response.headers)
             # The stream of a session may send nothing until its client has seen the headers.
@@ -165,13 +161,8 @@ class ProviderCall:
                     headers.popall("Content-Length", None)
                     self._throttled = web.Response(status=provider_response.status, headers=headers, body=start.data)
                 return None
-            self._body.release()  # a stream can last minutes, and other calls need the space
-            response = ProxiedResponse()
-            response.set_status(provider_response.status, provider_response.reason)
-            response.headers.extend(end_to_end(provider_response.headers))
-            destination.follow_ups.rewrite(response.headers, upstream, url, request.host)
-            await self._forward(call, provider_response, start, response, recipient)
-            return response
+            self._hold.body.release()  # a stream can last minutes, and other calls need the space
+            return await self._forward(call, provider_response, start)
 
     def _answered(self, call: Call, start: ResponseStart) -> None:
         call.answered(start.status, start.data)
@@ -189,15 +180,11 @@ class ProviderCall:
                         soon = asyncio.get_running_loop().time() + _PREAMBLE_SECONDS
                         limit.reschedule(min(limit.when() or soon, soon))
 
-    async def _forward(
-        self,
-        call: Call,
-        provider_response: ClientResponse,
-        start: ResponseStart,
-        proxied: ProxiedResponse,
-        recipient: Recipient,
-    ) -> None:
-        tokens = TokenUsage()
+    async def _forward(self, call: Call, provider_response: ClientResponse, start: ResponseStart) -> ProxiedResponse:
+        response, tokens, to = ProxiedResponse(), TokenUsage(), self._destination
+        response.set_status(provider_response.status, provider_response.reason)
+        response.headers.extend(end_to_end(provider_response.headers))
+        to.follow_ups.rewrite(response.headers, to.upstream, to.url, self._request.host)
 
         def read(piece: bytes) -> None:
             self._client_timeout.restart()
@@ -210,12 +197,13 @@ class ProviderCall:
             if start.data:
                 self._client_timeout.restart()
                 tokens.read(start.data)
-            await recipient.deliver(proxied, start.data, provider_response, read)
+            await self._recipient.deliver(response, start.data, provider_response, read)
+            return response
         finally:
             self._metrics.count_tokens(self._provider.name, self._request.method, self._request.path, tokens)
 
-    def _disconnected(self, error: ClientError, recipient: Recipient) -> web.StreamResponse | None:
-        name = self._provider.name
+    def _disconnected(self, error: ClientError) -> web.StreamResponse | None:
+        name, recipient = self._provider.name, self._recipient
         if recipient.begun:
             log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
         elif not self._has_warned:
@@ -223,14 +211,12 @@ class ProviderCall:
             log.warning("Provider %s did not respond: %s", name, reason(error))
         if not recipient.begun and self._hold.failed(None if _never_connected(error) else 502):
             return None
-        return self._error(recipient, 502, f"Provider {name} did not respond.", 1, is_silent=True)
+        return self._error(502, f"Provider {name} did not respond.", 1, is_silent=True)
 
-    def _error(
-        self, recipient: Recipient, status: int, what: str, delay: float | None = None, *, is_silent: bool = False
-    ) -> web.StreamResponse:
+    def _error(self, status: int, what: str, delay: int | None = None, is_silent: bool = False) -> web.StreamResponse:
         # An agent that handles a silent provider expects a connection error, and may not fall back on a status.
-        if recipient.begun or (is_silent and not self._hold.applies):
-            recipient.abort()
+        if self._recipient.begun or (is_silent and not self._hold.applies):
+            self._recipient.abort()
             return Written(status=status)
         return refusal(status, what, delay)
 

@@ -152,8 +152,8 @@ class EgressProxy:
                 if self._runtime.running == 0:
                     self._metrics.outside_runs.inc()
                 hold = Hold(self.holds, request, body, provider, target=target, timeout=timeout)
-                call = ProviderCall(request, hold, self._metrics, self._timeout_seconds)
-                return await call.forward(Destination(self._session, upstream, url, self._follow_ups), recipient)
+                destination = Destination(self._session, upstream, url, self._follow_ups, self._timeout_seconds)
+                return await ProviderCall(hold, self._metrics, destination, recipient).forward()
 
             if self._cache is None or not self._cache.accepts(request, target, body):
                 return await send(Client(request))

@@ -57,10 +57,8 @@ class RetryBudget:
         longest = MAX_THROTTLED_PROBE_SECONDS if self.is_throttled else MAX_PROBE_SECONDS
         interval = min(max(PROBE_SECONDS, self._probed_at - self._failing_since), longest)
         places = int(self._tokens) or int(now >= self._probed_at + interval)
-        if (
-            not places
-            or sum(each.due_at <= now and each.arrived_at < turn.arrived_at for each in self.waiting) >= places
-        ):
+        older = (each.due_at <= now and each.arrived_at < turn.arrived_at for each in self.waiting)
+        if not places or sum(older) >= places:
             return False
         self._tokens, self._probed_at = self._tokens - (self._tokens >= 1), now
         return True
