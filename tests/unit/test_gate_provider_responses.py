@@ -50,6 +50,7 @@ def test_google_states_its_delay_in_the_body() -> None:
     [
         (b'{"details":{"error_code":"enforced_spend_limit_reached"}}', True),
         (b'{"type":"usage_limit_reached"}', True),
+        (b"Weekly/Monthly Limit Exhausted", True),
         (b"Rate limit reached on tokens per day (TPD)", True),
         (b"Request too large for gpt on tokens per min (TPM)", True),
         (b"Rate limit reached on tokens per min (TPM)", False),

@@ -14,7 +14,7 @@ NOT_PROCESSED: Final = frozenset({503, 529})
 # Google uses the same message for all its limits. Only the ID of the quota shows that a limit is daily.
 _OUT_OF_QUOTA: Final = re.compile(
     rb"insufficient_quota|billing_(hard_limit|not_active|error)|budget_exceeded|(spend|usage)_limit_reached"
-    rb"|PerDay|(tokens|requests) per day|Request too large for"
+    rb"|PerDay|(tokens|requests) per day|Request too large for|(?i:(daily|weekly|monthly) limit (exhausted|reached))"
 )
 _PER_MINUTE: Final = re.compile(rb"error-code#token-limit|Allocated quota exceeded")
 """DashScope reports its limit on tokens per minute as `insufficient_quota`."""
