@@ -191,6 +191,29 @@ def test_a_new_pod_full_of_20_minute_calls_rejects_nothing(gap_seconds, request_
     play(scenario())
 
 
+def test_a_burst_of_two_programs_in_one_trace_is_not_taken_for_the_children_of_one_call():
+    async def scenario() -> None:
+        pod, numbers = Pod(1, extra_runs=0), iter(range(6))
+        assert all(
+            await arrive(random.Random(0), 6, 0.005, lambda: pod.serve(thinks(1000), traced(str(next(numbers) % 2))))
+        )
+
+    play(scenario())
+
+
+def test_a_traced_fan_out_ends_if_no_extra_run_is_allowed():
+    async def scenario() -> None:
+        pod = Pod(1, extra_runs=0)
+
+        async def parent(_: Pod) -> bool:
+            return all(await asyncio.gather(*(pod.call(pod.serve(thinks(1), traced("agent"))) for _ in range(3))))
+
+        assert await arrive(random.Random(0), 1, 1, lambda: pod.serve(parent, traced("client"))) == [False]
+        assert now() < GIVE_UP_SECONDS
+
+    play(scenario())
+
+
 def test_a_short_run_that_passes_long_ones_does_not_get_their_successors_rejected():
     async def scenario() -> None:
         pod, seconds = Pod(4), iter([*[1200] * 4, 2, *[1200] * 8])

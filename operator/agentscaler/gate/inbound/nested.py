@@ -293,7 +293,8 @@ def _evident_children(
 ) -> list[Waiter]:
     """Return the runs that continue a trace from another program, or else those that follow an unanswered call."""
     programs = _root_programs(runs)
-    if traced := [x for x in candidates if programs.get(_run(x).trace, _run(x).program) != _run(x).program]:
+    traced = [x for x in candidates if programs.get(_run(x).trace, _run(x).program) != _run(x).program]
+    if traced and (len(traced) <= len(calls) or not calls):  # each child has a call, unless the calls are unknown
         return traced
     sent_at = [now - each.sent_seconds_ago for each in calls if _awaits_response(each)]
     following = [each for each in candidates if _follows(each, sent_at, _RETURN_SECONDS)]
