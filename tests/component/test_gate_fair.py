@@ -1,4 +1,4 @@
-"""Real gates with `--caller-header`: the queue, the shared queue, WebSockets and the standby."""
+"""Real gates with `--caller-header`: the queue, the shared queue, sessions, WebSockets and the standby."""
 
 # ruff: noqa: F811 - test parameters have the names of the imported fixtures
 from __future__ import annotations
@@ -9,7 +9,7 @@ import pytest
 
 from agentscaler.gate.command import gate as command
 from tests.component.gate_stage import gate, http_client, metric, metrics, server  # noqa: F401
-from tests.component.peers_stage import Stage, eventually, stage  # noqa: F401
+from tests.component.peers_stage import MCP, Stage, eventually, stage  # noqa: F401
 from tests.component.standby_stage import asleep, pod, standby  # noqa: F401
 
 FLAG = "--caller-header=X-User"
@@ -58,6 +58,21 @@ async def test_a_peer_gives_its_spare_worker_to_a_user_and_not_to_the_batch(stag
     for each in (a, b):
         each.agent.release.set()
     assert {each.status for each in await asyncio.gather(*runs)} == {200}
+
+
+async def test_a_user_passes_a_batch_in_the_pod_of_their_sessions(stage: Stage) -> None:
+    a, b = await stage.group("ab", FLAG, "--workers=2")
+    session = {MCP: (await a.request("/mcp", json={"jsonrpc": "2.0", "id": 0, "method": "initialize"})).headers[MCP]}
+    first = a.later("/busy", headers=BATCH | session)
+    await eventually(lambda: a.agent.count("/busy") == 1)
+    batch = [b.later("/busy", headers=BATCH | session) for _ in range(3)]
+    await a.reaches("agent_queue_depth", 2)
+    user = b.later("/who", headers=USER | session)
+    await a.reaches("agent_queue_depth", 3)
+    first.cancel()
+    assert (await user).text == "a"
+    a.agent.release.set()
+    assert {each.text for each in await asyncio.gather(*batch)} == {"a"}
 
 
 @pytest.mark.parametrize("standby", [(FLAG, "--queue-size=3")], indirect=True, ids=["fair"])
