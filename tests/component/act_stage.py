@@ -82,7 +82,9 @@ class Agents:
         seen = Observation(now, {name: signal(value) for name, value in self.values.items()})
         return {request.uid: seen for request in requests}
 
-    async def history(self, requests: Sequence[SignalRequest], now: float) -> dict[str, tuple[Observation, ...]]:
+    async def history(
+        self, requests: Sequence[SignalRequest], now: float, **_: Any
+    ) -> dict[str, tuple[Observation, ...]]:
         return {request.uid: () for request in requests if now}
 
     async def agent_names(self, *_: Any) -> frozenset[str]:
@@ -127,6 +129,7 @@ class Stage:
             records=self.records,
             telemetry=self.telemetry,
             gate_image=gate_image,
+            patience_seconds=WAIT_TIMEOUT_SECONDS,
         )
 
     def close(self) -> None:

@@ -153,6 +153,7 @@ class Tenants:
         self.collector = Collector({"default": default}, PRESETS)
         self.targets = Targets(stage.api, stage.store, [stage.namespace, self.hostile])
         shared: dict[str, Any] = {name: getattr(stage, name) for name in ("store", "api", "records", "telemetry")}
+        shared["patience_seconds"] = 60.0  # The clock is the test's, so a slow machine must not cost a pass.
         self.loop = Loop(targets=self.targets, collector=self.collector, gate_image="gate:1", **shared)
         self.longest_stall = 0.0
 

@@ -85,7 +85,7 @@ class FakeCluster:
             for each in requests
         }
 
-    async def history(self, *_: Any) -> Any:
+    async def history(self, *_: Any, **__: Any) -> Any:
         return {}
 
     async def create(self, path: str, body: dict[str, Any], **_: Any) -> dict[str, Any]:

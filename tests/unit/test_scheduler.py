@@ -188,7 +188,7 @@ async def test_history_is_read_only_once_the_live_state_is_known(monkeypatch: py
     cluster.apply("a/one", tuning=TWO_PODS)
     cluster.store.put(cluster._stamped(cluster.bodies["a/one"] | {"status": {"replicas": 2}}))
     history = cluster.history
-    monkeypatch.setattr(cluster, "history", lambda *given: asked.append(cluster.now) or history(*given))
+    monkeypatch.setattr(cluster, "history", lambda *given, **_: asked.append(cluster.now) or history(*given))
     with monkeypatch.context() as patch:
         patch.setattr(fake_cluster, "LiveState", partial(LiveState, known=False))
         await cluster.tick(4)

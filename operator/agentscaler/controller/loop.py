@@ -14,7 +14,9 @@ nor call each other, and all of them after the first use the resolved spec.
 5. `report` writes status and events, and keeps decision records and metrics.
 
 A pass does not wait for the queries that an object has for itself, such as those of its overrides. The object
-continues when they end (`Loop._follow_up`), and skips the passes until then.
+continues when they end (`Loop._follow_up`), and skips the passes until then. The same holds for its history after a
+restart (`Loop._restore`). A pass waits only briefly for reads of the cluster. An object whose reads take longer is left
+as it is, and stays due.
 
 A request that a standby holds cannot wait for the next pass. While an object has a standby, each of its events
 reconciles it at once, with the signals of its last pass (`Loop._hurry`).
@@ -27,7 +29,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 from weakref import WeakSet
@@ -46,6 +48,7 @@ from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import Store
 from agentscaler.signals.collector import Collector
+from agentscaler.signals.history import History
 from agentscaler.slots import Slots
 from agentscaler.stored.decision_records import Records
 from agentscaler.telemetry.metrics import Telemetry
@@ -54,6 +57,8 @@ MAX_CONCURRENT_RECONCILES: Final = 64
 """The number of objects that are reconciled concurrently."""
 MAX_RECONCILES_OF_NAMESPACE: Final = 48
 """The same for one namespace. Its slow files or admission webhooks then leave room for the others."""
+PATIENCE_SECONDS: Final = 2.0
+"""It exceeds the reads of a busy API server, so that a new object rarely loses a pass."""
 
 log = logging.getLogger(__name__)
 
@@ -70,6 +75,7 @@ class Loop:
         telemetry: The operator's own metrics.
         gate_image: The image of the gate sidecar.
         tick_seconds: Time between two passes.
+        patience_seconds: How long a pass waits for reads of the cluster.
         owns: Returns whether this process is responsible for a namespace. See `ownership_changed`.
     """
 
@@ -84,6 +90,7 @@ class Loop:
         telemetry: Telemetry,
         gate_image: str = "",
         tick_seconds: float = 5.0,
+        patience_seconds: float = PATIENCE_SECONDS,
         owns: Callable[[str], bool] = lambda _: True,
     ) -> None:
         self._scheduler = Scheduler(store, owns, self._forget, tick_seconds)
@@ -92,6 +99,7 @@ class Loop:
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
         self._tick_seconds = tick_seconds
+        self._patience_seconds = patience_seconds
         self._slots = Slots(MAX_CONCURRENT_RECONCILES, MAX_RECONCILES_OF_NAMESPACE)
         self._wake = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -132,12 +140,12 @@ class Loop:
             with self._isolated(item):
                 resolve.resolve_spec(item.tracked)
 
-        readings, late = await self._observer.read(items, now)
+        readings, late = await self._observer.read(items, now, self._patience_seconds)
         for read in late:
             for item in read.items:
                 item.tracked.is_late = True
             self._follow_ups.add(self._start(self._follow_up(read, now)))
-        if tasks := await self._dispatch([item for item in items if item.uid in readings], readings, now):
+        if tasks := self._dispatch([item for item in items if not item.tracked.is_late], readings, now):
             # Writes may wait for the rate limiter. An object that is still being written skips the next pass.
             await asyncio.wait(tasks, timeout=self._tick_seconds)
         self._reporter.publish_totals()
@@ -148,20 +156,63 @@ class Loop:
     async def _follow_up(self, late: LateRead, now: float) -> None:
         """Continue the pass at `now` for some late objects."""
         try:
-            await self._dispatch(late.items, await self._observer.read_late(late, now), now)
+            readings = await self._observer.read_late(late, now)
+        except Exception:  # As after a failed pass, the objects stay due.
+            log.exception("tick failed")
+            self._telemetry.failed()
+            return
+        finally:
+            for item in late.items:
+                item.tracked.is_late = False
+        self._dispatch(late.items, readings, now)
+
+    def _dispatch(
+        self, items: Sequence[WorkItem], readings: Mapping[str, Reading], now: float
+    ) -> list[asyncio.Task[None]]:
+        """Continue with the objects that have a reading, and return the tasks that do so."""
+        complete, restored = [], []
+        for item in items:
+            if (reading := readings.get(item.uid)) is None:
+                if not item.is_decision_due:
+                    self._scheduler.target_changed(item.uid)  # Otherwise it would wait for its next decision.
+            elif self._observer.needs_history(item.tracked, reading):
+                item.tracked.is_late = True
+                restored.append(item)
+            else:
+                complete.append(item)
+        tasks = self._start_reconciling(complete, readings, {}, now)
+        if restored:
+            tasks.append(self._start(self._restore(restored, readings, now)))
+            self._follow_ups.add(tasks[-1])
+        return tasks
+
+    async def _restore(self, items: Sequence[WorkItem], readings: Mapping[str, Reading], now: float) -> None:
+        """Continue the pass at `now` for each object as soon as its history has been read."""
+        waiting = {item.uid: item for item in items}
+        tasks: list[asyncio.Task[None]] = []
+
+        def resume(uids: Collection[str], history: History) -> None:
+            complete = [waiting.pop(uid) for uid in uids]
+            for item in complete:
+                item.tracked.is_late = False
+            tasks.extend(self._start_reconciling(complete, readings, history, now))
+
+        try:
+            history = await self._observer.history(items, now, resume)
+            resume(list(waiting), history)
         except Exception:  # As after a failed pass, the objects stay due.
             log.exception("tick failed")
             self._telemetry.failed()
         finally:
-            for item in late.items:
+            for item in waiting.values():
                 item.tracked.is_late = False
+        if tasks:
+            await asyncio.wait(tasks)
 
-    async def _dispatch(
-        self, items: Sequence[WorkItem], readings: Mapping[str, Reading], now: float
+    def _start_reconciling(
+        self, items: Sequence[WorkItem], readings: Mapping[str, Reading], history: History, now: float
     ) -> list[asyncio.Task[None]]:
         """Start to reconcile the objects whose readings are still valid."""
-        # No state is restored while the live state is unknown, which can last. Each pass would read history again.
-        history = await self._observer.history([item for item in items if readings[item.uid].live.known], now)
         tasks = []
         for item in items:
             tracked, reading = item.tracked, readings[item.uid]

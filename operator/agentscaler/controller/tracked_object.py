@@ -42,7 +42,7 @@ class TrackedObject:
 
     # Observe
     is_late: bool = False
-    """Whether it still waits for its own queries of an earlier pass."""
+    """Whether it still waits for its history, or for its own queries of an earlier pass."""
     observation: Observation | None = None
     """The latest one while a standby runs, so that a wake need not wait for Prometheus. Otherwise None."""
 

@@ -27,7 +27,7 @@ from agentscaler.signals.evaluation.rows import MALFORMED
 from agentscaler.signals.evaluation.slow import SlowResults
 from agentscaler.signals.evaluation.tick import Tick
 from agentscaler.signals.heavy_namespaces import HeavyNamespaces
-from agentscaler.signals.history import Past
+from agentscaler.signals.history import History, OnRead, Past
 from agentscaler.signals.intervals import ScrapeIntervals
 from agentscaler.signals.pod_memory import lowest_memory
 from agentscaler.signals.query import batches, templates
@@ -216,8 +216,13 @@ class Collector:
         return observations
 
     async def history(
-        self, requests: Sequence[SignalRequest], now: float, seconds: int = 600, step_seconds: int = 15
-    ) -> Mapping[str, tuple[Observation, ...]]:
+        self,
+        requests: Sequence[SignalRequest],
+        now: float,
+        seconds: int = 600,
+        step_seconds: int = 15,
+        on_read: OnRead = lambda _uids, _history: None,
+    ) -> History:
         """Read past observations from Prometheus, to refill the controller's windows after a restart.
 
         Args:
@@ -225,6 +230,7 @@ class Collector:
             now: End of the period, Unix seconds.
             seconds: Length of the period.
             step_seconds: Time between two observations.
+            on_read: Receives the history of some objects before that of the others is complete.
 
         Returns:
             Observations by UID, oldest first, and none for objects whose server does not respond. They contain only the
@@ -232,24 +238,25 @@ class Collector:
         """
         groups, unknown = self._grouped(requests, now)
         await self._learn(groups, now, None)
-        parts: list[Mapping[str, tuple[Observation, ...]]] = [dict.fromkeys(unknown, ())]
+        parts: list[History] = [dict.fromkeys(unknown, ())]
         began = self._clock()
+
+        def seconds_left(server: Server) -> float:
+            return began + server.timeout_seconds * HISTORY_TIMEOUT_FACTOR - self._clock()
+
         by_plan = [part for key, members in groups.items() for part in self._by_plan(key, members).items()]
-        for key, members in by_plan:
-            endpoint = self._endpoints[key.server]
-            query_plan = self._plan(key, members)
-            deadline = began + endpoint.server.timeout_seconds * HISTORY_TIMEOUT_FACTOR
-            objects = Counter(request.namespace for request in members)
-            for namespaces in divided(objects, objects):
-                its = [request for request in members if request.namespace in namespaces]
-                past = Past(query_plan, its, start=now - seconds, end=now, step_seconds=step_seconds)
-                parts.append(past)
-                for query in past.queries:  # Sequentially, because the responses are large.
-                    left = deadline - self._clock()
-                    call = Owned(namespaces, past.call(query)) if query.scope else past.call(query)
-                    response = await endpoint.ask((query.promql, namespaces), call, left)
-                    if not isinstance(response, QueryError):
-                        await asyncio.to_thread(past.take, query, response)
+        async with asyncio.TaskGroup() as tasks:
+            for key, members in by_plan:
+                endpoint = self._endpoints[key.server]
+                query_plan = self._plan(key, members)
+                objects = Counter(request.namespace for request in members)
+                for namespaces in divided(objects, objects):
+                    its = [request for request in members if request.namespace in namespaces]
+                    past = Past(query_plan, its, start=now - seconds, end=now, step_seconds=step_seconds)
+                    parts.append(past)
+                    task = tasks.create_task(past.read(endpoint, partial(seconds_left, endpoint.server), on_read))
+                    # One after the other, because the responses are large, but a slow one must not use up the time.
+                    await asyncio.wait([task], timeout=endpoint.server.timeout_seconds / 2)
         return ChainMap(*(dict(parts[0]), *parts[1:]))  # type: ignore[arg-type]  # it is read only
 
     async def pods_in_flight(  # noqa: PLR0917 (the order that callers use)
@@ -339,7 +346,7 @@ class Collector:
             return None
         dialect = Dialect(endpoint.server, capabilities=endpoint.capabilities)
         text = dialect.names(request.namespace, request.workload, request.pods)
-        response = await endpoint.ask(text, instant(text, now))
+        response = await endpoint.ask(text, OfObject(frozenset([request.namespace]), instant(text, now)))
         if isinstance(response, QueryError):
             return None
         try:

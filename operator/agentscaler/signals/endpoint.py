@@ -127,7 +127,8 @@ class Endpoint:
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"prometheus-{server.name}")
         self._owned_threads = ThreadPoolExecutor(OWNED_THREADS, thread_name_prefix=f"prometheus-{server.name}-owned")
         self._owned_slots = Slots(THREADS, THREADS_OF_OWNER)
-        self._object_threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"prometheus-{server.name}-object")
+        self._object_threads = ThreadPoolExecutor(OWNED_THREADS, thread_name_prefix=f"prometheus-{server.name}-object")
+        self._object_slots = Slots(THREADS, THREADS)
         self._local = threading.local()
         self._clients: list[PrometheusClient] = []
         self._lacking = ""
@@ -251,7 +252,8 @@ class Endpoint:
         loop = asyncio.get_running_loop()
         try:
             if isinstance(call, OfObject):
-                return await loop.run_in_executor(self._object_threads, self._in_thread, call, limits)
+                async with self._object_slots.of(call.owner):
+                    return await loop.run_in_executor(self._object_threads, self._in_thread, call, limits)
             if isinstance(call, Owned):
                 async with self._owned_slots.of(call.owner):
                     return await loop.run_in_executor(self._owned_threads, self._in_thread, call, limits)

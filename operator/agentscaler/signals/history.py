@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from array import array
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from math import ceil, isfinite, isnan, nan
 from typing import Final
 
 from agentscaler.catalog.metrics import Metrics
 from agentscaler.catalog.signals import CATALOGUE
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.signals.client.errors import QueryError
 from agentscaler.signals.client.prometheus import QueryResponse
-from agentscaler.signals.endpoint import Call
+from agentscaler.signals.endpoint import Call, Endpoint, Owned
 from agentscaler.signals.evaluation.derived import running_work
 from agentscaler.signals.evaluation.rows import MALFORMED, Key
 from agentscaler.signals.query import containers, templates
@@ -23,12 +25,21 @@ from agentscaler.signals.query.templates import Wanted
 
 ROWS_IN_QUERY: Final = 3
 """Kept small, because a response has a point for every step of every object."""
+PIECES: Final = 8
+"""If a query is too slow or too large, its namespaces continue in this many pieces."""
+MAX_DIVISIONS: Final = 2
+"""This limits the extra queries if a failure has nothing to do with size."""
 _ROUNDING_SECONDS: Final = 0.01
 """Covers the rounding of timestamps to milliseconds."""
 _PAST: Final = tuple(name for name, source in CATALOGUE.items() if source.past)
 
+History = Mapping[str, tuple[Observation, ...]]
+"""Observations by UID, oldest first."""
+OnRead = Callable[[Collection[str], History], None]
+"""Receives the UIDs of objects whose queries have all ended, and a history that contains them."""
 
-class Past(Mapping[str, tuple[Observation, ...]]):
+
+class Past(History):
     """Observations by UID, oldest first. They are built on lookup, because those of all objects together are large.
 
     Args:
@@ -53,9 +64,32 @@ class Past(Mapping[str, tuple[Observation, ...]]):
         self._samples: dict[tuple[int, Key], dict[SignalName, array[float]]] = {}
         self.queries = self._queries()
 
-    def call(self, query: Query) -> Call[QueryResponse]:
-        """Return the call that sends one of `queries`."""
-        text = self._plan.dialect.narrowed(query.promql, {namespace for namespace, _ in self._keys})
+    async def read(self, endpoint: Endpoint, seconds_left: Callable[[], float], on_read: OnRead) -> None:
+        """Send the queries. Namespaces that share a slow one are separated, so that the others get their history."""
+
+        async def read_piece(names: Sequence[str], queries: Sequence[Query], divisions: int) -> None:
+            owner = frozenset(names)
+            requests = [each for each in self._requests.values() if each.namespace in owner]
+            scopes = {0, *(self._plan.own[each.overrides].scope for each in requests if each.overrides)}
+            queries = [query for query in queries if query.scope in scopes]
+            size = ceil(len(names) / PIECES)
+            for number, query in enumerate(queries):  # Sequentially, because the responses are large.
+                may_divide = len(names) > 1 and divisions and self._plan.dialect.can_narrow(query.promql, names[:size])
+                limit = min(endpoint.server.timeout_seconds, seconds_left() / 2) if may_divide else seconds_left()
+                response = await endpoint.ask((query.promql, owner), Owned(owner, self.call(query, owner)), limit)
+                if not isinstance(response, QueryError):
+                    await asyncio.to_thread(self.take, query, response)
+                elif may_divide and response.of_size and endpoint.available:
+                    pieces = (names[start : start + size] for start in range(0, len(names), size))
+                    await asyncio.gather(*(read_piece(each, queries[number:], divisions - 1) for each in pieces))
+                    return
+            on_read([each.uid for each in requests], self)
+
+        await read_piece(sorted({namespace for namespace, _ in self._keys}), self.queries, MAX_DIVISIONS)
+
+    def call(self, query: Query, namespaces: Collection[str] = ()) -> Call[QueryResponse]:
+        """Return the call that sends one of `queries` for some namespaces, or else for all."""
+        text = self._plan.dialect.narrowed(query.promql, namespaces or {namespace for namespace, _ in self._keys})
         return lambda client, timeout_seconds: client.range(text, self._start, self._end, self._step, timeout_seconds)
 
     def take(self, query: Query, query_response: QueryResponse) -> None:

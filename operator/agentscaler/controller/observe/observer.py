@@ -28,6 +28,7 @@ from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.read.workload import RemovalOrder, Workload
 from agentscaler.signals.collector import Collector, Late, PendingDepartures
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
+from agentscaler.signals.history import History, OnRead
 from agentscaler.signals.query.request import SignalRequest
 from agentscaler.status.facts import Inputs, Inspection, Outcome
 from agentscaler.telemetry.metrics import Telemetry
@@ -76,8 +77,13 @@ class Observer:
         self._counted = (0, 0)
         """The queries and the failures that telemetry has received."""
 
-    async def read(self, items: Sequence[WorkItem], now: float) -> tuple[dict[str, Reading], list[LateRead]]:
-        """Read the cluster and Prometheus concurrently. Return readings by uid, and the items that have none yet."""
+    async def read(
+        self, items: Sequence[WorkItem], now: float, patience_seconds: float
+    ) -> tuple[dict[str, Reading], list[LateRead]]:
+        """Read the cluster and Prometheus concurrently. Return readings by uid, and the items that wait for queries.
+
+        An item whose reads of the cluster outlast `patience_seconds` gets no reading in this pass.
+        """
         if not items:
             return {}, []
         listing = asyncio.ensure_future(
@@ -85,23 +91,27 @@ class Observer:
                 [item.tracked.record for item in items],
                 now=now,
                 pods_for={item.uid for item in items if self._needs_pods(item)},
+                patience_seconds=patience_seconds,
             )
         )
         if any(self._depends_on_live_state(item) for item in items):
-            self._complete_requests(items, await listing, now)
+            lives = await listing
+            items = [item for item in items if item.uid in lives]
+            self._complete_requests(items, lives, now)
         departures = asyncio.ensure_future(self._track_departures(listing, now))
         late: list[Late] = []
         collecting = self._collect(items, now, departures, late.append)
         lives, observations, _ = await asyncio.gather(listing, collecting, departures)
-        self._complete_requests(items, lives, now)
+        self._complete_requests([item for item in items if item.uid in lives], lives, now)
         left = {item.uid: item for item in items}
         reads = [LateRead([left.pop(request.uid) for request in each.requests], lives, each) for each in late]
-        return {uid: Reading(lives[uid], observations.get(uid) or Observation(now)) for uid in left}, reads
+        complete = (uid for uid in left if uid in lives)
+        return {uid: Reading(lives[uid], observations.get(uid) or Observation(now)) for uid in complete}, reads
 
     async def read_late(self, late: LateRead, now: float) -> dict[str, Reading]:
         """Wait for the queries of late objects, and return their readings by uid."""
         observations = await self._framework_check.annotate(late.signals.requests, await late.signals.observations, now)
-        return {uid: Reading(late.lives[uid], observation) for uid, observation in observations.items()}
+        return {uid: Reading(late.lives[uid], seen) for uid, seen in observations.items() if uid in late.lives}
 
     def reread(self, tracked: TrackedObject, now: float) -> Reading | None:
         """Return the current live state with the previous observation, or None unless the object has a standby."""
@@ -113,12 +123,15 @@ class Observer:
         if tracked.observation is not None:
             tracked.observation = reading.observation
 
-    async def history(self, items: Sequence[WorkItem], now: float) -> Mapping[str, tuple[Observation, ...]]:
-        """Read past observations, by uid, of the objects whose controller state must be restored."""
-        # An object without a status is new, so it has no history.
-        restored = (item.tracked for item in items if item.tracked.state is None and item.tracked.record.status)
-        requests = [tracked.request for tracked in restored if tracked.request is not None]
-        return await self._collector.history(requests, now) if requests else {}
+    def needs_history(self, tracked: TrackedObject, reading: Reading) -> bool:
+        """Return whether the controller state of an object must be restored from past observations."""
+        # An object without a status is new. No state is restored while the live state is unknown, which can last.
+        return tracked.state is None and bool(tracked.record.status and tracked.request and reading.live.known)
+
+    async def history(self, items: Sequence[WorkItem], now: float, on_read: OnRead) -> History:
+        """Read past observations, by uid. `on_read` receives those of some objects as soon as they are complete."""
+        requests = [item.tracked.request for item in items if item.tracked.request is not None]
+        return await self._collector.history(requests, now, on_read=on_read)
 
     def inputs(self, item: WorkItem, reading: Reading, now: float) -> Inputs | None:
         """Return the inputs of the later stages, or None if the live state predates the operator's last write."""
@@ -217,7 +230,8 @@ class Observer:
         self._gate_client.follow(uid, ())
 
     async def close(self) -> None:
-        """End the polls."""
+        """End the polls and the queries."""
+        self._framework_check.close()
         await self._gate_client.close()
 
     async def _fit(self, inputs: Inputs, *, is_urgent: bool) -> Fit:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
+import time
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from agentscaler.api.conditions import Reason
+from agentscaler.background import BackgroundReads
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.signature import metrics_mismatch
 from agentscaler.signals.collector import Collector
@@ -19,6 +21,8 @@ RECHECK_SECONDS: Final = 600.0
 """Time between two queries for one object."""
 MAX_QUERIES_PER_PASS: Final = 5
 """Limit on the queries per pass. After a change to the scrape configuration, all objects may be affected."""
+PATIENCE_SECONDS: Final = 0.5
+"""How long a pass waits for these queries. A later result appears in the object's next pass."""
 
 
 @dataclass(slots=True)
@@ -39,6 +43,7 @@ class FrameworkCheck:
     def __init__(self, collector: Collector) -> None:
         self._collector = collector
         self._notes: dict[str, _Note] = {}
+        self._queries: BackgroundReads[str] = BackgroundReads()
 
     async def annotate(
         self, requests: Collection[SignalRequest], observations: Mapping[str, Observation], now: float
@@ -62,7 +67,8 @@ class FrameworkCheck:
                 note = self._notes[request.uid] = _Note(request, now)
             if now - note.since >= FIRST_CHECK_SECONDS and now - note.asked_at >= RECHECK_SECONDS:
                 due.append(note)
-        await asyncio.gather(*(self._ask(note, now) for note in due[:MAX_QUERIES_PER_PASS]))
+        queries = {note.request.uid: partial(self._ask, note, now) for note in due[:MAX_QUERIES_PER_PASS]}
+        await self._queries.run(queries, time.monotonic() + PATIENCE_SECONDS)
         for request in requests:
             note = self._notes.get(request.uid)
             if note is not None and note.message:
@@ -74,6 +80,10 @@ class FrameworkCheck:
     def forget(self, uid: str) -> None:
         """Remove a deleted object."""
         self._notes.pop(uid, None)
+
+    def close(self) -> None:
+        """Abandon the queries in progress."""
+        self._queries.close()
 
     async def _ask(self, note: _Note, now: float) -> None:
         note.asked_at = now

@@ -33,7 +33,10 @@ MERGE: Final = "application/merge-patch+json"
 MAX_LIST_BYTES: Final = 24 * 2**20
 """Size limit of one LIST response. It keeps the time for one page within `_READ_SECONDS`."""
 
-_READ_THREADS = 12
+_READ_THREADS = 64
+"""They start on demand. A read that has missed its deadline holds one until its connection times out."""
+_MAX_CONCURRENT_READS = 12
+_MAX_READS_OF_NAMESPACE = 8
 _WRITE_THREADS = 256
 """They start on demand. Each namespace with a hanging admission webhook holds one until its write times out."""
 _MAX_CONCURRENT_WRITES = 8
@@ -113,6 +116,7 @@ class KubeApi:
         self._read_threads = ThreadPoolExecutor(_READ_THREADS, thread_name_prefix="kube-api")
         self._write_threads = ThreadPoolExecutor(_WRITE_THREADS, thread_name_prefix="kube-api-write")
         self._bucket = TokenBucket(writes_per_second, write_burst)
+        self._readers = Slots(_MAX_CONCURRENT_READS, _MAX_READS_OF_NAMESPACE)
         self._writers = Slots(_MAX_CONCURRENT_WRITES, _MAX_WRITES_OF_NAMESPACE)
         self._paused_until: dict[str, float] = {}
         """By namespace, in monotonic seconds."""
@@ -276,7 +280,7 @@ class KubeApi:
         attempt = 1
         while True:
             try:
-                return await asyncio.wait_for(self._send(request, self._read_threads), until - time.monotonic())
+                return await asyncio.wait_for(self._read_in_turn(request), until - time.monotonic())
             except TimeoutError as error:
                 self.failures[Unavailable.__name__] += 1
                 late = f"cannot {request.access}: the request timed out"
@@ -288,6 +292,10 @@ class KubeApi:
                     raise
             await asyncio.sleep(pause)
             attempt += 1
+
+    async def _read_in_turn(self, request: Request) -> Body:
+        async with self._readers.of(request.access.namespace):
+            return await self._send(request, self._read_threads)
 
     async def _write(self, request: Request) -> Body:
         leadership = None if self._leadership is None else self._leadership.of(request.access.namespace)

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Hashable, Mapping
 from functools import partial
+from math import inf
 from typing import NamedTuple
 
+from agentscaler.background import BackgroundReads, Read
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, Unavailable
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import with_scale
 from agentscaler.kube.watch.cache import View
-from agentscaler.kube.workloads.retries import Read, Retries
+from agentscaler.kube.workloads.retries import Retries
 
 
 def unset_count_field(error: KubeError) -> str:
@@ -37,30 +38,48 @@ class Scales:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
         self._reads: dict[str, _Read] = {}
+        self._running: BackgroundReads[str] = BackgroundReads()
+        self._outlasted: set[str] = set()
+        """The uids whose read has outlasted a `refresh`, and whose result has not been used."""
         self._retries = Retries()
         self._finished: set[str] = set()
         """The uids whose reads have ended since `refresh` last returned."""
 
-    async def refresh(self, workloads: Mapping[str, Workload]) -> list[str]:
+    @property
+    def waiting(self) -> set[str]:
+        """The uids whose read is in progress, unless it is a retry, or whose result `refresh` has yet to announce."""
+        return self._running.running | self._finished
+
+    async def refresh(self, workloads: Mapping[str, Workload], until: float = inf) -> list[str]:
         """Read the scales of the workloads that have changed, without waiting for those whose API was unavailable.
+
+        Args:
+            workloads: By the uid of the AgentDeployment.
+            until: When to stop waiting, in monotonic seconds. The reads continue.
 
         Returns:
             The uids of the AgentDeployments whose reads have ended since the last call.
         """
-        reads: list[Read] = []
+        reads: dict[str, Read] = {}
         retries: dict[Hashable, list[Read]] = {}
         for uid, each in workloads.items():
             last = self._last(uid, each)
-            if last.version != each.resource_version:
-                is_down = isinstance(last.error, Unavailable) and not last.version
-                (retries.setdefault(each.resource, []) if is_down else reads).append(partial(self._read, uid, each))
+            # A slow result is used once. Otherwise a workload that changes during every read would wait forever.
+            if last.version == each.resource_version or uid in self._outlasted:
+                continue
+            if isinstance(last.error, Unavailable) and not last.version:
+                retries.setdefault(each.resource, []).append(partial(self._read, uid, each))
+            else:
+                reads[uid] = partial(self._read, uid, each)
         self._retries.start(retries)
-        await asyncio.gather(*(read() for read in reads))
+        await self._running.run(reads, until)
+        self._outlasted = self._running.running | (self._outlasted - workloads.keys())
         finished, self._finished = self._finished, set()
         return list(finished)
 
     def close(self) -> None:
         """Abandon the reads in progress."""
+        self._running.close()
         self._retries.close()
 
     def completed(self, uid: str, cached: View[Workload]) -> View[Workload]:
@@ -73,6 +92,7 @@ class Scales:
     def forget(self, uid: str) -> None:
         """Forget an AgentDeployment."""
         self._reads.pop(uid, None)
+        self._outlasted.discard(uid)
 
     def _last(self, uid: str, workload: Workload) -> _Read:
         """Return the last read, unless it was of an earlier workload with the same name."""

@@ -37,7 +37,7 @@ from agentscaler.kube.read.pods import OwnedPod, ReplicaSetFacts, pod_of, pod_wi
 from agentscaler.kube.read.scales import Scales
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import deployment_of, is_generic, parser_of, selector_of
-from agentscaler.kube.watch.cache import Cache, Kind, View
+from agentscaler.kube.watch.cache import READ_SECONDS, Cache, Kind, View
 from agentscaler.kube.watch.queries import Query
 from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -51,7 +51,7 @@ T = TypeVar("T")
 _OURS: Final = Selector.parse(",".join(f"{key}={value}" for key, value in MANAGED_BY.items()))
 _NAMED: Final = Selector.parse(NAME_LABEL)
 _LOOKUP_SECONDS: Final = 5.0
-"""Time limit for API discovery, and for reading scales. The pass waits for them, except for retries after a failure."""
+"""Time limit for API discovery."""
 
 
 class Source(NamedTuple, Generic[T]):
@@ -92,7 +92,11 @@ class Needs:
 
 
 class Sources:
-    """All caches. Each starts its watches when an AgentDeployment first needs it."""
+    """All caches. Each starts its watches when an AgentDeployment first needs it.
+
+    The methods that read stop waiting at `until`, in monotonic seconds. Their reads continue, and `waiting` shows for
+    whom.
+    """
 
     def __init__(self, api: KubeApi, changed: Callable[[str], None], *, clusterwide: bool) -> None:
         """Create the caches.
@@ -169,25 +173,34 @@ class Sources:
             return View((), loaded=False, error=found if isinstance(found, KubeError) else None)
         return self.scales.completed(uid, needs.workload.read()) if is_generic(needs.ref) else needs.workload.read()
 
-    async def discover(self, needs: Mapping[str, Needs]) -> list[str]:
+    async def discover(self, needs: Mapping[str, Needs], until: float) -> list[str]:
         """Look up the kinds that are unknown or no longer served, and return the uids whose needs may have changed."""
         due = {uid: each for uid, each in needs.items() if each.workload is None or _is_gone(each.workload)}
         for each in due.values():
             if each.workload is not None:
                 self.discovery.forget(each.ref)
         with reads_within(_LOOKUP_SECONDS):
-            await self.discovery.refresh(each.ref for each in due.values())
+            await self.discovery.refresh((each.ref for each in due.values()), until)
         return list(due)
 
-    async def read_scales(self, needs: Mapping[str, Needs]) -> list[str]:
+    async def read_scales(self, needs: Mapping[str, Needs], until: float) -> list[str]:
         """Read the scales of the generic workloads that have changed, and return the uids of their AgentDeployments."""
         generic = ((uid, each.workload) for uid, each in needs.items() if each.workload and is_generic(each.ref))
-        with reads_within(_LOOKUP_SECONDS):
-            return await self.scales.refresh({uid: each for uid, source in generic for each in source.read().values})
+        workloads = {uid: each for uid, source in generic for each in source.read().values}
+        with reads_within(READ_SECONDS):
+            return await self.scales.refresh(workloads, until)
 
-    async def sync(self) -> None:
+    async def sync(self, until: float) -> None:
         """Load what has become needed."""
-        await asyncio.gather(*(cache.sync() for cache in self.caches if not cache.is_synced))
+        await asyncio.gather(*(cache.sync(until) for cache in self.caches if not cache.is_synced))
+
+    def waiting(self, needs: Mapping[str, Needs]) -> set[str]:
+        """Return the uids that wait for a read. `needs` must include all whose workload is not a Deployment."""
+        waiting = self.scales.waiting.union(*(cache.waiting_users() for cache in self.caches))
+        for uid, each in needs.items():
+            if each.workload is None and not isinstance(self.discovery.of(each.ref), Exception):
+                waiting.add(uid)
+        return waiting
 
     def close(self) -> None:
         """Stop all watches."""

@@ -6,8 +6,10 @@ that fail if the state is outdated, and capacity is not reduced.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from math import inf
 from typing import Any, NamedTuple
 
 from agentscaler.api.spec import MAX_NAME_LENGTH
@@ -132,7 +134,12 @@ class Targets:
             self._record_changed(record.uid)
 
     async def list(
-        self, records: Sequence[AgentDeploymentRecord], *, now: float, pods_for: Collection[str] = ()
+        self,
+        records: Sequence[AgentDeploymentRecord],
+        *,
+        now: float,
+        pods_for: Collection[str] = (),
+        patience_seconds: float = inf,
     ) -> dict[str, LiveState]:
         """Return the live state by AgentDeployment uid. It waits only for what has never been read.
 
@@ -140,22 +147,26 @@ class Targets:
             records: The objects to read.
             now: Unix seconds.
             pods_for: Uids of the objects whose pods are needed even if their workload is not changing.
+            patience_seconds: How long to wait. If it is finite, the result omits the objects whose reads continue.
         """
+        until = time.monotonic() + patience_seconds
         others = [record.uid for record in records if record.adopts and not record.target.is_deployment]
         if others:
-            self._adopters_changed.update(await self.sources.discover(self._needs_of(others)))
+            self._adopters_changed.update(await self.sources.discover(self._needs_of(others), until))
             self._follow_selectors()
-        await self.sources.sync()
+        await self.sources.sync(until)
         if others:
-            for uid in await self.sources.read_scales(self._needs_of(others)):
+            for uid in await self.sources.read_scales(self._needs_of(others), until):
                 if uid in self._tracked:
                     self._adopters_changed.add(uid)
                 else:
                     self.sources.scales.forget(uid)
         if self._follow_selectors():
-            await self.sources.sync()
+            await self.sources.sync(until)
             self._follow_selectors()
-        return {record.uid: self._live(record, now, show_pods=record.uid in pods_for) for record in records}
+        waiting = self.sources.waiting(self._needs_of(others)) if until < inf else ()
+        complete = (record for record in records if record.uid not in waiting)
+        return {record.uid: self._live(record, now, show_pods=record.uid in pods_for) for record in complete}
 
     def current(self, record: AgentDeploymentRecord, now: float) -> LiveState:
         """Return the live state of an object that has been listed before, with its pods and without waiting."""

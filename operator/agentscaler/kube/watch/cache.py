@@ -13,8 +13,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from agentscaler.background import BackgroundReads, Read
 from agentscaler.kube.client.api import Listing, named, reads_within
 from agentscaler.kube.client.connection import Body
 from agentscaler.kube.client.errors import KubeError, Unavailable
@@ -28,7 +30,7 @@ from agentscaler.kube.watch.stream import Watcher
 T = TypeVar("T")
 
 READ_SECONDS = 10.0
-"""The longest time for which `sync` waits for the API server."""
+"""A first read counts as failed after this time."""
 MAX_NAMESPACE_WATCHES = 50
 """Above this number of namespaces, one watch of the cluster replaces the watches of single namespaces."""
 
@@ -126,14 +128,25 @@ class Cache(Generic[T]):
         self._unloaded: dict[str, set[Wanted]] = {}
         """The queries that are not loaded yet, by namespace."""
         self._reads: dict[object, _Changes] = {}
+        self._fills: BackgroundReads[tuple[Wanted, ...]] = BackgroundReads()
         self._rescope = False
 
     @property
     def is_synced(self) -> bool:
         """Whether `sync` has nothing to do."""
-        if self._rescope or any(not each.attempted.is_set() for each in self._reflectors.values()):
-            return False
-        return not any(self._loadable())
+        return not self._rescope and not any(self._loadable())
+
+    def waiting_users(self) -> Iterator[str]:
+        """Yield the users of the queries whose first read has neither succeeded nor failed."""
+        for scope, reflector in self._reflectors.items():
+            if not reflector.attempted.is_set() and time.monotonic() < reflector.started_at + READ_SECONDS:
+                for namespace in (scope,) if scope else self._active:
+                    for wanted in self._namespaces[namespace].queries.wanted.values():
+                        yield from wanted.users
+        for namespace, queries in self._unloaded.items():
+            its = self._reflector(namespace)
+            if its is None or its.error is None:
+                yield from (user for wanted in queries if wanted.error is None for user in wanted.users)
 
     def want(self, query: Query, user: str) -> None:
         """Keep the objects that match a query from the next `sync` on, and report their changes to `user`."""
@@ -182,17 +195,22 @@ class Cache(Generic[T]):
                 return View((), loaded=False, error=value)
         return View(values, loaded=True, error=error)
 
-    async def sync(self) -> None:
-        """Start the watches that new queries need, and load these queries. A failure shows in `get`."""
-        if self._rescope:
-            self._start_needed()
-        for reflector in [each for each in self._reflectors.values() if not each.attempted.is_set()]:
+    async def sync(self, until: float = inf) -> None:
+        """Start the watches that new queries need, and load these queries. A failure shows in `get`.
+
+        Args:
+            until: When to stop waiting, in monotonic seconds. The reads continue, and `waiting_users` shows for whom.
+        """
+        # The watch of the operator's own objects in the whole cluster is not the read of any one namespace.
+        is_shared = self._clusterwide and bool(self.kind.labels.terms)
+        for reflector in self._start_needed() if self._rescope else ():
+            end = min(reflector.started_at + READ_SECONDS, inf if is_shared else until)
             with suppress(TimeoutError):
-                async with asyncio.timeout(reflector.started_at + READ_SECONDS - time.monotonic()):
+                async with asyncio.timeout(end - time.monotonic()):
                     await reflector.attempted.wait()
         if self._unloaded:
             with reads_within(READ_SECONDS):
-                await self._load()
+                await self._load(until)
 
     def wrote(self, body: Body) -> None:
         """Store the response to one of the operator's writes, so that no later read is older than the write."""
@@ -203,7 +221,11 @@ class Cache(Generic[T]):
         self._apply("MODIFIED" if self.kind.labels.matches(metadata.get("labels") or {}) else "DELETED", body)
 
     def close(self) -> None:
-        """Stop all watches."""
+        """Stop all watches and reads."""
+        self._fills.close()
+        self._stop_watches()
+
+    def _stop_watches(self) -> None:
         for reflector in self._reflectors.values():
             reflector.stop()
         self._reflectors.clear()
@@ -214,13 +236,13 @@ class Cache(Generic[T]):
     def _reflector(self, namespace: str) -> Reflector | None:
         return self._reflectors.get("") or self._reflectors.get(namespace)
 
-    def _start_needed(self) -> None:
+    def _start_needed(self) -> list[Reflector]:
         self._rescope = False
         if "" in self._reflectors or not self._active:
-            return
+            return []
         scopes = self._active - self._reflectors.keys()
         if self._clusterwide and (self.kind.labels.terms or len(self._active) > MAX_NAMESPACE_WATCHES):
-            self.close()
+            self._stop_watches()
             scopes = {""}
         selectors = {"labelSelector": self.kind.labels.text} if self.kind.labels.terms else {}
         for scope in scopes:
@@ -232,6 +254,7 @@ class Cache(Generic[T]):
                 event=self._apply,
                 optional=self.kind.optional,
             )
+        return [self._reflectors[scope] for scope in scopes]
 
     def _stop_unused(self) -> None:
         for scope in list(self._reflectors):
@@ -275,7 +298,7 @@ class Cache(Generic[T]):
         self._mark_loaded(covered)
         return version
 
-    async def _load(self) -> None:
+    async def _load(self, until: float) -> None:
         """Load the new queries. A read is needed only if the watch has skipped an object that could match."""
         missing: dict[str, list[Wanted]] = {}
         for wanted in list(self._loadable()):
@@ -283,23 +306,27 @@ class Cache(Generic[T]):
                 missing.setdefault(wanted.query.namespace, []).append(wanted)
             else:
                 self._mark_loaded((wanted,))
-        reads = []
+        reads: dict[tuple[Wanted, ...], Read] = {}
         for namespace, queries in missing.items():
             if len(queries) > _MAX_SINGLE_READS or self.kind.key is not None:
-                reads.append(self._fill(namespace, queries))
+                reads[tuple(queries)] = partial(self._fill, namespace, queries)
                 continue
             for wanted in queries:
                 _, key, selector = wanted.query
                 how = {"fields": named(key)} if selector is None else {"labels": selector.text}
-                reads.append(self._fill(namespace, [wanted], **how))
-        await asyncio.gather(*reads)
+                reads[(wanted,)] = partial(self._fill, namespace, [wanted], **how)
+        # A read that has hung before is likely to hang again.
+        retries = [key for key in reads if all(isinstance(wanted.error, Unavailable) for wanted in key)]
+        self._fills.start({key: reads.pop(key) for key in retries})
+        await self._fills.run(reads, until)
 
     def _loadable(self) -> Iterator[Wanted]:
-        """Yield the new queries whose watch is open. The others wait until it has recovered."""
+        """Yield the new queries that are not being read, and whose watch is open. The others wait for it."""
+        being_read = {wanted for key in self._fills.running for wanted in key}
         for namespace, queries in self._unloaded.items():
             reflector = self._reflector(namespace)
             if reflector is not None and reflector.error is None:
-                yield from queries
+                yield from queries - being_read
 
     def _may_lack(self, query: Query) -> bool:
         space = self._namespaces[query.namespace]

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from typing import Any, Final
 
+from agentscaler.background import BackgroundReads
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, NotFound, Unavailable
 from agentscaler.kube.client.paths import DEPLOYMENTS, Resource
@@ -79,18 +80,25 @@ class Discovery:
         self._api = api
         self._listed: dict[str, _Listed] = {}
         self._unavailable: set[str] = set()
+        self._lookups: BackgroundReads[str] = BackgroundReads()
         self._retries = Retries()
 
-    async def refresh(self, refs: Iterable[WorkloadRef]) -> None:
-        """Look up the kinds that are not resolved yet, without waiting for unavailable APIs. Raises no `KubeError`."""
+    async def refresh(self, refs: Iterable[WorkloadRef], until: float = inf) -> None:
+        """Look up the kinds that are not resolved yet, without waiting for unavailable APIs. Raises no `KubeError`.
+
+        Args:
+            refs: The workloads.
+            until: When to stop waiting, in monotonic seconds. The lookups continue.
+        """
         now = time.monotonic()
         unresolved = {ref.discovery_path for ref in refs if not isinstance(self.of(ref), Resource)}
         due = {path for path in unresolved if path not in self._listed or now >= self._listed[path].retry_at}
         self._retries.start({path: [partial(self._read, path)] for path in due & self._unavailable})
-        await asyncio.gather(*map(self._read, due - self._unavailable))
+        await self._lookups.run({path: partial(self._read, path) for path in due - self._unavailable}, until)
 
     def close(self) -> None:
         """Abandon the lookups in progress."""
+        self._lookups.close()
         self._retries.close()
 
     def of(self, ref: WorkloadRef) -> Resource | UnscalableKindError | KubeError | None:

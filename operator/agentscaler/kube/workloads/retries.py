@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Mapping
+from collections.abc import Hashable, Mapping
 from contextvars import Context
 
-Read = Callable[[], Awaitable[None]]
+from agentscaler.background import Read
 
 
 class Retries:
