@@ -29,8 +29,10 @@ class Slots:
         self._total = total
         self._per_owner = per_owner
         self._held: Counter[Hashable] = Counter()
-        self._recent: dict[_Turn, asyncio.TimerHandle] = {}
-        """The turns that hold a slot and are not overdue."""
+        self._recent: dict[_Turn, tuple[Hashable, float]] = {}
+        """The turns that hold a slot and are not overdue, oldest first, with their owner and when they will be."""
+        self._timer: asyncio.TimerHandle | None = None
+        """One for all recent turns. Most end within microseconds, so a timer for each would cost more than they do."""
         self._overdue: dict[_Turn, Hashable] = {}
         self._waiting: dict[Hashable, deque[_Turn]] = {}
         self._without: dict[Hashable, None] = {}
@@ -68,12 +70,15 @@ class Slots:
             if owner in self._waiting:
                 self._without[owner] = None
         if self._overdue.pop(turn, None) is None:
-            self._recent.pop(turn).cancel()
+            del self._recent[turn]
         self._admit()
 
-    def _mark_overdue(self, owner: Hashable, turn: _Turn) -> None:
-        del self._recent[turn]
-        self._overdue[turn] = owner
+    def _mark_overdue(self, now: float) -> None:
+        self._timer = None
+        for turn, (owner, overdue_at) in list(self._recent.items()):
+            if overdue_at <= now:
+                del self._recent[turn]
+                self._overdue[turn] = owner
         self._admit()
 
     def _admit(self) -> None:
@@ -86,8 +91,15 @@ class Slots:
                 continue
             self._without.pop(owner, None)
             self._held[owner] += 1
-            self._recent[turn] = turn.get_loop().call_later(OVERDUE_SECONDS, self._mark_overdue, owner, turn)
+            self._recent[turn] = (owner, turn.get_loop().time() + OVERDUE_SECONDS)
             turn.set_result(None)
+        if self._timer is None and self._recent:
+            turn, (_, at) = next(iter(self._recent.items()))
+            loop = turn.get_loop()
+            self._timer = loop.call_at(at, lambda: self._mark_overdue(max(at, loop.time())))
+        elif self._timer is not None and not self._recent:
+            self._timer.cancel()
+            self._timer = None
 
     def _next(self) -> Hashable | None:
         """Return the owner that gets a slot now, if any does."""

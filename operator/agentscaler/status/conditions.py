@@ -33,6 +33,9 @@ _UNOWNED = (
     "Cannot set an ownerReference on {} without the delete permission. Scaling continues, but garbage collection "
     "will not clean up after this AgentDeployment. Set rbac.takeOver=true in the Helm chart."
 )
+_NO_CONFLICT = Condition(ConditionType.CONFLICT, False, Reason.NO_CONFLICT, "No other controller scales the workload.")
+_NOT_STALLED = Condition(ConditionType.STALLED, False, Reason.PROGRESSING, "No user action is required.")
+_ABLE = Condition(ConditionType.ABLE_TO_SCALE, True, Reason.READY_TO_SCALE, "The workload can be scaled.")
 
 
 def unread(inputs: Inputs) -> Problem | None:
@@ -150,7 +153,7 @@ def _stalled(inputs: Inputs, problem: Problem | None, decided: Condition | None)
         return Condition(kind, True, problem.reason, problem.message)
     if workload is not None and workload.failure:
         return Condition(kind, True, Reason.PODS_NOT_COMING, gate.with_resources_advice(workload))
-    return decided or Condition(kind, False, Reason.PROGRESSING, "No user action is required.")
+    return decided or _NOT_STALLED
 
 
 def _conflict(inputs: Inputs) -> Condition:
@@ -158,7 +161,7 @@ def _conflict(inputs: Inputs) -> Condition:
     if conflict is None and inputs.live.hidden_autoscalers:
         return Condition(ConditionType.CONFLICT, None, Reason.FORBIDDEN, inputs.live.hidden_autoscalers)
     if conflict is None:
-        return Condition(ConditionType.CONFLICT, False, Reason.NO_CONFLICT, "No other controller scales the workload.")
+        return _NO_CONFLICT
     return Condition(ConditionType.CONFLICT, True, conflict.reason, conflict.message)
 
 
@@ -175,7 +178,7 @@ def _able(inputs: Inputs, outcome: Outcome) -> Condition:
         return Condition(kind, False, Reason.HOLDING_CONFLICT, "Scaling is restricted. See the Conflict condition.")
     if outcome.unowned:
         return Condition(kind, True, Reason.NOT_OWNED, _UNOWNED.format(" and ".join(outcome.unowned)))
-    return Condition(kind, True, Reason.READY_TO_SCALE, "The workload can be scaled.")
+    return _ABLE
 
 
 def _condition_for(kind: ConditionType, problem: Problem) -> Condition:

@@ -13,6 +13,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator
 from math import exp, inf, sqrt
+from operator import attrgetter
 from statistics import fmean
 
 from agentscaler.api.conditions import Reason
@@ -54,6 +55,7 @@ finds its pods, and pods that start slowly are kept longer."""
 BAND, MAX_BAND = 0.05, 0.25
 """Each change in the last half hour adds the first share to the pods that must be spare before a scale-in, up to the
 second share. This keeps the number of changes low."""
+_AT, _VALUE = attrgetter("at"), attrgetter("value")
 
 
 def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -248,7 +250,7 @@ def _rise(ctx: DecisionContext) -> float:
 def _stabilization_limits(ctx: DecisionContext, need: int, each: int, work: Work) -> Iterator[Limit]:
     """Yield the limits that keep the count from following every change in load. `each` is the runs per pod."""
     current, (down, up) = ctx.current.replicas, _windows(ctx)
-    peak = max((sample.value for sample in _peaks_within(ctx, down)), default=0.0)
+    peak = max(map(_VALUE, _peaks_within(ctx, down)), default=0.0)
     maximum = _recent_need(ctx, need, each, down)
     minimum = min(need, replicas_for(min((sample.value for sample in _peaks_within(ctx, up)), default=inf), each))
     # During a surge, keep the pods that were requested for it.
@@ -268,8 +270,8 @@ def _stabilization_limits(ctx: DecisionContext, need: int, each: int, work: Work
 
 def _recent_need(ctx: DecisionContext, need: int, each: int, seconds: float) -> int:
     """Return the most replicas that were needed in the last `seconds`, and at least `need`."""
-    peaks = (replicas_for(peak.value, each, minimum=0) for peak in _peaks_within(ctx, seconds))
-    return max((need, *peaks, *(int(size.value) for size in ctx.state.needs if ctx.now - size.at < seconds)))
+    peak = replicas_for(max(map(_VALUE, _peaks_within(ctx, seconds)), default=0.0), each, minimum=0)
+    return max((need, peak, *(int(size.value) for size in ctx.state.needs if ctx.now - size.at < seconds)))
 
 
 def _replicas_to_keep(ctx: DecisionContext, peak: float, each: int) -> int:
@@ -305,7 +307,7 @@ def _windows(ctx: DecisionContext) -> tuple[float, float]:
 
 def _peaks_within(ctx: DecisionContext, seconds: float) -> tuple[Sample, ...]:
     """Return the peaks that applied at any time in the last `seconds`."""
-    older = bisect_right(ctx.state.peaks, ctx.now - seconds, key=lambda sample: sample.at)
+    older = bisect_right(ctx.state.peaks, ctx.now - seconds, key=_AT)
     return ctx.state.peaks[max(older - 1, 0) :] if seconds else ()
 
 

@@ -135,12 +135,23 @@ def read(view: View, readings: tuple[Reading, ...]) -> tuple[dict[SignalName, Si
     problems: list[tuple[str, str]] = []
     wrong, _, observed_at = view.state(PRESET)
     preset, fresh = view.rows[0], Health.FRESH
+    # Most signals of an object are zero or absent. They share their values, because creating one takes long.
+    zero: dict[str, Signal] = {}
+    absent: dict[str, Signal] = {}
     for reading in readings:
-        value = preset.get(reading.row) if reading.simple and wrong is None else None
-        if value is not None and 0 <= value <= reading.max_value:  # Fast path for most signals. NaN fails it.
-            signals[reading.signal] = Signal(value, fresh, observed_at, reading.note)
+        is_simple = reading.simple and wrong is None
+        value = preset.get(reading.row) if is_simple else None
+        if value == 0:
+            if (signal := zero.get(reading.note)) is None:
+                signal = zero[reading.note] = Signal(0.0, fresh, observed_at, reading.note)
+        elif value is not None and 0 < value <= reading.max_value:  # NaN fails this.
+            signal = Signal(value, fresh, observed_at, reading.note)
+        elif is_simple and value is None and not (reading.scope or reading.count_rows or reading.doubts):
+            if (signal := absent.get(reading.absent)) is None:
+                signal = absent[reading.absent] = Signal(None, Health.EMPTY, observed_at, reading.absent)
         else:
-            signals[reading.signal] = _read(view, reading, problems)
+            signal = _read(view, reading, problems)
+        signals[reading.signal] = signal
     return signals, problems
 
 
