@@ -56,6 +56,9 @@ async def test_service_is_created_repaired_and_removed(stage: Stage) -> None:
     await stage.tick()
     assert service(stage)["spec"] == made["spec"], "it is restored in the next pass"
 
+    stage.merge(SERVICES.path(stage.namespace, "one-peers"), {"metadata": {"ownerReferences": None}})
+    await stage.until(lambda: service(stage)["metadata"].get("ownerReferences"), "the takeover, as after a restore")
+
     switch_off(stage)
     stage.start()  # Only status remembers that there is a Service.
     await reported(stage, None)

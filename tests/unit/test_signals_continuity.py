@@ -40,3 +40,14 @@ def test_single_response_without_series_is_bridged_and_a_second_is_reported():
     assert continuity.without_gap(lacking(START + 30), REQUIRED, pods_left=False) == lacking(START + 30)
     continuity.complete(busy)
     assert continuity.without_gap(lacking(START + 15), REQUIRED, pods_left=True) == lacking(START + 15)
+
+
+def test_single_response_that_lacks_some_of_the_series_reports_no_problem():
+    busy = Observation(START, dict.fromkeys(REQUIRED, Signal(4.0, Health.FRESH, START)))
+    for lost in sorted(REQUIRED):
+        continuity = Continuity()
+        continuity.complete(busy)
+        signals = {**busy.signals, lost: Signal(None, Health.EMPTY)}
+        half = Observation(START + 15, signals, problems=(("SignalsEmpty", "Check the metric names."),))
+        seen = continuity.without_gap(half, REQUIRED, pods_left=False)
+        assert (seen.problems, seen.at_least(lost), seen.value(lost)) == ((), 4.0, None)
