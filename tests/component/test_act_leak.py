@@ -7,10 +7,14 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 
 from agentscaler.core.decide import decide
+from agentscaler.core.model.leak import Leak
+from agentscaler.core.model.observation import Health
+from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.kube.client.paths import DEPLOYMENTS
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.signals.collector import Collector
+from agentscaler.stored import stored_memory
 from agentscaler.stored.decision_records import from_json
 from harness import tools
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
@@ -126,3 +130,25 @@ async def test_leaking_pod_is_reported_and_then_replaced_across_restarts(service
     assert not [key for api in stage.apis for key in api.requests if key[0] == "delete" and key[1] == "pods"]
     record = from_json(next(each for each in stage.records.of(stage.namespace, "one") if each["target"]["pod_memory"]))
     assert decide(*record.inputs()) == record.decision
+
+
+async def test_the_pod_that_is_kept_is_removed_without_metrics_after_a_restart(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def no_memory(*_: object) -> dict[str, float]:
+        return {}
+
+    tuning = {"replicas": {"min": 2, "max": 5}, "workers": {"mode": "Off"}}
+    stage.apply(tuning=tuning, replaceLeakingPods=True)
+    await stage.until(lambda: stage.status().get("readyReplicas") == 2, "two ready pods")
+    kept = min(pod["metadata"]["name"] for pod in stage.pods())
+    leak = Leak(LEAK_BYTES_PER_SECOND, 1200, stage.now, "agent:1", kept_pod=kept, kept_until=stage.now + 60)
+    path, memory = AGENT_DEPLOYMENTS.path(stage.namespace, "one"), stored_memory.encode(ControllerState(leak=leak))
+    stage.merge(f"{path}/status", {"status": {"memory": {"core": memory}}})
+    stage.merge(path, {"spec": {"tuning": {"replicas": {"min": 1}}}})
+    stage.agents.values = dict.fromkeys(stage.agents.values, Health.ERROR)
+    monkeypatch.setattr(stage.agents, "memory_by_pod", no_memory, raising=False)
+    stage.start()
+    await stage.until(lambda: len(stage.pods()) == 1, "the removal")
+    assert stage.now >= leak.kept_until
+    assert stage.pods()[0]["metadata"]["name"] != kept

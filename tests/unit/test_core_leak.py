@@ -13,7 +13,7 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.decision import Decision
-from agentscaler.core.model.observation import Health, Signal, SignalName
+from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.stored import stored_memory
 from tests.closed_loop import HOUR, MIB, Agent, Replica, Service
 from tests.effort import seeds
@@ -278,8 +278,11 @@ def test_memory_that_levels_off_is_learned_once(seed: int) -> None:
 
 
 def test_slow_leak_keeps_a_pod_close_to_its_limit_only_once() -> None:
-    service = aging(lambda age: 300 + 13 * age / 60, pods=1, rate=lambda _: 0.2, step=5.0).run(1.7 * HOUR)
-    held = [decision.state.replacement.held_bytes for _, decision in service.decisions if decision.leaving_pod]
+    service = aging(lambda age: 300 + 13 * age / 60, pods=1, rate=lambda _: 0.2, step=5.0)
+    created = {}
+    while service.now < 1.7 * HOUR:
+        created |= {pod.name: max(pod.created, 0.0) for pod in service.run(60).pods}
+    held = [(300 + 13 * (at - created[x.leaving_pod]) / 60) * MIB for at, x in service.decisions if x.leaving_pod]
     assert service.kills == []
     assert held[0] > 0.85 * LIMIT_MIB * MIB > 0.75 * LIMIT_MIB * MIB > held[1]
 
@@ -304,16 +307,45 @@ def test_leak_that_pauses_while_a_pod_is_kept_is_not_taken_for_a_plateau(pause_a
     assert (service.kills, len(replaced(service)), service.state.usage.plateau_bytes) == ([], 1, 0)
 
 
-@pytest.mark.parametrize("seed", range(2))
-def test_a_burst_does_not_kill_the_pod_that_is_kept(seed: int) -> None:
+@pytest.mark.parametrize("delay", ["no metrics", "no node", "load at the maximum"])
+def test_the_pod_that_is_kept_goes_in_time_although_no_replacement_could_start(
+    delay: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rate, spec = 0.2, REPLACING | {"tuning": {"replicas": {"min": 1, "max": 2}, "workers": {"max": 4}}}
+    service = aging(lambda age: 300 + 13 * age / 60, spec, pods=1, rate=lambda _: rate, per_run=1.0, step=5.0)
+    until(service.run(60), lambda decision: decision.state.leak and decision.state.leak.kept_pod).run(300)
+    assert (len(service.pods), replaced(service)) == (2, [])
+    if delay == "no metrics":
+        monkeypatch.setattr(service, "_observe", lambda: Observation(service.epoch + service.now))
+        pods = service._pod_memory
+        monkeypatch.setattr(service, "_pod_memory", lambda: tuple(replace(x, held_bytes=None) for x in pods() or ()))
+    elif delay == "no node":
+        service.node_capacity = 1
+    else:
+        rate = 5.0
+    service.run(HOUR - service.now)
+    assert (service.kills, replaced(service)) == ([], ["pod-0"])
+
+
+def test_the_pod_that_is_kept_does_not_take_the_replica_that_the_others_need() -> None:
+    spec = REPLACING | {"tuning": {"replicas": {"min": 3, "max": 4}}}
+    service = aging(lambda age: 300 + 13 * age / 60, spec, pods=3, rate=lambda _: 0.2, step=5.0).run(2400)
+    assert sorted(replaced(service)) == ["pod-0", "pod-1", "pod-2"]
+
+
+@pytest.mark.parametrize(("seed", "mode"), [(0, "Auto"), (1, "Auto"), (0, "Off")])
+def test_a_burst_does_not_kill_the_pod_that_is_kept(seed: int, mode: str) -> None:
     def held(pod: Replica) -> float:
         return 400 + 4.5 * (service.now - max(pod.created, pod.killed or 0.0, 0.0)) / 60 + 20 * len(pod.running)
 
     def rate(now: float) -> float:
         return 1.5 if 105 * 60 < now < 110 * 60 else 0.1
 
-    spec = {**REPLACING, "tuning": {"intervalSeconds": 30, "replicas": {"min": 2, "max": 10}}}
+    spec = {
+        **REPLACING,
+        "tuning": {"intervalSeconds": 30, "replicas": {"min": 2, "max": 10}, "workers": {"mode": mode}},
+    }
     service = Service(Agent(memory=held, seconds=10.0), spec, rate=rate, seed=seed, step=5.0, memory_lag=15.0)
-    assert held(service.run(105 * 60).pods[0]) > 0.85 * LIMIT_MIB
+    assert (max(map(held, service.run(105 * 60).pods)) > 0.85 * LIMIT_MIB) == (mode == "Auto")
     figures = service.run(15 * 60).figures()
     assert (figures.kills, figures.failed_percent) == (0, 0.0)

@@ -25,6 +25,9 @@ def check(inputs: Inputs, delivered: Delivered) -> tuple[Cause | None, Removal |
     if workload.removal_order is not RemovalOrder.DELETION_COST:
         removal = removal_of(workload, seen.pods, seen.runs, wanted)
         return Cause.UNKNOWN_POD_RUNS if removal is None else None, removal
+    leak = inputs.previous_state.leak
+    if leak is not None and leak.kept_pod == inputs.decision.leaving_pod:
+        return None, None  # That pod has to go before it is OOMKilled, whatever it runs.
     # Kubernetes removes pods that are not ready first, whatever their cost.
     ready = [pod.name for pod in seen.pods if pod.ready and not pod.terminating]
     return Cause.UNKNOWN_POD_RUNS if len(ready) > wanted and ready - seen.runs.keys() else None, None

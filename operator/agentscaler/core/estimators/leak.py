@@ -21,6 +21,7 @@ from agentscaler.core.estimators.footprint import GROWN_FACTOR, cache_bytes, mov
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Climb, Floor, Leak
 from agentscaler.core.model.observation import RATE_SECONDS, Health, SignalName
+from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.values import replace
 
 STEP_SHARE = 0.025
@@ -102,24 +103,22 @@ def lookback_seconds(leak: Leak) -> float:
     return leak.seconds / 2
 
 
-def rounds_left(ctx: DecisionContext, leak: Leak, pod_bytes: float, *, is_witness: bool = False) -> float:
-    """Return how many replacements in a row can end before a pod has to be gone.
-
-    Args:
-        ctx: The context of the decision.
-        leak: The leak.
-        pod_bytes: The floor of the pod's memory, including its cache.
-        is_witness: Whether the pod is kept as long as possible, to see if its growth ends.
-    """
+def rounds_left(ctx: DecisionContext, leak: Leak, pod_bytes: float) -> float:
+    """Return how many replacements in a row can end before a pod with this floor, including its cache, must be gone."""
     room = _room_bytes(ctx)
     share = min(ctx.policy.objectives.memory_ratio or REPLACE_SHARE, REPLACE_SHARE)
-    most = (
-        WITNESS_SHARE * room - leak.swing_bytes
-        if is_witness
-        else min(share * room, PEAK_SHARE * room - leak.swing_bytes)
-    )
+    most = min(share * room, PEAK_SHARE * room - leak.swing_bytes)
     growth = leak.bytes_per_second * _round_seconds(ctx)
     return (most - pod_bytes + (cache_bytes(ctx) or 0.0)) / growth if room > 0 and growth > 0 else inf
+
+
+def seconds_to_keep(ctx: DecisionContext, leak: Leak, pod_bytes: float) -> float:
+    """Return how long a kept pod with this floor still has room for the runs that a burst would give it."""
+    workers = ctx.policy.workers.initial or DEFAULT_WORKERS
+    # `fit_of_kept_pod` can lower the workers only in mode Auto.
+    runs = workers / 2 if ctx.policy.workers.mode is Mode.AUTO else ctx.live.workers or workers
+    most = WITNESS_SHARE * _room_bytes(ctx) - max(leak.swing_bytes, runs * _run_bytes(ctx))
+    return (most - pod_bytes + (cache_bytes(ctx) or 0.0)) / leak.bytes_per_second - _round_seconds(ctx)
 
 
 def needs_witness(ctx: DecisionContext, leak: Leak) -> bool:
@@ -137,10 +136,10 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
     estimate, so the result limits only bursts: it leaves half of the initial workers, the usual concurrency, and enough
     for the load without the replica that a replacement needs.
     """
-    climb, room, footprint, work = ctx.state.climb, _room_bytes(ctx), ctx.state.footprint, ctx.work
+    climb, room, work = ctx.state.climb, _room_bytes(ctx), ctx.work
     if not ctx.policy.replaces_leaking_pods or ctx.state.leak is None or not climb.steps or climb.window is None:
         return None
-    last, run = climb.steps[-1], moved_bytes_per_run(footprint.response) or footprint.run_bytes
+    last, run = climb.steps[-1], _run_bytes(ctx)
     if not run or work is None or min(last.held_bytes, climb.window.held_bytes) <= REPLACE_SHARE * room:
         return None
     free = (1.0 - STEP_SHARE) * room - last.peak_bytes  # Memory may have grown by a step since.
@@ -155,6 +154,10 @@ def plateau_bytes(ctx: DecisionContext) -> float:
     if leak is None or leak.is_proven or leak.image != ctx.target.image or not _is_flat(ctx, leak):
         return 0.0
     return steps[-1].held_bytes + STEP_SHARE * (ctx.target.memory_limit_bytes or 0)
+
+
+def _run_bytes(ctx: DecisionContext) -> float:
+    return moved_bytes_per_run(ctx.state.footprint.response) or ctx.state.footprint.run_bytes or 0.0
 
 
 def _round_seconds(ctx: DecisionContext) -> float:
@@ -196,8 +199,9 @@ def _measured(ctx: DecisionContext, room: float) -> Leak | None:
         is_long = first.held_bytes <= below and first.at <= before
         if is_long and _is_leak(steps[start:], room):
             seconds = last.at - first.at
-            pace, known = (last.held_bytes - first.held_bytes) / seconds, ctx.state.leak
-            return Leak(pace, seconds, ctx.now, ctx.target.image, is_proven=known is not None and known.is_proven)
+            pace = (last.held_bytes - first.held_bytes) / seconds
+            known = ctx.state.leak or Leak(pace, seconds, ctx.now)
+            return replace(known, bytes_per_second=pace, seconds=seconds, seen_at=ctx.now, image=ctx.target.image)
     return _resumed(ctx, steps)
 
 
@@ -247,7 +251,9 @@ def _is_disproved(ctx: DecisionContext, leak: Leak, room: float) -> bool:
 
 def _is_flat(ctx: DecisionContext, leak: Leak) -> bool:
     steps = ctx.state.climb.steps
-    return bool(steps) and min(ctx.now - steps[-1].at, _quiet_seconds(ctx, leak)) > leak.seconds
+    # A kept pod gives its verdict before the successors are due, which would be replaced for nothing.
+    seconds = lookback_seconds(leak) if leak.kept_pod else leak.seconds
+    return bool(steps) and min(ctx.now - steps[-1].at, _quiet_seconds(ctx, leak)) > seconds
 
 
 def _quiet_seconds(ctx: DecisionContext, leak: Leak) -> float:

@@ -52,6 +52,10 @@ class Leak:
     """How far the peaks of the largest pod are above its floor."""
     is_proven: bool = False
     """Whether a pod that was kept to see if the growth ends had to be replaced too."""
+    kept_pod: str = ""
+    """The pod that stays beside its successor, to show whether the growth ends."""
+    kept_until: float = 0.0
+    """When that pod has to go at the known pace. This holds without metrics too."""
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,9 @@
 Only the replica count and deletion costs are written, so the operator needs no permission to delete pods, and the old
 pod drains as in any scale-in. The capacity never falls below what it was, so the constraints that delay a scale-in
 because of the load do not apply. The user's bounds, pauses and modes do.
+
+Memory that levels off looks like a leak until it does. So the first old pod stays for a while after its successor is
+ready. Its removal is then a plain scale-in, which needs no node, no room below the maximum, and no metrics.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from math import ceil
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.leak import lookback_seconds, needs_witness, rounds_left
+from agentscaler.core.estimators.leak import lookback_seconds, needs_witness, rounds_left, seconds_to_keep
 from agentscaler.core.estimators.startup import late_pod
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.leak import Leak, PodMemory, Replacement
@@ -39,7 +42,7 @@ class _Turn(NamedTuple):
 def pod_memory_lookback(policy: Policy, state: ControllerState) -> float | None:
     """Return the age of `PodMemory.earlier_bytes` if the next decision needs `Target.pod_memory`, else None."""
     leak = state.leak
-    if not policy.replaces_leaking_pods or leak is None or not (leak.is_urgent or state.replacement):
+    if not policy.replaces_leaking_pods or leak is None or not (leak.is_urgent or leak.kept_pod or state.replacement):
         return None
     return lookback_seconds(leak)
 
@@ -47,6 +50,7 @@ def pod_memory_lookback(policy: Policy, state: ControllerState) -> float | None:
 def obstacle(ctx: DecisionContext) -> str:
     """Return the lasting reason why leaking pods are not replaced, as a sentence for the user; empty without one."""
     policy, target = ctx.policy, ctx.target
+    has_successor = ctx.state.replacement is not None or bool(ctx.state.leak and ctx.state.leak.kept_pod)
     obstacles = (
         (policy.state_in_memory, "Pods are not replaced, because they keep state in memory."),
         (target.ignores_readiness, "Pods are not replaced, because this kind of workload chooses the pods to remove."),
@@ -59,7 +63,7 @@ def obstacle(ctx: DecisionContext) -> str:
         (policy.paused_scale_in or policy.paused_scale_out, "Pods are not replaced while scaling is paused."),
         (target.conflict, "Pods are not replaced while another controller sets the replica count."),
         (
-            ctx.state.replacement is None and target.replicas >= policy.replicas.max,
+            not has_successor and target.replicas >= policy.replicas.max,
             "A replacement needs one more replica than the maximum allows. Raise spec.tuning.replicas.max.",
         ),
     )
@@ -74,9 +78,17 @@ def replace_leaking_pod(ctx: DecisionContext, proposal: Proposal) -> tuple[Decis
     # A rollout replaces every pod anyway, and a count that the user has just requested comes first.
     if leak is None or obstacle(ctx) or ctx.target.old_ready_replicas or ctx.current != ctx.live:
         return replace(ctx, state=replace(ctx.state, replacement=None)), proposal
-    if old is None:
-        leak, old = _begin(ctx, leak, proposal)
-    turn = _continue(ctx, old, proposal) if old else _Turn(None, proposal)
+    leak = _watch_kept_pod(ctx, leak)
+    turn = _remove_kept_pod(ctx, leak, proposal)
+    if turn is not None:
+        is_proven = ctx.now >= leak.kept_until and _is_known(ctx)
+        leak = replace(leak, seen_at=ctx.now, is_proven=is_proven, kept_pod="", kept_until=0.0)
+    else:
+        proposal = _hold_successor(ctx, leak, proposal)
+        if old is None:
+            leak, old = _begin(ctx, leak, proposal)
+        turn = _continue(ctx, old, proposal) if old else _Turn(None, proposal)
+        leak, turn = _keep_instead(ctx, leak, turn, proposal)
     return replace(ctx, state=replace(ctx.state, leak=leak, replacement=turn.replacement)), turn.proposal
 
 
@@ -91,17 +103,15 @@ def _begin(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> tuple[Leak, 
     if pods is None or not _is_known(ctx) or late_pod(ctx) or not 0 < wanted < ctx.policy.replicas.max:
         return leak, None
     least = MIN_OWN_GROWTH * leak.bytes_per_second * lookback_seconds(leak)
-    growing = sorted(((held, pod.name) for pod in pods if (held := _grown_bytes(pod, least))), reverse=True)
-    witness = growing[0][1] if growing and needs_witness(ctx, leak) else None
-    line = sorted((rounds_left(ctx, leak, held, is_witness=name == witness), name, held) for held, name in growing)
+    growing = [(held, pod.name) for pod in pods if pod.name != leak.kept_pod and (held := _grown_bytes(pod, least))]
+    line = sorted((rounds_left(ctx, leak, held), name, held) for held, name in growing)
     due = [ceil(place / ceil(max(rounds, 1))) for place, (rounds, _, _) in enumerate(line, 1) if rounds <= place]
     if not due:
         return leak, None
     names = [name for _, name, _ in line[: min(max(due), ctx.policy.replicas.max - wanted)]]
-    is_witness_due = any(name == witness and rounds <= 1 for rounds, name, _ in line)
-    if witness is None or is_witness_due:
+    if not leak.kept_pod:
         # Once the pods differ in age, the largest one shows no long climb. The growth of each pod confirms the leak.
-        leak = replace(leak, seen_at=ctx.now, is_proven=leak.is_proven or is_witness_due)
+        leak = replace(leak, seen_at=ctx.now)
     return leak, Replacement(names[0], line[0][2], wanted, others=tuple(names[1:]))
 
 
@@ -141,6 +151,56 @@ def _continue(ctx: DecisionContext, replacement: Replacement, proposal: Proposal
         drained = _set(proposal, current - 1 - len(others), why)
         return _Turn(replacement, replace(drained, leaving_pod=first.name))
     return _Turn(replacement, _hold(ctx, replacement, proposal))
+
+
+def _keep_instead(ctx: DecisionContext, leak: Leak, turn: _Turn, proposal: Proposal) -> tuple[Leak, _Turn]:
+    """Keep the first pod of a replacement that is about to drain it, if the growth has not been tested yet."""
+    old = turn.replacement
+    if old is None or not turn.proposal.leaving_pod or leak.kept_pod or not needs_witness(ctx, leak):
+        return leak, turn
+    kept = _watch_kept_pod(ctx, replace(leak, kept_pod=old.pod))
+    if kept.kept_until <= ctx.now:
+        return replace(leak, is_proven=True), turn
+    rest = Replacement(old.others[0], 0.0, old.replicas + 1, others=old.others[1:]) if old.others else None
+    return kept, _Turn(rest, _hold(ctx, old, proposal))
+
+
+def _watch_kept_pod(ctx: DecisionContext, leak: Leak) -> Leak:
+    """Update the deadline of the kept pod, or forget a pod that has gone."""
+    if not leak.kept_pod or ctx.target.pod_memory is None:
+        return leak
+    pod = next((each for each in ctx.target.pod_memory if each.name == leak.kept_pod and not each.terminating), None)
+    if pod is None:
+        return replace(leak, kept_pod="", kept_until=0.0)
+    if pod.held_bytes is None:
+        return leak
+    return replace(leak, kept_until=ctx.now + seconds_to_keep(ctx, leak, pod.held_bytes))
+
+
+def _remove_kept_pod(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> _Turn | None:
+    """Drain the kept pod whatever the load, at its deadline or if it takes the replica that other replacements need."""
+    target, ready, bounds = ctx.target, ctx.target.ready_replicas, ctx.policy.replicas
+    # With one other pod, that pod is its young successor.
+    is_in_the_way = ctx.state.replacement is None and target.replicas >= bounds.max > max(proposal.needed or 0, 2)
+    is_due = leak.kept_pod and (ctx.now >= leak.kept_until or is_in_the_way)
+    # Kubernetes removes the pods that are not ready first. So those that do start are waited for.
+    is_settled = ready == target.replicas or (ready < target.replicas and is_blocked(ctx))
+    if not is_due or not is_settled or target.pod_memory is None or ready <= max(bounds.min, 1):
+        return None
+    replacement = Replacement(leak.kept_pod, 0.0, ready - 1)
+    why = f"{_leak_of(replacement)} and the other pods are ready, so it is drained"
+    return _Turn(replacement, replace(_set(proposal, ready - 1, why), leaving_pod=leak.kept_pod))
+
+
+def _hold_successor(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Proposal:
+    """Keep one more pod than the load needs while a pod is kept."""
+    replicas, wanted = ctx.policy.replicas, proposal.settings.replicas
+    least = min(max(replicas.min, proposal.needed or 0, 1) + 1, replicas.max)
+    if not leak.kept_pod or not 0 < wanted < least or wanted > ctx.target.replicas:
+        return proposal
+    least = least if replicas.min >= ctx.target.replicas else min(least, ctx.target.replicas)
+    why = f"pod {leak.kept_pod} stays beside its successor, to show whether its memory levels off"
+    return _set(proposal, least, why)
 
 
 def _hold(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Proposal:
