@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from contextlib import ExitStack
 
 import pytest
 
-from agentscaler.kube.client.paths import POD_DISRUPTION_BUDGETS, PODS, SERVICES
+from agentscaler.kube.client.paths import POD_DISRUPTION_BUDGETS, PODS, REPLICA_SETS, SERVICES
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL
 from harness.kubelet_status import STARTUP_ANNOTATION
+from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.component.sleep_stage import HOLD_SECONDS, TEMPLATE, Sleeper, version
 
 FAILED = ("False", "WakeFailed")
@@ -38,7 +40,57 @@ async def test_the_old_version_serves_until_a_new_template_has_a_ready_pod(stage
     assert service.label() not in {None, first}
 
 
-async def test_the_old_version_of_an_adopted_deployment_serves_too(stage):
+def old_replicas(stage):
+    found = stage.get(REPLICA_SETS.path(stage.namespace))["items"]
+    own = (each for each in found if each["metadata"]["ownerReferences"][0]["name"] == "one")
+    first = min(own, key=lambda each: int(each["metadata"]["annotations"]["deployment.kubernetes.io/revision"]))
+    return first["spec"]["replicas"]
+
+
+def deploy_broken(service, number):
+    annotations = version("", is_broken=True)["metadata"]["annotations"] | {"version": str(number)}
+    service.stage.merge(service.deployment_path, {"spec": {"template": {"metadata": {"annotations": annotations}}}})
+
+
+async def test_the_old_version_of_an_adopted_deployment_serves_after_two_broken_templates(stage):
+    service = await sleep_with_slow_pods(stage, adopted=True)
+
+    def versions():
+        return {pod["metadata"]["annotations"].get("version") for pod in service.pods()}
+
+    service.gates.request = "POST /run"
+    deploy_broken(service, 2)
+    await service.until(lambda: versions() == {None, "2"}, "a pod of each version")
+    deploy_broken(service, 3)
+    await service.until(lambda: versions() == {None, "3"}, "the old version beside the newest one")
+    await stage.tick(3)
+    assert old_replicas(stage) == 1
+
+
+async def test_the_old_version_of_an_adopted_deployment_gets_its_share_of_a_burst(stage):
+    service = await sleep_with_slow_pods(stage, adopted=True)
+    deploy_broken(service, 2)
+    await service.until(lambda: stage.deployment()["status"].get("updatedReplicas"), "a pod of the new version")
+    service.gates.request, service.gates.runs = "POST /run", 40
+    await service.until(lambda: old_replicas(stage), "the old version")
+    assert service.replicas() == 1
+    wait_until(lambda: stage.deployment()["status"]["replicas"] == 2, WAIT_TIMEOUT_SECONDS, "both versions")
+    await service.until(lambda: service.replicas() == 3 and old_replicas(stage) > 1, "more pods of the old version")
+
+
+async def test_the_old_version_of_an_adopted_deployment_serves_after_its_object_is_deleted(stage):
+    service = await Sleeper(stage, adopted=True).sleep()
+    deploy_broken(service, 2)
+    stage.cluster.request("DELETE", service.path).raise_for_status()
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while not service.serving() or service.label():
+            await stage.tick()
+            await asyncio.sleep(0.15)
+    assert old_replicas(stage) == 1
+
+
+@pytest.mark.parametrize("is_called", [True, False])
+async def test_the_old_version_of_an_adopted_deployment_starts_for_a_request_or_after_a_failure(stage, is_called):
     service = await Sleeper(stage, adopted=True).sleep()
 
     def deploy(*, is_broken):
@@ -49,6 +101,13 @@ async def test_the_old_version_of_an_adopted_deployment_serves_too(stage):
         return [pod["metadata"].get("annotations", {}).get(STARTUP_ANNOTATION) for pod in service.pods()]
 
     deploy(is_broken=True)
+    await service.until(service.pods, "a pod of the new version")
+    await stage.tick(4)
+    assert old_replicas(stage) == 0, "the user may have retired the old version"
+    if is_called:
+        service.gates.request = "POST /run"
+    else:
+        stage.now += HOLD_SECONDS
     await service.until(lambda: len(service.pods()) == 2 and service.serving(), "a pod of each version")
     await service.idle()
     assert (set(startups()), len(service.serving())) == ({None, "1000000"}, 1)
@@ -178,10 +237,10 @@ async def test_the_standby_gets_a_label_soon_after_a_service_needs_it(stage):
     assert "tier" in stage.deployment("one-standby")["spec"]["template"]["metadata"]["labels"]
 
 
-async def sleep_with_slow_pods(stage):
+async def sleep_with_slow_pods(stage, *, adopted=False):
     """Return a sleeping service whose further pods start only when the test lets them."""
     metadata = TEMPLATE["metadata"] | version("agent:1", is_broken=True)["metadata"]
-    service = Sleeper(stage, template=TEMPLATE | {"metadata": metadata})
+    service = Sleeper(stage, adopted=adopted, template=TEMPLATE | {"metadata": metadata})
     (pod,) = await service.until(service.pods, "the first pod")
     start = {"metadata": {"annotations": {STARTUP_ANNOTATION: "0"}}}
     stage.merge(PODS.path(stage.namespace, pod["metadata"]["name"]), start)

@@ -25,9 +25,10 @@ NO_GOOD_POD, NO_QUOTA = "only a broken version is started", "the standby takes t
 
 def is_excepted(failure, actions, *, adopted):
     if failure == NO_GOOD_POD:
-        # The earlier version of an adopted Deployment starts second, and only with a valid spec.
-        return adopted and "broken_rollout" in actions and ("spec_error" in actions or "quota" in actions)
-    # The pod can only start once the standby has gone, and the request that it held goes with it.
+        # Kubernetes starts the new template of an adopted Deployment first, and its pod takes the only free quota.
+        return adopted and "broken_rollout" in actions and "quota" in actions
+    # The pod can only start once the standby has gone, and the request that it held goes with it. An evicted standby
+    # gets no updates from the kubelet, so it goes only when its first hold ends.
     return failure == NO_QUOTA and "quota" in actions
 
 

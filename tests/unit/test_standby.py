@@ -204,6 +204,15 @@ def test_a_standby_that_no_operator_polls_fails_health_checks_until_it_finds_a_p
     assert hold.failure == ""
 
 
+def test_waiting_is_in_vain_after_a_whole_hold_without_a_pod():
+    hold = Hold(1)
+    assert not hold.is_in_vain
+    hold.expired()
+    assert hold.is_in_vain, "an evicted standby then releases its quota"
+    hold.found = (Address("10.0.0.1", 15080),)
+    assert not hold.is_in_vain
+
+
 async def test_a_free_worker_costs_few_searches_however_many_clients_wait(monkeypatch):
     hold, pod, searches, search = Hold(100), Address("10.0.0.1", 80), [], FairQueue.next
     monkeypatch.setattr(FairQueue, "next", lambda *args, **options: searches.append(1) or search(*args, **options))

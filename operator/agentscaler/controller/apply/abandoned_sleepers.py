@@ -8,7 +8,9 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
+from typing import Final
 
+from agentscaler.controller.apply import last_version
 from agentscaler.controller.apply.standby import NOTICE_SECONDS
 from agentscaler.controller.apply.sweeper import RETRY_SECONDS, Sweeper
 from agentscaler.gate.standby_messages import Backends
@@ -20,6 +22,9 @@ from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord
+
+_ROLLOUT_SECONDS: Final = 1.0
+"""How long the Deployment controller may take to ask for the first pod."""
 
 log = logging.getLogger(__name__)
 
@@ -64,12 +69,17 @@ class AbandonedSleepers(Sweeper):
                 await self._api.patch(f"{path}/scale", body, field_manager=SCALE_MANAGER)
                 extra = {"namespace": workload.namespace, "object": workload.name}
                 log.warning("started a pod of a sleeping Deployment that has no valid AgentDeployment", extra=extra)
+            if not workload.controller and last_version.can_stand_in(workload):
+                if not last_version.is_starting(workload):
+                    self._retry_at(now + _ROLLOUT_SECONDS)
+                    return
+                await last_version.start(self._api, workload)  # No request could ask for it later.
             invalid = [each for each in self._store.snapshot() if _is_invalid_for(each, workload)]
             if not invalid or workload.status_replicas:
                 await self._api.patch(path, {"metadata": {"labels": {ASLEEP: None}}}, field_manager=MANAGER)
                 return
             # The standby of an invalid object stays, and may be in the way. The label stays until a pod exists.
-            self._due_at = now + RETRY_SECONDS
+            self._retry_at(now + RETRY_SECONDS)
             for record in invalid if workload.lacks_common_quota else ():
                 await self._stop_standby(record)
 
@@ -90,7 +100,10 @@ class AbandonedSleepers(Sweeper):
 
     def _failed(self, error: KubeError, now: float) -> None:
         log.warning("sleeping Deployments cannot be checked or woken", extra={"error": str(error)})
-        self._due_at = now + RETRY_SECONDS
+        self._retry_at(now + RETRY_SECONDS)
+
+    def _retry_at(self, at: float) -> None:
+        self._due_at = at if self._due_at is None else min(self._due_at, at)
 
 
 def _is_managed(record: AgentDeploymentRecord) -> bool:

@@ -91,6 +91,9 @@ class Actuator:
                 return replace(outcome, scale_to=None, missed=True)
             outcome = replace(outcome, writes=(*outcome.writes, "standby"))
         if facts is not None and wanted is not None:
+            # Kubernetes divides a scale-out among the versions that have pods, so the old one has to start first.
+            if 0 < facts.replicas < wanted and await last_version.start_if_due(self._api, inputs, progress):
+                return replace(outcome, scale_to=None, missed=True, writes=(*outcome.writes, "standby"))
             written = await self._scaler.scale(inputs, facts, wanted, progress)
             if isinstance(written, Problem):
                 outcome = self.cancel_scaling(outcome, written)

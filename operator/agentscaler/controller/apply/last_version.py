@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
+from typing import NamedTuple
 
 from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.kube.client.api import KubeApi
@@ -24,41 +25,83 @@ log = logging.getLogger(__name__)
 
 async def start_if_due(api: KubeApi, inputs: Inputs, progress: WriteProgress) -> bool:
     """Return whether the old ReplicaSet was scaled up. Never raises a `KubeError`."""
-    workload = inputs.live.workload
-    if workload is None or not inputs.record.adopts or workload.slept_with in {"", workload.template.fingerprint}:
+    workload, standby = inputs.live.workload, inputs.standby
+    if workload is None or not inputs.record.adopts or not can_stand_in(workload):
         progress.last_version_started_for = ""
         return False
-    # Without a surge, an awake service would lose its old pod too.
-    may_overlap = workload.max_surge not in {"0", "0%"} and not workload.paused
-    # Until the new ReplicaSet has asked for a pod, the controller would take the old one for the only one, and resize
-    # it. If admission refuses that pod, only the failure shows that it has.
-    is_starting = workload.replicas and (workload.updated or workload.failure) and not workload.ready
+    # The user may have retired the old version, so the new one gets its chance while a standby sees no request.
+    can_wait = standby is not None and standby.ready_at is not None and not (standby.request or standby.wake_failure)
     # Once for each template, because a strategy that tolerates an unavailable pod removes the old one again.
-    if not may_overlap or not is_starting or progress.last_version_started_for == workload.template.fingerprint:
+    if can_wait or not is_starting(workload) or progress.last_version_started_for == workload.template.fingerprint:
         return False
     try:
-        written = await _scale_up(api, workload)
+        written = await start(api, workload)
+    except KubeError:
+        return False
+    if written is not None:
+        progress.last_version_started_for = workload.template.fingerprint
+    return bool(written)
+
+
+def can_stand_in(workload: Workload) -> bool:
+    """Return whether the template has changed during sleep, and an awake service would still have its old pod."""
+    is_changed = workload.slept_with not in {"", workload.template.fingerprint}
+    return is_changed and workload.max_surge not in {"0", "0%"} and not workload.paused and not workload.ready
+
+
+def is_starting(workload: Workload) -> bool:
+    """Return whether the new ReplicaSet has asked for a pod. If admission refuses it, only the failure shows that.
+
+    Until then, the controller would take the old ReplicaSet for the only one, and resize it.
+    """
+    return bool(workload.replicas and (workload.updated or workload.failure))
+
+
+async def start(api: KubeApi, workload: Workload) -> bool | None:
+    """Scale up the old ReplicaSet. Return False if that is impossible, and None if it still has a pod.
+
+    Raises:
+        KubeError: Another attempt may succeed.
+    """
+    try:
+        return await _scale_up(api, workload)
     except KubeError as error:
-        extra = {"namespace": workload.namespace, "object": inputs.record.name, "error": str(error)}
+        extra = {"namespace": workload.namespace, "object": workload.name, "error": str(error)}
         log.warning("the version that worked before sleep cannot be started", extra=extra)
         if not problem_of(error).stalled:
-            return False
-        written = False
-    progress.last_version_started_for = workload.template.fingerprint
-    return written
+            raise
+        return False
 
 
-async def _scale_up(api: KubeApi, workload: Workload) -> bool:
-    path, keep = REPLICA_SETS.path(workload.namespace), partial(_if_last_version, workload)
+class _Version(NamedTuple):
+    """A ReplicaSet of the Deployment."""
+
+    name: str
+    resource_version: str
+    fingerprint: str
+    replicas: int
+    is_ready: bool
+
+
+async def _scale_up(api: KubeApi, workload: Workload) -> bool | None:
+    path, keep = REPLICA_SETS.path(workload.namespace), partial(_version_of, workload)
     found = await api.list(path, label_selector=workload.selector, resource_version="", keep=keep)
-    for metadata in found[:1]:
-        body = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "spec": {"replicas": 1}}
-        await api.patch(REPLICA_SETS.path(workload.namespace, metadata["name"], "scale"), body, field_manager=MANAGER)
-    return bool(found)
+    last = next((each for each in found if each.fingerprint == workload.slept_with), None)
+    if last is None:
+        return False
+    if last.replicas or any(each.is_ready for each in found):
+        return None
+    # Of the old pods that are not ready, the controller removes the oldest version first, which is the one that works.
+    between = [x for x in found if x.replicas and x.fingerprint != workload.template.fingerprint]
+    for each, replicas in (*((each, 0) for each in between), (last, 1)):
+        body = {"metadata": {"resourceVersion": each.resource_version}, "spec": {"replicas": replicas}}
+        await api.patch(REPLICA_SETS.path(workload.namespace, each.name, "scale"), body, field_manager=MANAGER)
+    return True
 
 
-def _if_last_version(workload: Workload, body: Body) -> Body | None:
-    """Return the metadata of a ReplicaSet if it has the template that worked, and no pods."""
-    is_empty = controller_uid(body) == workload.uid and not body["spec"].get("replicas")
-    metadata: Body = body["metadata"]
-    return metadata if is_empty and deployment_fingerprint(body) == workload.slept_with else None
+def _version_of(workload: Workload, body: Body) -> _Version | None:
+    if controller_uid(body) != workload.uid:
+        return None
+    metadata, replicas = body["metadata"], body["spec"].get("replicas") or 0
+    is_ready = bool((body.get("status") or {}).get("readyReplicas"))
+    return _Version(metadata["name"], metadata["resourceVersion"], deployment_fingerprint(body), replicas, is_ready)

@@ -69,8 +69,13 @@ class Hold:
             return ""
         if self.is_unattended:
             return "The service does not wake, because no operator attends to it. Scale its Deployment to 1."
-        has_failed = self._has_expired or (self.backends is not None and self.backends.has_failed)
-        return "The service does not wake, because no pod has started." if has_failed else ""
+        return "The service does not wake, because no pod has started." if self.is_in_vain else ""
+
+    @property
+    def is_in_vain(self) -> bool:
+        """Whether the operator has reported a failed wake, or a request has waited for a whole hold without a pod."""
+        is_told = self.backends is not None and self.backends.has_failed
+        return is_told or (self._has_expired and not self._usable())
 
     @property
     def is_unattended(self) -> bool:

@@ -98,7 +98,7 @@ async def serve(options: Options) -> None:
         await asyncio.sleep(options.drain_seconds)
         await listener.shut()
         # The kubelet no longer updates the file of a terminating pod. After a failed wake, this pod may be in the way.
-        if options.pods is None or (hold.backends is not None and hold.backends.has_failed):
+        if options.pods is None or hold.is_in_vain:
             hold.close()
         while proxy.open_requests:  # noqa: ASYNC110 (only at the end)
             await asyncio.sleep(_POLL_SECONDS)
