@@ -6,11 +6,11 @@ FROM ${BASE} AS build
 RUN python3 -m venv /build && python3 -m venv --without-pip /opt/agentscaler
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
 WORKDIR /source
-COPY requirements-build.lock requirements-operator.lock ./
-RUN /build/bin/pip install --quiet --no-deps --require-hashes -r requirements-build.lock && \
+COPY requirements/build.lock requirements/operator.lock requirements/
+RUN /build/bin/pip install --quiet --no-deps --require-hashes -r requirements/build.lock && \
     /build/bin/pip --python /opt/agentscaler/bin/python install --quiet --no-compile --no-deps --require-hashes --only-binary :all: \
-      -r requirements-operator.lock
-# The operator never imports the asyncio variant of the Kubernetes client. tests/unit/test_image.py verifies that.
+      -r requirements/operator.lock
+# The operator never imports the asyncio variant of the Kubernetes client. A test verifies that.
 RUN rm -r /opt/agentscaler/lib/python3*/site-packages/kubernetes/aio
 # The root file system is read-only at run time, so without bytecode every start would compile hundreds of modules.
 # Skip the client's API classes and models: only six of about a thousand are imported, and their bytecode takes 24 MB.

@@ -11,14 +11,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from benchmarks.scale.watch import Watch
-from e2e.kind import operator
-from e2e.kind.lifecycle import kind_cluster
 from e2e.scenarios.sleeping import STANDBY_LABEL, Sleeper
 from e2e.scenarios.targets import wait
 from harness.administrator import is_true
+from harness.kind import operator
+from harness.kind.lifecycle import kind_cluster
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 RUN_SECONDS = 1.0
 """The duration of a run of the FastAPI agent."""

@@ -6,16 +6,13 @@
 from __future__ import annotations
 
 import os
-import re
-from functools import cache
 from itertools import filterfalse
-from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, is_hypothesis_test, settings
 
 from harness import prebuilt
-from tests.effort import FULL, scaled
+from tests.support.effort import FULL, scaled
 
 settings.register_profile(
     "same", max_examples=scaled(100), deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]
@@ -28,13 +25,10 @@ if not FULL:
     # The interpreted kernel is slower, but Python checks its array indexes and reports its coverage.
     os.environ.setdefault("NUMBA_DISABLE_JIT", "1")
 
-COMPILED = re.compile("test_(cli_)?simulate|test_bench_(control|mechanisms)")
-"""With FULL=1, these files compile the simulator, which takes half a minute. They share a worker to do it once."""
-
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if FULL and COMPILED.match(item.path.name):
-        item.add_marker(pytest.mark.xdist_group("simulate"))
+    if FULL and item.get_closest_marker("simulator"):
+        item.add_marker(pytest.mark.xdist_group("simulate"))  # one worker compiles the simulator, for half a minute
     if not FULL and item.get_closest_marker("full"):
         item.add_marker(pytest.mark.skip(reason="runs only with FULL=1"))
 
@@ -48,16 +42,5 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def _is_repeated(item: pytest.Item) -> bool:
-    return not item.get_closest_marker("full") and not _varies(item.path)
-
-
-@cache
-def _varies(path: Path) -> bool:
-    """Return whether FULL gives a file's tests the compiled simulator, a newer Prometheus, or more cases.
-
-    More cases of the component tests take too long for CI.
-    """
-    if COMPILED.match(path.name) or path.name.startswith("test_signals"):
-        return True
-    uses = r"agentscaler\.simulate" + ("" if path.parent.name == "component" else r"|tests\.effort|hypothesis")
-    return re.search(uses, path.read_text(encoding="utf-8")) is not None
+    marked = any(map(item.get_closest_marker, ("full", "varies", "simulator")))
+    return not marked and not is_hypothesis_test(getattr(item, "obj", None))

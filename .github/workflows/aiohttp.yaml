@@ -22,4 +22,4 @@ jobs:
           python-version: "3.11"
       - run: make setup
       - run: .venv/bin/python -m pip install --upgrade aiohttp
-      - run: .venv/bin/python -m pytest --numprocesses 4 tests/unit/test_gate*.py tests/component/test_gate*.py
+      - run: .venv/bin/python -m pytest --numprocesses 4 tests/unit/gate tests/component/gate

@@ -14,9 +14,9 @@ from pathlib import Path
 from benchmarks.live import build, deploy, keda, plan, plot, report, validity
 from benchmarks.live.recorder import Recorder, save_logs
 from benchmarks.live.recording import SETUP, Recording, Setup
-from e2e.kind import host, images
-from e2e.kind.lifecycle import kind_cluster
-from e2e.kind.stages import stage
+from harness.kind import host, images
+from harness.kind.lifecycle import kind_cluster
+from harness.kind.stages import stage
 from harness.workspace import Workspace
 
 CLUSTER = "agentscaler-live"

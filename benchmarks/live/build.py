@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks.live import keda, manifests
-from e2e.kind import images
-from e2e.kind.engine import Engine, Registry, run
-from e2e.kind.stages import stage
+from harness.kind import images
+from harness.kind.engine import Engine, Registry, run
+from harness.kind.stages import stage
 
 HERE = Path(__file__).parent
 

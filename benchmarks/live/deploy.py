@@ -9,10 +9,10 @@ from pathlib import Path
 from benchmarks.live import keda, manifests
 from benchmarks.live.arms import Arm, Scaler
 from benchmarks.live.build import Built
-from e2e.kind import operator
-from e2e.kind.cluster import READY_SECONDS, KindCluster
-from e2e.kind.stages import stage
 from harness.administrator import checked, is_true
+from harness.kind import operator
+from harness.kind.cluster import READY_SECONDS, KindCluster
+from harness.kind.stages import stage
 from harness.process import wait_until
 
 PROMETHEUS = Path(__file__).with_name("prometheus.yml")

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import yaml
 
-from e2e.kind import images
-from e2e.kind.cluster import KindCluster
-from e2e.kind.engine import Engine, Registry
-from e2e.kind.stages import stage
 from harness import tools
 from harness.families import pinned_version
+from harness.kind import images
+from harness.kind.cluster import KindCluster
+from harness.kind.engine import Engine, Registry
+from harness.kind.stages import stage
 
 NAMESPACE = "keda"
 MODULE = "github.com/kedacore/keda/v2"

@@ -11,9 +11,9 @@ import yaml
 
 from benchmarks.live.arms import KEDA_RETRIES, Arm, Scaler
 from benchmarks.live.plan import Plan
-from e2e.kind.cluster import PROMETHEUS_URL
-from e2e.kind.images import ROOT, VERSION
-from e2e.kind.workload import in_namespace
+from harness.kind.cluster import PROMETHEUS_URL
+from harness.kind.images import ROOT, VERSION
+from harness.kind.workload import in_namespace
 
 Object = dict[str, Any]
 

@@ -18,10 +18,10 @@ from benchmarks.live.deploy import operator_namespace
 from benchmarks.live.manifests import LOAD_NAMESPACE, Object
 from benchmarks.live.plan import TIMEOUT_SECONDS, Plan
 from benchmarks.live.recording import CpuTime, Sample
-from e2e.kind import operator
-from e2e.kind.cluster import NAME_LABEL, READY_SECONDS, KindCluster
-from e2e.kind.stages import say
 from harness.administrator import checked, is_true
+from harness.kind import operator
+from harness.kind.cluster import NAME_LABEL, READY_SECONDS, KindCluster
+from harness.kind.stages import say
 from harness.process import wait_until
 
 SAMPLE_SECONDS = 2.0

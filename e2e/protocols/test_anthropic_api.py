@@ -16,9 +16,9 @@ from aiohttp import ClientSession, web
 
 from e2e.protocols.stacks import HERE, python_command
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.component.gate_stage import metrics, until
-from tests.component.test_gate_egress import EgressGate, Provider, Responder, provider
-from tests.component.test_gate_egress_failures import for_seconds
+from tests.support.gate.egress import EgressGate, Provider, Responder, provider
+from tests.support.gate.egress_stage import for_seconds
+from tests.support.gate.stage import metrics, until
 
 __all__ = ["provider"]
 

@@ -13,12 +13,11 @@ import pytest
 import requests
 
 from agentscaler.gate.work.tracker import QUIET_SECONDS, UNSEEN_SECONDS
+from e2e.protocols.drain import RUNS_ONLY_DRAIN_SECONDS
 from e2e.protocols.stacks import HERE, python_command
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 
 WORKERS = 8
-RUNS_ONLY_DRAIN_SECONDS = 6.0
-"""Longer than a drain that finds no work."""
 
 
 class Pod:

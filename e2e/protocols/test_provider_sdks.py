@@ -14,8 +14,9 @@ from aiohttp import ClientSession, web
 
 from harness import environments
 from harness.process import free_port
-from tests.component.gate_stage import ROOT, until
-from tests.component.test_gate_egress import EgressGate, Provider, provider, status, well
+from tests.support import ROOT
+from tests.support.gate.egress import EgressGate, Provider, provider, status, well
+from tests.support.gate.stage import until
 
 __all__ = ["provider"]
 

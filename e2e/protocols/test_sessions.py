@@ -14,8 +14,8 @@ from aiohttp import ClientError, ClientSession, TCPConnector, web
 from agentscaler.gate.transport.http import end_to_end
 from e2e.protocols.stacks import HERE, python_command
 from harness.process import Process, free_port
-from tests.component.gate_stage import Gate, metric, metrics, until
-from tests.component.peers_stage import READY, eventually
+from tests.support.gate.peers_stage import READY, eventually
+from tests.support.gate.stage import Gate, metric, metrics, until
 
 CALLS = 12
 

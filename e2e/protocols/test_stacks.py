@@ -18,12 +18,12 @@ import requests
 from agentscaler.catalog.metrics import gauge
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.signals.query.request import Override
+from e2e.protocols.drain import RUNS_ONLY_DRAIN_SECONDS
 from e2e.protocols.model import FIRST, LAST, REFUSED, Model
 from e2e.protocols.stacks import HERE, python_command
-from e2e.protocols.test_protocols import RUNS_ONLY_DRAIN_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from harness.prometheus import Prometheus
-from tests.component.signals_stage import collector, request
+from tests.support.signals.stage import collector, request
 
 APPS = HERE / "apps"
 WORKERS = 2

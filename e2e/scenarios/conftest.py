@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from e2e.kind import artifacts, operator, stages
-from e2e.kind.cluster import KindCluster
-from e2e.kind.lifecycle import kind_cluster
 from e2e.scenarios.together import place, together  # noqa: F401 - a fixture
+from harness.kind import artifacts, operator, stages
+from harness.kind.cluster import KindCluster
+from harness.kind.lifecycle import kind_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator

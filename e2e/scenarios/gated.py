@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any
 
 import requests
 
-from e2e.kind import workload
-from e2e.kind.agents import PORTS
-from e2e.kind.cluster import NAME_LABEL
-from e2e.kind.load import PodLoad
-from e2e.kind.timeline import Timeline
 from e2e.scenarios.steps import restarts, wait_ready
 from e2e.scenarios.targets import wait
+from harness.kind import workload
+from harness.kind.agents import PORTS
+from harness.kind.cluster import NAME_LABEL
+from harness.kind.load import PodLoad
+from harness.kind.timeline import Timeline
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 METRICS_PORT = 15091
 CALL_SECONDS = 2.0
@@ -57,7 +57,7 @@ def with_agent(documents: list[dict[str, Any]], agent: str, image: str) -> list[
 
     Args:
         documents: An AgentDeployment and its related objects.
-        agent: A key of ``e2e.kind.agents.PORTS``.
+        agent: A key of ``harness.kind.agents.PORTS``.
         image: That agent's image.
     """
     (spec,) = (each["spec"] for each in documents if each["kind"] == "AgentDeployment")

@@ -11,14 +11,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from e2e.kind import operator
-from e2e.kind.images import ROOT
 from e2e.scenarios.targets import wait
+from harness.kind import operator
+from harness.kind.images import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 PART_OF = "app.kubernetes.io/part-of=agentscaler,app.kubernetes.io/component!=test"
 

@@ -9,12 +9,12 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from e2e.kind.cluster import ATTEMPTS, RETRY_SECONDS, is_transient_error
-from e2e.kind.images import ROOT
 from harness import tools
+from harness.kind.cluster import ATTEMPTS, RETRY_SECONDS, is_transient_error
+from harness.kind.images import ROOT
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 
 def type_in(cluster: KindCluster, line: str) -> str:

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.kind import workload
-from e2e.kind.images import ROOT
 from e2e.scenarios.steps import condition
 from e2e.scenarios.targets import standing, wait
 from harness.administrator import is_true
+from harness.kind import workload
+from harness.kind.images import ROOT
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 STANDBY_LABEL = "agentscaler.dev/standby"
 _CALL = """\

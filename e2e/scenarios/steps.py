@@ -8,8 +8,8 @@ from harness.administrator import checked, is_true
 from harness.process import wait_until
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
-    from e2e.kind.load import PodLoad
+    from harness.kind.cluster import KindCluster
+    from harness.kind.load import PodLoad
 
 POLL_SECONDS = 0.3
 READY_SECONDS = 300.0

@@ -5,15 +5,15 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from e2e.kind import operator, workload
-from e2e.kind.images import AGENT
 from e2e.scenarios.steps import POLL_SECONDS, READY_SECONDS
+from harness.kind import operator, workload
+from harness.kind.images import AGENT
 from harness.process import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 API_VERSION = "apps/v1"
 T = TypeVar("T")

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 import pytest
 import requests
 
-from e2e.kind import operator, workload
-from e2e.kind.stages import say
-from e2e.kind.timeline import Timeline
 from e2e.scenarios.steps import change, wait_ready
 from e2e.scenarios.targets import wait, wait_decided
+from harness.kind import operator, workload
+from harness.kind.stages import say
+from harness.kind.timeline import Timeline
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 NAME = "researcher"
 REST_SECONDS = 40.0

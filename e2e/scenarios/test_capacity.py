@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
-from e2e.kind import agents, artifacts, operator, workload
-from e2e.kind.load import PodLoad
-from e2e.kind.stages import say
 from e2e.scenarios.steps import other_than_ok, wait_ready
+from harness.kind import agents, artifacts, operator, workload
+from harness.kind.load import PodLoad
+from harness.kind.stages import say
 from harness.load_generator import summarize
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 SYNC_WORKERS = 4
 RUN_SECONDS = 3.0

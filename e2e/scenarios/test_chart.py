@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from e2e.kind import images, operator, workload
-from e2e.kind.cluster import PROMETHEUS_URL
-from e2e.kind.images import ROOT
-from e2e.kind.stages import say, stage
 from e2e.scenarios.release import alone, checkout, git, left_of_the_release, refused, releases
 from e2e.scenarios.shell import blocks, type_in
 from e2e.scenarios.steps import change, wait_pods, wait_ready
 from e2e.scenarios.targets import adopting, foreign, pods_in, revision, wait
 from harness.administrator import is_true
+from harness.kind import images, operator, workload
+from harness.kind.cluster import PROMETHEUS_URL
+from harness.kind.images import ROOT
+from harness.kind.stages import say, stage
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/agentdeployments.agentscaler.dev"
 PLACEHOLDERS = {"http://PROMETHEUS:9090": PROMETHEUS_URL, "--set image.repository=REGISTRY/agentscaler ": ""}

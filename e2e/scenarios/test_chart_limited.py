@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from e2e.kind import operator, workload
 from e2e.scenarios.release import PART_OF, alone, refused
 from e2e.scenarios.steps import condition, wait_ready
 from e2e.scenarios.targets import wait
 from harness.administrator import is_true
+from harness.kind import operator, workload
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     import requests
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 SMALL = {"template": workload.agent_pod(), "tuning": {"replicas": {"min": 2, "max": 3}}}
 

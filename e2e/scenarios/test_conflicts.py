@@ -5,15 +5,15 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any
 
-from e2e.kind import workload
-from e2e.kind.timeline import Timeline
 from e2e.scenarios.shell import type_in
 from e2e.scenarios.steps import change, condition, wait_pods
 from e2e.scenarios.targets import standing, wait, wait_decided
 from e2e.scenarios.together import side_by_side
+from harness.kind import workload
+from harness.kind.timeline import Timeline
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 
 def hpa(name: str, kind: str, target: str, replicas: int, api_version: str) -> dict[str, Any]:

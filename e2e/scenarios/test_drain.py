@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from e2e.kind import workload
-from e2e.kind.lifecycle import kind_cluster
 from e2e.scenarios.sleeping import STANDBY_LABEL, manifests
 from e2e.scenarios.steps import READY_SECONDS, condition
 from e2e.scenarios.targets import standing, wait, wait_decided
 from harness.administrator import is_true
+from harness.kind import workload
+from harness.kind.lifecycle import kind_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 NAME = "drained"
 AGENT, STANDBY = f"app={NAME},!{STANDBY_LABEL}", STANDBY_LABEL

@@ -9,16 +9,16 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from e2e.kind import workload
-from e2e.kind.images import AGENT
+from e2e.scenarios.command_line import agentscaler
 from e2e.scenarios.gated import SMALL_GATE
+from e2e.scenarios.gated_agent import agent
 from e2e.scenarios.steps import condition, wait_ready
 from e2e.scenarios.targets import wait
-from e2e.scenarios.test_gate import agent
-from e2e.scenarios.test_stateful_set import agentscaler
+from harness.kind import workload
+from harness.kind.images import AGENT
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 NAME, WORKERS, MAX_REPLICAS = "fair", 4, 3
 TARGET_SECONDS, QUANTILE = 5.0, 0.99

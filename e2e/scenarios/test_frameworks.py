@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.kind import agents
-from e2e.kind.images import ROOT
 from e2e.scenarios.gated import Gated, under_load, with_agent
 from e2e.scenarios.steps import change, other_than_ok
 from e2e.scenarios.targets import wait
+from harness.kind import agents
+from harness.kind.images import ROOT
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 AGENTS = {
     "aiecs": "aiecs",

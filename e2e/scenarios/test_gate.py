@@ -3,50 +3,29 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import requests
 
-from e2e.kind import workload
-from e2e.kind.load import PodLoad
 from e2e.scenarios.gated import SMALL_GATE
+from e2e.scenarios.gated_agent import GATE, PORT, agent
 from e2e.scenarios.steps import READY_SECONDS, change, condition, other_than_ok, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import side_by_side
 from harness.administrator import checked
+from harness.kind import workload
+from harness.kind.load import PodLoad
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
-PORT = 8000
-RUN_SECONDS = 2.0
 WORKERS = 3
 RATE = 2.6
 """Runs per second in total. Two pods of three workers serve 3, so runs are queued most of the time."""
-GATE = "agentscaler-gate"
 SLEEP_SECONDS = 25
 UVICORN = ("uvicorn", "agent:app", "--host=0.0.0.0")
 END = ("bash", "-c", "kill 1; while : <>/dev/tcp/127.0.0.1/$PORT; do sleep 0.1; done 2>/dev/null")
 """Stops the agent and waits until its port is closed. A run that it accepts during shutdown is lost with any proxy."""
-
-
-def agent(image: str, **more: Any) -> dict[str, Any]:
-    """Return a pod template without a hook, a metrics port or a settings file."""
-    health = {"httpGet": {"path": "/health", "port": "http"}, "timeoutSeconds": 5}
-    container = {
-        **more,
-        "name": "agent",
-        "image": image,
-        "env": [{"name": "RUN_SECONDS", "value": str(RUN_SECONDS)}],
-        "ports": [{"name": "http", "containerPort": PORT}],
-        # On a busy node, startup takes longer than the liveness probe allows.
-        "startupProbe": {**health, "periodSeconds": 1, "failureThreshold": int(READY_SECONDS)},
-        "readinessProbe": {**health, "periodSeconds": 1},
-        "livenessProbe": {**health, "periodSeconds": 5},
-        "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": "192Mi"}},
-        "securityContext": workload.HARDENED,
-    }
-    return {"spec": {"terminationGracePeriodSeconds": 60, "containers": [container]}}
 
 
 @side_by_side

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.kind import workload
-from e2e.kind.images import AGENT
 from e2e.scenarios.gated import SMALL_GATE
 from e2e.scenarios.steps import change, condition, wait_pods, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import side_by_side
+from harness.kind import workload
+from harness.kind.images import AGENT
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 LAST_CALLS = 3
 WORKER = f"""

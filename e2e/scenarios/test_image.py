@@ -9,11 +9,11 @@ import pytest
 import yaml
 
 from agentscaler.api import crd
-from e2e.kind.images import AGENT, BASE, OPERATOR, VERSION
-from e2e.kind.stages import say
+from harness.kind.images import AGENT, BASE, OPERATOR, VERSION
+from harness.kind.stages import say
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 BUDGET_MEGABYTES = 190
 IMAGES = (f"{OPERATOR}:{VERSION}", AGENT)

@@ -7,16 +7,16 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
-from e2e.kind import workload
-from e2e.kind.load import PodLoad
 from e2e.scenarios.gated import SMALL_GATE
 from e2e.scenarios.steps import condition, other_than_ok
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import long_side_by_side
+from harness.kind import workload
+from harness.kind.load import PodLoad
 from harness.user_chart import NAME, Release
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 PODS = f"app.kubernetes.io/instance={NAME}"
 PORT = 8000

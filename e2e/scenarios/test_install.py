@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from e2e.kind import workload
-from e2e.kind.images import ROOT
-from e2e.kind.load import PodLoad
 from e2e.scenarios.steps import READY_SECONDS, wait_ready
+from harness.kind import workload
+from harness.kind.images import ROOT
+from harness.kind.load import PodLoad
 from harness.process import wait_until
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 
 def test_minimal_example_becomes_ready_and_a_spike_raises_workers(installed: KindCluster, namespace: str) -> None:

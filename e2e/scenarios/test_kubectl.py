@@ -6,16 +6,16 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from e2e.kind import images, operator, workload
-from e2e.kind.load import PodLoad
 from e2e.scenarios.shell import refusal, type_in
 from e2e.scenarios.steps import change, condition, wait_pods, wait_ready
 from e2e.scenarios.targets import adopting, foreign, pods_in, revision, settings_path, standing, wait, wait_decided
 from e2e.scenarios.together import side_by_side
 from harness.administrator import is_true
+from harness.kind import images, operator, workload
+from harness.kind.load import PodLoad
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 FIRST_WORKERS = 2
 WORKERS = {"min": FIRST_WORKERS, "max": 12, "initial": FIRST_WORKERS}

@@ -5,14 +5,14 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from e2e.kind import workload
-from e2e.kind.load import PodLoad
 from e2e.scenarios.steps import condition, other_than_ok, restarts, wait_ready
 from e2e.scenarios.together import long_side_by_side
+from harness.kind import workload
+from harness.kind.load import PodLoad
 from harness.process import wait_until
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 LIMIT_BYTES = 512 * 2**20
 LEAK_BYTES_PER_SECOND = LIMIT_BYTES * 0.08 / 60

@@ -10,13 +10,13 @@ import time
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
-from e2e.kind import operator, workload
-from e2e.kind.load import PodLoad
-from e2e.kind.stages import say
 from e2e.scenarios.steps import other_than_ok, restarts, wait_ready
+from harness.kind import operator, workload
+from harness.kind.load import PodLoad
+from harness.kind.stages import say
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 LIMIT_BYTES = 128 * 2**20
 LEAK_BYTES_PER_SECOND = LIMIT_BYTES * 0.02 / 60

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from e2e.kind.engine import run
 from harness import tools
+from harness.kind.engine import run
 from harness.process import Process, wait_until
 
 SECONDS = 120.0
@@ -48,7 +48,7 @@ def processes_in(directory: Path) -> list[str]:
 def test_an_engine_with_a_running_container_leaves_nothing_behind(tmp_path: Path, end: signal.Signals) -> None:
     before = mounts(), links()
     environment = {"AGENTSCALER_CACHE": str(tmp_path / "cache"), "AGENTSCALER_ENGINE": "own"}
-    engine = Process([sys.executable, "-u", "-m", "e2e.kind", "engine"], tmp_path / "log", env=environment)
+    engine = Process([sys.executable, "-u", "-m", "harness.kind", "engine"], tmp_path / "log", env=environment)
     engine.start()
     engine.wait_for(lambda: "Ctrl-C" in engine.tail(), SECONDS, "the engine")
     socket = next(line for line in engine.tail().splitlines() if "DOCKER_HOST=" in line).partition("=")[2]

@@ -5,16 +5,16 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from e2e.kind import workload
-from e2e.kind.load import PodLoad
-from e2e.kind.timeline import Timeline
 from e2e.scenarios.steps import READY_SECONDS, change, other_than_ok, restarts, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import slow_side_by_side
+from harness.kind import workload
+from harness.kind.load import PodLoad
+from harness.kind.timeline import Timeline
 from harness.process import wait_until
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 # Runs per second. A run takes about 0.9 s, and the quiet load needs no third pod even at twice that.
 QUIET, SPIKE = 1.0, 18.0

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any
 
 import requests
 
-from e2e.kind import operator, workload
-from e2e.kind.load import PodLoad
-from e2e.kind.timeline import Timeline
 from e2e.scenarios.steps import POLL_SECONDS, READY_SECONDS, restarts, wait_pods
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import long_side_by_side
+from harness.kind import operator, workload
+from harness.kind.load import PodLoad
+from harness.kind.timeline import Timeline
 from harness.process import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 MEBIBYTE = 2**20
 LIMIT_BYTES = 256 * MEBIBYTE

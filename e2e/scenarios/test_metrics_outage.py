@@ -10,20 +10,20 @@ from typing import TYPE_CHECKING, Any
 import requests
 import yaml
 
-from e2e.kind import workload
-from e2e.kind.cluster import PROMETHEUS
-from e2e.kind.load import PodLoad
-from e2e.kind.timeline import Timeline
 from e2e.scenarios.steps import READY_SECONDS, other_than_ok, wait_pods, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import FRAGILE, slow_side_by_side
 from harness.administrator import checked
+from harness.kind import workload
+from harness.kind.cluster import PROMETHEUS
+from harness.kind.load import PodLoad
+from harness.kind.timeline import Timeline
 from harness.process import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 PEAK, QUIET = 10.0, 0.5
 """Runs per second: more than three pods are sized for, and a load for one pod. Noise cannot span that gap."""

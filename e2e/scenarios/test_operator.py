@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 import requests
 
-from e2e.kind import artifacts, operator, workload
-from e2e.kind.load import PodLoad
-from e2e.kind.timeline import Timeline
 from e2e.scenarios.sleeping import Sleeper
 from e2e.scenarios.steps import READY_SECONDS, change, other_than_ok, restarts, wait_ready
 from e2e.scenarios.targets import wait, wait_decided
+from harness.kind import artifacts, operator, workload
+from harness.kind.load import PodLoad
+from harness.kind.timeline import Timeline
 from harness.process import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.kind.cluster import KindCluster
     from e2e.scenarios.together import Together
+    from harness.kind.cluster import KindCluster
 
 NAME = "kept"
 RATE, MORE = 1.0, 12.0  # The first rate is so low that noise adds no workers, which would later be removed.

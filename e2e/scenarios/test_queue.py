@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.kind import agents, workload
-from e2e.kind.images import ROOT
 from e2e.scenarios.steps import condition, wait_pods, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import long_side_by_side, with_agents
+from harness.kind import agents, workload
+from harness.kind.images import ROOT
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 NAME = "tasks"
 TASKS = [f"task-{number}" for number in range(8)]

@@ -13,7 +13,7 @@ from e2e.scenarios.targets import wait
 from harness.administrator import is_true
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 
 @pytest.mark.parametrize("number", range(len(blocks("README.md", "yaml"))))

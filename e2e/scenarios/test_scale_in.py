@@ -5,15 +5,15 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from e2e.kind import workload
-from e2e.kind.load import PodLoad
 from e2e.scenarios.steps import other_than_ok, wait_ready
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import side_by_side
 from harness.administrator import checked
+from harness.kind import workload
+from harness.kind.load import PodLoad
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 RUN_SECONDS = 30
 BUSY = {"busy": "yes"}

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from e2e.kind import agents, operator, workload
-from e2e.kind.load import PodLoad
 from e2e.scenarios.gated import METRICS_PORT, SMALL_GATE
+from e2e.scenarios.gated_agent import RUN_SECONDS, agent
+from e2e.scenarios.mcp_client import McpClient
 from e2e.scenarios.steps import change, condition, other_than_ok, wait_ready
 from e2e.scenarios.targets import wait
-from e2e.scenarios.test_gate import RUN_SECONDS, agent
 from e2e.scenarios.together import long_side_by_side, side_by_side, with_agents
+from harness.kind import agents, operator, workload
+from harness.kind.load import PodLoad
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 GATE_PORT = 15080
 WORKERS = 3
@@ -66,40 +67,6 @@ def test_clients_of_one_pod_are_served_by_all_pods_after_a_scale_out(cluster: Ki
         served, stats = [metric(cluster, namespace, pod, SERVED) for pod in pods], load.stats()
         assert sum(served) == stats["finished"], "every run is served and counted once"
         print(f"runs by pod: {served}, latency: {stats['latency_seconds']}")
-
-
-class McpClient:
-    """A pod that keeps one session with the official MCP client."""
-
-    def __init__(self, cluster: KindCluster, namespace: str, name: str, image: str, host: str) -> None:
-        self._cluster, self._namespace, self._name = cluster, namespace, name
-        container: dict[str, Any] = {
-            "name": "client",
-            "image": image,
-            "command": ["python", "client.py", f"http://{host}/mcp"],
-            "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}, "limits": {"memory": "192Mi"}},
-            "securityContext": workload.HARDENED,
-        }
-        spec = {"restartPolicy": "Never", "containers": [container]}
-        cluster.apply(
-            {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": spec}
-        )
-
-    def continues_on(self, pod: str) -> None:
-        """Wait for more calls, and check that one session on this pod has answered all calls so far."""
-        before = len(self._results())
-        results = wait(lambda: len(found := self._results()) >= before + 3 and found, f"calls of {self._name}")
-        assert results == [f"{pod} {number}" for number in range(1, len(results) + 1)]
-        print(f"{self._name}: {len(results)} calls in one session")
-
-    def stop(self) -> None:
-        """End the client, which deletes its session."""
-        self._cluster.kubectl("delete", f"--namespace={self._namespace}", f"pod/{self._name}")
-
-    def _results(self) -> list[str]:
-        log = self._cluster.kubectl("logs", f"--namespace={self._namespace}", self._name, check=False).stdout
-        assert "Traceback" not in log, log[-3000:]
-        return log.splitlines()
 
 
 @with_agents("mcp")

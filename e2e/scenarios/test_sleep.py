@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.kind import agents
+from e2e.scenarios.mcp_client import McpClient
 from e2e.scenarios.sleeping import Sleeper
 from e2e.scenarios.steps import change, condition
 from e2e.scenarios.targets import wait, wait_decided
-from e2e.scenarios.test_shared_queue import McpClient
 from e2e.scenarios.together import long_side_by_side, with_agents
+from harness.kind import agents
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 
 @long_side_by_side

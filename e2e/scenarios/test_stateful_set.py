@@ -3,32 +3,26 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 import requests
 import yaml
 
-from e2e.kind import workload
+from e2e.scenarios.command_line import agentscaler
 from e2e.scenarios.gated import SMALL_GATE
 from e2e.scenarios.steps import change, condition, wait_pods
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import long_side_by_side
+from harness.kind import workload
 
 if TYPE_CHECKING:
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 RUN_SECONDS = 110
 """Longer than the metrics window of 60 s, before which nothing is removed, and than the grace period."""
 LABELS = {"app": "web"}
 MARK = "karpenter.sh/do-not-disrupt"
-
-
-def agentscaler(*arguments: str, text: str = "") -> str:
-    argv = [sys.executable, "-m", "agentscaler", *arguments]
-    return subprocess.run(argv, input=text, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
 def manifests(image: str) -> list[dict[str, Any]]:

@@ -8,16 +8,16 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from e2e.kind import agents, workload
 from e2e.scenarios.gated import TUNING, Gated, manifests, under_load, with_agent
 from e2e.scenarios.steps import change, other_than_ok
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import long_side_by_side, with_agents
+from harness.kind import agents, workload
 
 if TYPE_CHECKING:
     from typing import Any
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 SERVICES = ("langgraph", "openai-go", "openai-node")
 CACHED = "openai-node"

@@ -8,19 +8,19 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from e2e.kind import images, operator, workload
-from e2e.kind.load import PodLoad
 from e2e.scenarios.gated import SMALL_GATE
+from e2e.scenarios.gated_agent import GATE, agent
 from e2e.scenarios.release import alone, checkout
 from e2e.scenarios.shell import blocks, type_in
 from e2e.scenarios.steps import change, other_than_ok, wait_ready
 from e2e.scenarios.targets import pods_in, wait, wait_decided
-from e2e.scenarios.test_gate import GATE, agent
+from harness.kind import images, operator, workload
+from harness.kind.load import PodLoad
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
 RELEASED = "2b92d587"
 NAME = "assistant"

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 import psutil
 import pytest
 
-from e2e.kind import agents, artifacts, operator
-from e2e.kind.stages import stage
+from harness.kind import agents, artifacts, operator
+from harness.kind.stages import stage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from e2e.kind.cluster import KindCluster
+    from harness.kind.cluster import KindCluster
 
     Scenario = Callable[[KindCluster, str], None]
 

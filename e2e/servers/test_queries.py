@@ -22,10 +22,10 @@ from agentscaler.signals.query.promql import is_classic
 from agentscaler.signals.query.request import Override
 from harness.prometheus import Prometheus
 from harness.victoria_metrics import VictoriaMetrics
-from tests.component.helm import CHART
-from tests.component.signals_proxies import in_front_of
-from tests.component.signals_stage import DURATION_RATES, NOW, Stage, collector, pod_name, request, server
-from tests.component.test_signals_built_in import brokers, wrong_cases
+from tests.support.chart.helm import CHART
+from tests.support.signals.brokers import brokers, wrong_cases
+from tests.support.signals.proxies import in_front_of
+from tests.support.signals.stage import DURATION_RATES, NOW, Stage, collector, pod_name, request, server
 
 OLDEST, NEWEST, VICTORIA = "prometheus-old", "prometheus", "victoria-metrics"
 PAST = 900

@@ -18,7 +18,7 @@ from agentscaler.core.model.observation import SignalName
 from harness.process import START_SECONDS, Process, free_port
 from harness.prometheus import Prometheus
 from harness.victoria_metrics import VictoriaMetrics
-from tests.component.signals_stage import collector, request
+from tests.support.signals.stage import collector, request
 
 DEBIAN = "/usr/lib/rabbitmq/bin"
 """The command on Debian's PATH would switch to the system's user and directories."""

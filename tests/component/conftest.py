@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import nullcontext
 from itertools import chain, count
 from pathlib import Path
@@ -18,46 +17,37 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, HORIZO
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from harness.upstream import Upstream
-from tests.component.act_stage import Stage
-from tests.component.agent_stage import TIME_SCALE
-from tests.component.signals_fake import Fake
-from tests.component.targets_stage import World
-from tests.component.unread_responses import no_unread_responses
-from tests.component.watch_stage import abort_closing_connections
+from tests.support.agents.stage import TIME_SCALE
+from tests.support.controller.stage import Stage
+from tests.support.kube.targets_stage import World
+from tests.support.kube.watch_stage import abort_closing_connections
+from tests.support.signals.fake import Fake
+from tests.support.unread_responses import no_unread_responses
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-pytest.register_assert_rewrite("tests.component.agent_checks")  # for detailed assertion failures
 HERE = Path(__file__).parent
 _numbers = count(1)
-HTTP_CLIENTS = re.compile("test_gate|test_.*_(agent|client).py")
-TOGETHER = {
-    "bare": re.compile("test_chart_install|test_without_crd"),  # they share a control plane without the CRDs
-    "simulate": re.compile("test_backtest"),  # the simulator is compiled once; see tests/conftest.py
-    # These tests need no control plane, so the workers that run them do not start one.
-    "agents": re.compile("test_.*_agents?.py|test_dotnet_client"),
-    "egress": re.compile("test_gate_(egress|provider|cache)"),
-    "gates": re.compile("test_gate"),
-    "servers": re.compile("test_signals_|test_harness_pro|test_chart_render|test_chart_values"),
-}
-"""Test groups by file name pattern. Every other file is its own group."""
 WITHOUT_CLUSTER = ("egress", "gates", "servers")
-"""Groups that wait for minutes and need no control plane."""
+"""Values of the marker `xdist_group`. These groups wait for minutes and need no control plane."""
 LONGEST_FIRST = (
-    "test_operator_prometheus.py",
-    "test_operator_faults.py",
+    "prometheus-faults",
+    "faults",
     "bare",
-    "test_lease.py",
-    "test_shards.py",
+    "lease",
+    "shards",
     "agents",
-    "test_act_kill.py",
-    "test_control_plane.py",
-    "test_app_trouble.py",
-    "test_app.py",
+    "kill",
+    "control-plane",
+    "trouble",
+    "process",
     "simulate",
 )
-"""Other groups that take a minute or more. Started last, they would leave the other workers idle."""
+"""Other groups that take a minute or more. Started last, they would leave the other workers idle.
+
+The tests of `bare` share a control plane without the CRDs.
+"""
 LAST_SHARE = 0.15
 """The share of the ungrouped tests that keeps workers busy while the last groups finish."""
 
@@ -66,7 +56,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     # xdist reads the groups before `pytest_collection_modifyitems` is called here, so they are set earlier.
     if HERE in item.path.parents:
         item.add_marker(pytest.mark.component)
-        item.add_marker(pytest.mark.xdist_group(_group(item)))
+        if not item.get_closest_marker("xdist_group"):  # the tests of a file stay together because they share fixtures
+            item.add_marker(pytest.mark.xdist_group(f"{item.path.parent.name}.{item.path.stem}"))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -84,16 +75,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items[:] = chain(*first, free[:split], *groups.values(), free[split:])
 
 
-def _group(item: pytest.Item) -> str:
-    """Return the group of a test. The tests of a file stay together because they share fixtures."""
-    name = item.path.name
-    return next((group for group, pattern in TOGETHER.items() if pattern.match(name)), name)
-
-
 @pytest.fixture(autouse=True)
 def _responses(request: pytest.FixtureRequest) -> Iterator[None]:
     """Check the tests that send HTTP requests themselves. Other tests have watches that outlive them."""
-    with no_unread_responses() if HTTP_CLIENTS.match(request.path.name) else nullcontext():
+    with no_unread_responses() if request.node.get_closest_marker("sends_requests") else nullcontext():
         yield
 
 
@@ -166,7 +151,7 @@ def prometheus() -> Iterator[Prometheus]:
 
 @pytest.fixture
 async def stage(cluster: ControlPlane, namespace: str) -> AsyncIterator[Stage]:
-    """A namespace whose reconcile passes the test runs. The test_operator_* modules override this fixture."""
+    """A namespace whose reconcile passes the test runs. The tests in component/app override this fixture."""
     stage = Stage(cluster, namespace)
     yield stage
     await stage.loop._observer.close()

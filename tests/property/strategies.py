@@ -28,7 +28,7 @@ from agentscaler.core.model.policy import (
 )
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
-from tests.worlds import MEBIBYTE, START
+from tests.support.core.worlds import MEBIBYTE, START
 
 RATIOS = {SignalName.ERROR_RATIO, SignalName.CACHE_HIT_RATIO}
 BYTES = {SignalName.MEMORY_MAX_BYTES, SignalName.MEMORY_MEAN_BYTES, SignalName.CACHE_BYTES}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from math import ceil
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,8 +13,10 @@ from agentscaler.core.model.policy import ScalingRules
 from agentscaler.simulate.baselines.hpa import Controller, limited
 from agentscaler.simulate.baselines.hpa_rule import Usage, average_value_replicas, per_pod_replicas
 from agentscaler.simulate.baselines.kpa import Decider
-from tests.effort import examples
 from tests.property.strategies import RULES
+from tests.support.effort import examples
+
+pytestmark = pytest.mark.varies
 
 REPLICAS = st.integers(1, 200)
 PROPOSALS = st.lists(st.none() | st.integers(0, 1000), min_size=1, max_size=60)

@@ -24,10 +24,12 @@ from agentscaler.core.model.state import ControllerState, Footprint, Moments
 from agentscaler.core.model.target import Target
 from agentscaler.core.sizing import proposal
 from agentscaler.stored.stored_memory import decode, encode
-from tests.effort import examples
-from tests.flow import Flow
 from tests.property.strategies import policies, stories
-from tests.worlds import MEBIBYTE, POLICY, START, Loop, observe
+from tests.support.core.flow import Flow
+from tests.support.core.worlds import MEBIBYTE, POLICY, START, Loop, observe
+from tests.support.effort import examples
+
+pytestmark = [pytest.mark.slow, pytest.mark.varies]
 
 DECISION = TypeAdapter(Decision)
 

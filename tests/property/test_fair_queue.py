@@ -13,8 +13,10 @@ from agentscaler.gate.fair_queue import SPARE_SECONDS, STARVING_SECONDS
 from agentscaler_runtime import RejectReason
 from agentscaler_runtime.limiter import HandedOverError
 from agentscaler_runtime.run_queue import Admission
-from tests.effort import seeds
-from tests.queue_world import Pod, Work, arrive, now, play
+from tests.support.core.queue_world import Pod, Work, arrive, now, play
+from tests.support.effort import seeds
+
+pytestmark = [pytest.mark.slow, pytest.mark.varies]
 
 
 def lasts(seconds: float) -> Work:

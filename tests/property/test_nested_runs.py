@@ -11,8 +11,10 @@ import pytest
 from agentscaler.gate.inbound.nested import GIVE_UP_SECONDS, GUESS_AGAIN_SECONDS, REJECT_SECONDS, Tracked
 from agentscaler_runtime import RejectReason
 from agentscaler_runtime.run_queue import Admission
-from tests.effort import seeds
-from tests.queue_world import Pod, Request, Work, arrive, now, play, thinks, tree
+from tests.support.core.queue_world import Pod, Request, Work, arrive, now, play, thinks, tree
+from tests.support.effort import seeds
+
+pytestmark = [pytest.mark.slow, pytest.mark.varies]
 
 EXTRA = "agent_extra_runs_total"
 

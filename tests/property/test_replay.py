@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
@@ -16,8 +17,10 @@ from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord, Records, from_json, to_json
-from tests.effort import examples
 from tests.property.strategies import stories
+from tests.support.effort import examples
+
+pytestmark = pytest.mark.varies
 
 DECISION = TypeAdapter(Decision)
 

@@ -14,7 +14,7 @@ from agentscaler.cli.manifest import policy_of, read_manifest
 from agentscaler.cli.replay import parse, read
 from agentscaler.operator_settings import load
 from agentscaler.yaml_files import documents
-from tests.api_corpus import owned
+from tests.support.api.corpus import owned
 
 MANIFEST = """\
 apiVersion: agentscaler.dev/v1alpha1

@@ -1,5 +1,5 @@
 # Recording rules and alerts for the operator and its services. Each alert has an entry in docs/runbook.md and test cases in
-# tests/component/chart_alerts.yaml. The `job` label distinguishes two operators in one namespace.
+# tests/component/chart/alerts.yaml. The `job` label distinguishes two operators in one namespace.
 groups:
   - name: agentscaler.rules
     rules:

@@ -1,0 +1,263 @@
+"""Changes of the replica count."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import pytest
+
+from agentscaler.controller import write_progress
+from agentscaler.controller.scheduler import STARTING_SECONDS
+from agentscaler.core.decide import decide
+from agentscaler.core.model.observation import SignalName
+from agentscaler.kube.client.errors import Unavailable
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, Access
+from agentscaler.stored.decision_records import from_json
+from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
+from tests.support.controller.stage import AT_LEAST_TWO, RATES, Stage
+
+
+async def test_metrics_outage_reduces_nothing(stage: Stage) -> None:
+    stage.apply(tuning=AT_LEAST_TWO)
+    await stage.settle()
+    settings, values = stage.tuning(), dict(stage.agents.values)
+    stage.agents.values = {}
+    await stage.tick(5)
+    assert stage.tuning() == settings
+    assert stage.deployment()["spec"]["replicas"] == 2
+    assert stage.conditions()["Delivered"] == "True"
+    assert stage.conditions()["Ready"] == "True", "other tools wait on Ready, and most outages are brief"
+    stage.now += write_progress.REPORT_AFTER_SECONDS
+    await stage.tick(3)
+    assert (stage.conditions()["MetricsAvailable"], stage.conditions()["Ready"]) == ("False", "False")
+    stage.agents.values = values
+    await stage.settle()
+
+
+async def test_burst_scales_out_in_one_tick(stage: Stage) -> None:
+    stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}, "workers": {"min": 4, "max": 16}})
+    await stage.settle()
+    stage.agents.values |= {
+        SignalName.IN_FLIGHT: 4.0,
+        SignalName.IN_FLIGHT_MAX: 4.0,
+        SignalName.QUEUE_DEPTH: 40.0,
+        SignalName.REQUEST_RATE_60: 20.0,
+    }
+    await stage.tick(2)
+    assert stage.deployment()["spec"]["replicas"] > 1
+    writers = {
+        entry["manager"]
+        for entry in stage.deployment()["metadata"]["managedFields"]
+        if entry.get("subresource") == "scale"
+    }
+    assert writers == {"agentscaler-scale"}
+    decided = stage.status()["lastDecision"]
+    assert decided["summary"] in {note for _, note in stage.events()}
+    assert stage.status()["records"][0]["to"]["replicas"] == stage.deployment()["spec"]["replicas"]
+    full = stage.records.of(stage.namespace, "one")
+    assert any(each["decision"]["summary"] == decided["summary"] for each in full)
+
+
+async def quiet(stage: Stage, replicas: int) -> None:
+    """Create a service that has `replicas` pods and needs one. The runs of each pod are unknown, which keeps them."""
+    stage.apply(
+        tuning={
+            "intervalSeconds": 5,
+            "replicas": {"min": 1, "max": 20, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
+        },
+        signals={"windowSeconds": 60},
+        replicas=replicas,
+    )
+    # The load is light from the start. After a heavier load, the operator would remove the pods in steps.
+    stage.agents.values |= dict.fromkeys((SignalName.IN_FLIGHT, *RATES), 0.2)
+    await stage.until(lambda: (stage.find(DEPLOYMENTS.path(stage.namespace, "one")) or {}).get("spec"), "a Deployment")
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] >= replicas, f"{replicas} replicas")
+    await stage.settle()
+
+
+def assert_held_by(stage: Stage, cause: str, size: int) -> None:
+    """The latest decision keeps the replicas, names the cause, and is reproduced from its record."""
+    record = from_json(stage.records.of(stage.namespace, "one")[-1])
+    assert (record.decision.settings.replicas, record.decision.kept[0].limit, record.held) == (size, cause, "")
+    assert decide(*record.inputs()) == record.decision
+
+
+async def test_scale_in_that_waits_for_workers_is_announced_once(stage: Stage) -> None:
+    await quiet(stage, 3)
+    size = stage.deployment()["spec"]["replicas"]
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the held scale-in")
+    stage.agents.in_flight = {pod["metadata"]["name"]: 0.0 for pod in stage.pods()}
+    more = {"spec": {"tuning": {"workers": {"min": 100, "max": 100}}}}
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), more)
+    for _ in range(4):
+        await stage.tick()
+        assert_held_by(stage, "waiting-for-report", size)
+        assert stage.condition("AbleToScale")["reason"] == "WaitingForReport"
+    assert stage.tuning()["workers"]["maxConcurrent"] == 100
+    assert stage.deployment()["spec"]["replicas"] == size
+    stage.report()
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
+    summaries = [each["decision"]["summary"] for each in stage.records.of(stage.namespace, "one")]
+    for texts in (summaries, [note for _, note in stage.events()], [r["summary"] for r in stage.status()["records"]]):
+        assert sum(f"replicas {size} -> 1" in text for text in texts) == 1
+
+
+async def test_lower_maximum_is_applied_during_a_hold(stage: Stage) -> None:
+    await quiet(stage, 3)
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"tuning": {"replicas": {"max": 2}}}})
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 2, "the new maximum")
+    await stage.tick(2)
+    assert_held_by(stage, "unknown-pod-runs", 2)
+
+
+async def test_scale_in_is_held_while_runs_per_pod_are_unknown(stage: Stage) -> None:
+    await quiet(stage, 3)
+    size = stage.deployment()["spec"]["replicas"]
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
+    records, events = stage.status().get("records"), stage.events()
+    assert_held_by(stage, "unknown-pod-runs", size)
+    tracked = stage.loop._scheduler.objects[stage.object()["metadata"]["uid"]]
+    assert tracked.state is not None
+    tokens = tracked.state.cut_tokens
+    await stage.tick(3)
+    assert stage.deployment()["spec"]["replicas"] == size
+    assert stage.status().get("records") == records, "a held scale-in is not recorded as a change"
+    assert stage.events() == events
+    assert tracked.state.cut_tokens >= tokens, "it uses none of the budget for interrupted runs"
+
+
+async def test_spec_replicas_is_applied_although_another_write_fails(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
+    await stage.settle()
+    patch = stage.api.patch
+
+    async def failing(path: str, body: Any, **options: Any) -> dict[str, Any]:
+        if path == CONFIG_MAPS.path(stage.namespace, "one-settings"):
+            raise Unavailable("not now", access=Access("patch", "", "configmaps", stage.namespace), status=503)
+        return await patch(path, body, **options)
+
+    monkeypatch.setattr(stage.api, "patch", failing)
+    stage.merge(CONFIG_MAPS.path(stage.namespace, "one-settings"), {"data": {"tuning.json": "{not json"}})
+    stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=9")
+    await stage.tick(2)
+    assert stage.deployment()["spec"]["replicas"] == 9
+    stage.now += write_progress.REPORT_AFTER_SECONDS
+    await stage.tick()
+    assert stage.condition("AbleToScale")["reason"] == "WriteFailed"
+
+
+async def test_held_spec_replicas_is_reported_on_every_pass_and_survives_a_restart(stage: Stage) -> None:
+    slow = {"intervalSeconds": 15, "replicas": {"min": 1, "max": 20}}
+    stage.apply(tuning=slow | {"workers": {"min": 4, "max": 4}}, replicas=3)
+    await stage.settle()
+    stage.now += STARTING_SECONDS  # a new object is decided in every pass
+    await stage.settle()
+    stage.apply(tuning=slow | {"workers": {"min": 6, "max": 6}}, replicas=2)
+    for _ in range(5):  # some passes decide, and others only track pending writes
+        await stage.tick()
+        assert stage.condition("AbleToScale")["reason"] == "WaitingForReport"
+        assert stage.deployment()["spec"]["replicas"] == 3
+    stage.agents.values = {}
+    stage.start()
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 2, "the requested replica count")
+
+
+async def test_decisions_continue_after_the_clock_moves_backwards(stage: Stage) -> None:
+    stage.apply(tuning={"intervalSeconds": 15, "replicas": {"min": 1, "max": 20}})
+    await stage.settle()
+    stage.now -= 3600
+    stage.agents.values |= {SignalName.IN_FLIGHT: 8.0, SignalName.IN_FLIGHT_MAX: 8.0, SignalName.QUEUE_DEPTH: 80.0}
+    stage.agents.values |= dict.fromkeys(RATES, 40.0)
+    await stage.tick(5)
+    assert stage.deployment()["spec"]["replicas"] > 1
+
+
+async def test_scale_in_removes_the_idle_pods(stage: Stage) -> None:
+    await quiet(stage, 3)
+    names = sorted(pod["metadata"]["name"] for pod in stage.pods())
+    busy = names[1]
+    stage.agents.in_flight = {name: 5.0 if name == busy else 0.0 for name in names}
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
+    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
+    assert stage.pods()[0]["metadata"]["name"] == busy
+    stage.agents.in_flight = {busy: 1.0}
+    await stage.settle()
+    await stage.tick(2)
+    left = stage.pods()[0]["metadata"].get("annotations") or {}
+    assert "controller.kubernetes.io/pod-deletion-cost" not in left
+
+
+async def test_scale_in_is_not_applied_if_the_watch_has_missed_an_edit(stage: Stage) -> None:
+    await quiet(stage, 3)
+    stage.agents.in_flight = {pod["metadata"]["name"]: 0.0 for pod in stage.pods()}
+    stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"tuning": {"replicas": {"min": 3}}}})
+    conflicts, deadline = stage.api.failures["Conflict"], time.monotonic() + WAIT_TIMEOUT_SECONDS
+    while not any("controller.kubernetes.io/pod-deletion-cost" in str(pod) for pod in stage.pods()):
+        assert time.monotonic() < deadline, "no scale-in was prepared"
+        await stage.loop.tick(stage.now)  # unlike `stage.tick`, this does not update the store
+        await stage.loop.finish()
+        stage.now += 5
+    assert stage.api.failures["Conflict"] > conflicts
+    assert stage.deployment()["spec"]["replicas"] == 3
+
+
+async def test_users_deletion_cost_takes_precedence(stage: Stage) -> None:
+    await quiet(stage, 3)
+    names = sorted(pod["metadata"]["name"] for pod in stage.pods())
+    first = PODS.path(stage.namespace, names[0])
+    stage.merge(first, {"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": str(-(2**31))}}})
+    stage.agents.in_flight = dict.fromkeys(names, 0.0) | {names[0]: 5.0, names[-1]: 1.0}
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
+    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
+    assert stage.pods()[0]["metadata"]["name"] == names[-1]
+
+
+async def test_zero_replicas_apply_without_metrics(stage: Stage) -> None:
+    stage.apply(tuning=AT_LEAST_TWO)
+    await stage.settle()
+    stage.agents.values = {}
+    stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=0")
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 0, "zero replicas")
+    await stage.until(lambda: stage.status().get("replicas") == 0, "status.replicas 0")
+    assert stage.condition("ScalingActive")["reason"] == "ScaledToZero"
+
+
+async def test_concurrent_replica_change_is_not_overwritten(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
+    await stage.settle()
+    patch = stage.api.patch
+
+    async def raced(path: str, body: Any, **options: Any) -> dict[str, Any]:
+        if path.endswith("/deployments/one/scale"):
+            monkeypatch.setattr(stage.api, "patch", patch)
+            stage.cluster.kubectl("scale", "deployment/one", "-n", stage.namespace, "--replicas=7")
+        return await patch(path, body, **options)
+
+    monkeypatch.setattr(stage.api, "patch", raced)
+    stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=4")
+    await stage.tick()
+    assert stage.deployment()["spec"]["replicas"] == 7, "after a 409, the operator rereads in the next pass"
+    await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 4, "the requested replica count")
+
+
+async def test_resource_version_conflict_is_retried_in_the_same_pass(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stage.apply(tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
+    await stage.settle()
+    patch = stage.api.patch
+
+    async def raced(path: str, body: Any, **options: Any) -> dict[str, Any]:
+        if path.endswith("/deployments/one/scale"):
+            monkeypatch.setattr(stage.api, "patch", patch)
+            stage.merge(DEPLOYMENTS.path(stage.namespace, "one"), {"metadata": {"annotations": {"a": "b"}}})
+        return await patch(path, body, **options)
+
+    monkeypatch.setattr(stage.api, "patch", raced)
+    stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=4")
+    await stage.tick()
+    assert stage.deployment()["spec"]["replicas"] == 4

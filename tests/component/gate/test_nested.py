@@ -1,0 +1,155 @@
+"""A real gate, with the kernel's socket table, tells a deadlock of nested runs from a pod that is merely full."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import sys
+import time
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+from aiohttp import ClientSession, TCPConnector, web
+from yarl import URL
+
+from agentscaler.gate.inbound.nested import NestedRuns
+from agentscaler.gate.inbound.proxy import InboundProxy
+from agentscaler.gate.serve import Options, serve
+from agentscaler.gate.transport.address import Address
+from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
+from tests.support.gate.peers_stage import eventually
+from tests.support.gate.stage import Gate, Server, metric, metrics, until
+
+pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+
+AGENT = """
+import sys, threading, urllib.request
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        if self.path == "/long":
+            threading.Event().wait()
+        if self.path == "/parent":
+            both.wait()
+            urllib.request.urlopen(sys.argv[2] + "/child", b"").read()
+        self.send_response(200)
+        self.end_headers()
+
+both = threading.Barrier(2)
+ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+
+async def start(stack: AsyncExitStack, session: ClientSession, directory: Path) -> Gate:
+    (directory / "tuning.json").write_text(json.dumps({"generation": 1, "measurement": {"horizonSeconds": 15}}))
+    gate = Gate(directory, "--workers=2")
+    argv = [sys.executable, "-c", AGENT, str(gate.agent_port), gate.url]
+    for process in (Process(argv, directory / "agent.log", env={**os.environ, "no_proxy": "*"}), gate.process):
+        process.start()
+        stack.callback(process.kill)
+    await until(session, f"{gate.admin_url}/readyz", 200)
+    return gate
+
+
+async def test_parents_that_hold_all_workers_finish_and_long_runs_keep_the_limit(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    async def post(url: str) -> int:
+        async with session.post(url) as response:
+            return response.status
+
+    async with AsyncExitStack() as stack:
+        session = await stack.enter_async_context(ClientSession(connector=TCPConnector(limit=0)))
+        full, nested = [await start(stack, session, tmp_path_factory.mktemp(name)) for name in ("full", "nested")]
+        for _ in range(4):
+            stack.callback(asyncio.create_task(post(f"{full.url}/long")).cancel)
+        await metric(session, full, "agent_queue_depth", 2)
+        await asyncio.sleep(2)  # so that this pod has been full for longer when the other one acts
+        async with asyncio.timeout(30 + WAIT_TIMEOUT_SECONDS):
+            assert await asyncio.gather(*(post(f"{nested.url}/parent") for _ in range(2))) == [200, 200]
+        assert (await metrics(session, nested))["agent_extra_runs_total"] >= 1
+        found = await metrics(session, full)
+        assert (found["agent_extra_runs_total"], found["agent_inflight_requests"]) == (0, 2)
+
+
+class Limited(Server):
+    """An agent that may have done some work before it passes on a provider's rate limit."""
+
+    async def plain(self, request: web.Request) -> web.StreamResponse:
+        await request.read()
+        return web.Response(status=429)
+
+
+async def test_an_extra_run_that_the_agent_refuses_is_not_sent_again(tmp_path, monkeypatch) -> None:
+    limiters, skipped_seconds = [], 0.0
+
+    def nested_runs(runtime, _) -> NestedRuns:
+        limiters.append(runtime.limiter)
+        return NestedRuns(runtime, lambda: asyncio.sleep(0), lambda: time.monotonic() + skipped_seconds)
+
+    async def post(path: str) -> int:
+        async with session.post(f"http://{listen}/{path}") as response:
+            return response.status
+
+    monkeypatch.setattr("agentscaler.gate.serve.NestedRuns", nested_runs)
+    monkeypatch.setattr("agentscaler.gate.inbound.nested.TICK_SECONDS", 0.02)
+    agent, port = Limited(), free_port()
+    listen, admin = Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
+    await agent.start(port)
+    gate = asyncio.create_task(serve(Options(URL(f"http://127.0.0.1:{port}"), listen, admin, tmp_path, workers=1)))
+    try:
+        async with ClientSession() as session, asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+            await until(session, f"http://{admin}/readyz", 200)
+            first = asyncio.create_task(post("waits"))
+            await eventually(lambda: agent.running == 1)
+            second = asyncio.create_task(post("plain"))
+            await eventually(lambda: limiters[0].waiting == 1)
+            skipped_seconds = 600.0
+            await eventually(lambda: len(agent.seen) == 2 and limiters[0].running == 1)
+            agent.go_on.set()
+            assert (await first, await second, len(agent.seen)) == (200, 429, 2)
+    finally:
+        agent.go_on.set()
+        gate.cancel()
+        await asyncio.wait([gate])
+        await agent.stop()
+
+
+async def test_the_timeout_of_an_extra_run_includes_its_wait_for_the_run_ahead(tmp_path, monkeypatch) -> None:
+    limiters, skipped_seconds, timeouts, in_time = [], 0.0, [], InboundProxy._in_time
+
+    def nested_runs(runtime, _) -> NestedRuns:
+        limiters.append(runtime.limiter)
+        return NestedRuns(runtime, lambda: asyncio.sleep(0), lambda: time.monotonic() + skipped_seconds)
+
+    async def post() -> int:
+        async with session.post(f"http://{listen}/waits") as response:
+            return response.status
+
+    monkeypatch.setattr("agentscaler.gate.serve.NestedRuns", nested_runs)
+    monkeypatch.setattr("agentscaler.gate.inbound.nested.TICK_SECONDS", 0.02)
+    monkeypatch.setattr(InboundProxy, "_in_time", lambda *args: timeouts.append(args[-1]) or in_time(*args))
+    agent, port = Server(), free_port()
+    listen, admin = Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
+    await agent.start(port)
+    options = Options(URL(f"http://127.0.0.1:{port}"), listen, admin, tmp_path, workers=1, run_timeout_seconds=900)
+    gate = asyncio.create_task(serve(options))
+    try:
+        async with ClientSession() as session, asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+            await until(session, f"http://{admin}/readyz", 200)
+            first = asyncio.create_task(post())
+            await eventually(lambda: agent.running == 1)
+            second = asyncio.create_task(post())
+            await eventually(lambda: limiters[0].waiting == 1)
+            skipped_seconds = 600.0
+            await eventually(lambda: agent.running == 2)
+            agent.go_on.set()
+            assert (await first, await second, timeouts) == (200, 200, [900, 1800])
+    finally:
+        agent.go_on.set()
+        gate.cancel()
+        await asyncio.wait([gate])
+        await agent.stop()

@@ -1,0 +1,231 @@
+"""Cohorts from a real Prometheus: exact increases over windows that do not overlap."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from itertools import pairwise
+from math import nan
+from typing import Any, Final
+
+import pytest
+from aiohttp import web
+
+from agentscaler.core.model.cohort import LEVELS, Cohort, Level
+from agentscaler.core.model.observation import Observation
+from agentscaler.signals.cohort_reader import MAX_WINDOWS
+from agentscaler.signals.collector import Collector
+from harness.prometheus import Prometheus
+from tests.support.signals.fake import UID, Fake, Handler, answering
+from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+
+pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
+
+PAST: Final = 300
+START, END = NOW - 20, NOW - 5
+"""The first window of a pass at `NOW`."""
+ONE_POD: Final = Cohort(START, END, (Level(2, 15.0, 30.0), Level(8, 45.0, 0.0)), 60.0)
+EXPORTED: Final = {
+    "resultType": "vector",
+    "result": [{"metric": {"namespace": "agents", "obj": "researcher", "signal": "cohortPods"}, "value": [END, "1"]}],
+}
+Count = Callable[[float], float | None]
+
+
+def steady(ago: float) -> float:
+    return PAST - ago
+
+
+def add_pod(stage: Stage, pod: str, count: Count = steady, *, first: int = PAST, **extra: str) -> None:
+    """Add the counters of a pod. `count` gives its runs at level 2, by the seconds before `NOW`."""
+    labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod, **extra}
+
+    def add(name: str, value: Callable[[float], float], **level: str) -> None:
+        def sample(offset: float) -> float | None:
+            runs = count(first - offset)
+            return None if runs is None else float(value(runs))
+
+        stage.series(name, labels | level, sample, first=first)
+
+    add("up", lambda _: 1)
+    add("agent_cohort_log_speed_squares_total", lambda runs: 4 * runs)
+    for level in LEVELS:
+        for name, factors in (("runs", {2: 1, 8: 3}), ("log_speed", {2: 2})):
+            factor = factors.get(level, 0)
+            add(f"agent_cohort_{name}_total", lambda runs, factor=factor: factor * runs, concurrency=str(level))
+
+
+def add_quick_pod(stage: Stage, pod: str, count: Count = steady, level: str = "2", **changed: float | None) -> None:
+    """Add a pod with two runs per second, of which one is quick. `changed` replaces or drops what that run adds."""
+    labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
+    stage.gauge("up", 1, labels, first=PAST)
+    quick = {"runs": 1, "log_speed": 5, "log_speed_squares": 25} | changed
+    whole = {"runs": 2, "log_speed": 6, "log_speed_squares": 26}
+    for prefix, at, factors in (("", "2", whole), ("quick_", level, quick)):
+        for name, factor in factors.items():
+            if factor is not None:
+                stage.series(
+                    f"agent_cohort_{prefix}{name}_total",
+                    labels if name.endswith("squares") else labels | {"concurrency": at},
+                    lambda offset, factor=factor: float(factor * (count(PAST - offset) or 0)),
+                    first=PAST,
+                )
+
+
+BAD_QUICK: Final[dict[str, dict[str, Any]]] = {
+    "quick-nan": {"log_speed": nan},
+    "quick-falling": {"runs": -1},
+    "quick-too-many": {"runs": 3, "log_speed": 15, "log_speed_squares": 75},
+    "quick-no-runs": {"runs": None},
+    "quick-no-logs": {"log_speed": None},
+    "quick-no-squares": {"log_speed_squares": None},
+    "quick-only-squares": {"runs": None, "log_speed": None},
+    "quick-other-level": {"level": "3"},
+    "quick-unknown-level": {"level": "7"},
+}
+SPOILED: Final[dict[str, Count]] = {
+    "reset": lambda ago: steady(ago) if ago > 10 else 10 - ago,
+    "overtaken": lambda ago: {15: 900, 10: 300, 5: 400}.get(int(ago), steady(ago)),
+    "new": lambda ago: 15 - ago if ago <= 15 else None,
+}
+"""Workload -> the counter of its second pod, which must be left out."""
+
+
+@pytest.fixture(scope="module")
+def url() -> Iterator[str]:
+    stage = Stage()
+    for workload in ("two", "doubled", "copied", "invalid", *SPOILED):
+        add_pod(stage, pod_name(workload))
+    add_pod(stage, pod_name("two", number=1))
+    for workload, count in SPOILED.items():
+        add_pod(stage, pod_name(workload, number=1), count)
+    add_pod(stage, pod_name("mixed"))
+    add_quick_pod(stage, pod_name("mixed", number=1))
+    add_quick_pod(stage, pod_name("mixed", number=2), SPOILED["overtaken"])
+    for workload, changed in BAD_QUICK.items():
+        add_quick_pod(stage, pod_name(workload), **changed)
+    add_pod(stage, pod_name("copied"), replica="b")
+    add_pod(stage, pod_name("invalid", number=1), lambda ago: nan if ago < 10 else 0)
+    add_pod(stage, pod_name("idle"), lambda _: 7)
+    add_pod(stage, "set-0", lambda ago: steady(ago) if ago > 15 else None)
+    add_pod(stage, "set-0", lambda ago: 100 * (15 - ago) if ago <= 15 else None, instance="another address")
+    add_pod(stage, "set-1")
+    add_pod(stage, pod_name("removed"))
+    # The last sample leaves Prometheus' lookback of 5 minutes within the window, which acts like a staleness marker.
+    add_pod(stage, pod_name("removed", number=1), lambda ago: 400 - ago if ago >= 310 else None, first=400)
+    stage.gauge("up", 1, {"namespace": "agents", "pod": pod_name("older"), "job": "agents"}, first=PAST)
+    stage.step_seconds = 15  # The other scrapes of this pod have another interval and phase.
+    add_pod(stage, pod_name("doubled"), first=PAST - 2, job="other")
+    add_pod(stage, pod_name("doubled"), first=PAST - 9, prometheus_replica="b")
+    prometheus = Prometheus()
+    prometheus.backfill(stage.text)
+    with prometheus:
+        yield prometheus.url
+
+
+@pytest.fixture
+async def signals(url: str) -> AsyncIterator[Collector]:
+    made = collector(url)
+    yield made
+    await made.close()
+
+
+async def observe(signals: Collector, workload: str, now: float = NOW, **fields: Any) -> Observation:
+    asked = request(workload, **fields)
+    return (await signals.collect([asked], now, None, {asked.uid}))[asked.uid]
+
+
+async def test_pods_are_summed_by_level(signals: Collector) -> None:
+    seen = await observe(signals, "two")
+    assert seen.cohort == Cohort(START, END, (Level(2, 30.0, 60.0), Level(8, 90.0, 0.0)), 120.0)
+    assert seen.counts_cohorts is True
+
+
+@pytest.mark.parametrize("workload", [*SPOILED, "removed"])
+async def test_pod_with_a_reset_or_without_one_end_is_left_out(signals: Collector, workload: str) -> None:
+    assert (await observe(signals, workload)).cohort == ONE_POD
+
+
+async def test_quick_runs_come_from_the_pods_that_count_them_and_had_no_reset(signals: Collector) -> None:
+    levels = (Level(2, 45.0, 120.0), Level(8, 45.0, 0.0))
+    assert (await observe(signals, "mixed")).cohort == Cohort(START, END, levels, 450.0, (Level(2, 15.0, 75.0),), 375.0)
+
+
+@pytest.mark.parametrize("workload", BAD_QUICK)
+async def test_invalid_quick_runs_leave_the_cohort_intact(signals: Collector, workload: str) -> None:
+    assert (await observe(signals, workload)).cohort == Cohort(START, END, (Level(2, 30.0, 90.0),), 390.0)
+
+
+async def test_pod_that_returns_under_its_name_is_left_out(signals: Collector) -> None:
+    assert (await observe(signals, "set", pods="set-[0-9]")).cohort == ONE_POD
+
+
+@pytest.mark.parametrize(
+    ("workload", "preset", "cohort", "counts"),
+    [
+        ("idle", "generic", Cohort(START, END), True),
+        ("invalid", "generic", None, True),
+        ("older", "generic", None, False),
+        ("two", "celery", None, False),
+        ("unscraped", "generic", None, None),
+        ("copied", "generic", None, None),
+    ],
+)
+async def test_no_runs_differs_from_unknown(
+    signals: Collector, workload: str, preset: str, cohort: Cohort | None, counts: bool | None
+) -> None:
+    seen = await observe(signals, workload, preset=preset)
+    assert (seen.cohort, seen.counts_cohorts) == (cohort, counts)
+
+
+async def test_windows_count_every_run_once_despite_jitter_and_duplicate_scrapes(signals: Collector) -> None:
+    cohorts: list[Cohort] = []
+    for ago in (120, 104.9, 90.1, 87.7, 59.99, 46.5, 30.01, 13.2, 0):
+        await signals.collect([request("doubled")], NOW - ago - 1)  # A pass without a decision takes no cohort.
+        seen = await observe(signals, "doubled", NOW - ago)
+        assert seen.cohort is not None
+        cohorts.append(seen.cohort)
+    assert all(earlier.end == later.start for earlier, later in pairwise(cohorts))
+    assert (cohorts[0].start, cohorts[-1].end) == (NOW - 140, END)
+    assert sum(level.runs for each in cohorts for level in each.levels) == 4 * 135
+    assert sum(each.squares for each in cohorts) == 4 * 135
+
+
+async def test_many_different_windows_share_queries_without_overlap(signals: Collector) -> None:
+    ends: dict[str, float] = {}
+    workloads = ("two", "idle", "doubled", *SPOILED)
+    for turn, workload in enumerate(workloads):
+        cohort = (await observe(signals, workload, NOW - 60 + 5 * turn)).cohort
+        assert cohort is not None
+        ends[f"agents/{workload}"] = cohort.end
+    requests = [request(workload) for workload in workloads]
+    await signals.collect(requests, NOW)
+    before = signals.queries
+    await signals.collect(requests, NOW)
+    usual, before = signals.queries - before, signals.queries
+    seen = await signals.collect(requests, NOW, None, ends)
+    assert 1 < signals.queries - before - usual <= MAX_WINDOWS
+    for uid, end in ends.items():
+        cohort = seen[uid].cohort
+        assert cohort is not None
+        assert end <= cohort.start < cohort.end == END
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [answering(500, "broken"), answering(422, "refused"), answering(warnings=["a store is down"], data=EXPORTED)],
+)
+async def test_failed_cohort_query_changes_nothing_else(fake: Fake, fault: Handler) -> None:
+    of_cohorts = answering(data=EXPORTED)
+
+    async def handler(received: web.Request) -> web.StreamResponse:
+        is_cohort = "agent_cohort" in str((await received.post())["query"])
+        return await (of_cohorts if is_cohort else answering())(received)
+
+    fake.handler = handler
+    signals = collector(fake.url)
+    assert (await observe(signals, "researcher", NOW - 15)).counts_cohorts
+    usual = (await signals.collect([request()], NOW))[UID]
+    of_cohorts = fault
+    assert await observe(signals, "researcher") == usual
+    assert (await signals.collect([request()], NOW))[UID] == usual
+    await signals.close()

@@ -1,0 +1,202 @@
+"""Bottlenecks that all pods share, and the slowdowns that resemble them, in closed loops."""
+
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from agentscaler.api.conditions import ConditionType
+from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.state import Backlog
+from agentscaler.stored import stored_memory
+from tests.support.core import closed_loop
+from tests.support.core.closed_loop import Agent, Service
+from tests.support.effort import seeds
+
+pytestmark = [pytest.mark.slow, pytest.mark.varies]
+
+START = 600
+every_seed = pytest.mark.parametrize("seed", seeds(3))
+both_queues = pytest.mark.parametrize("shares", [False, True], ids=["own queues", "shared queue"])
+
+
+def warmed_up(agent, rate, seed=0, *, shares=False, bursts=(), **tuning):
+    """Return a service after ten minutes at `rate`. A burst is its start, its seconds and its rate."""
+
+    def load(at):
+        return next((high for begin, seconds, high in bursts if 0 <= at - begin < seconds), rate)
+
+    spec = {"gate": {"shareQueue": shares}, "tuning": {"replicas": {"max": 20}, **tuning}}
+    return Service(agent, spec, rate=load, seed=seed, step=1.0).run(START)
+
+
+def thrashing(seed=0, *, shares=False, starts=(START,), **tuning):
+    """Return a service that uses 70 % of a model server, and 150 % for two minutes."""
+    agent = Agent(seconds=20, shared=40, shared_loss=0.5, timeout=300)
+    return warmed_up(agent, 1.4, seed, shares=shares, bursts=[(at, 120, 3) for at in starts], **tuning)
+
+
+def slow_database(seed=0, *, shares=False, timeout=60, **tuning):
+    """Return a service whose database has just begun to serve half of its runs."""
+    service = warmed_up(Agent(timeout=timeout), 6, seed, shares=shares, **tuning)
+    service.agent.shared = 15
+    return service
+
+
+def backlogs(service):
+    return [each.state.backlog for _, each in service.decisions if each.state.backlog]
+
+
+def was_limited(service):
+    return any(each.limit for each in backlogs(service))
+
+
+@every_seed
+@both_queues
+def test_a_server_that_loses_throughput_recovers_from_a_burst(seed, shares):
+    service = thrashing(seed, shares=shares).run(1800)
+    assert service.figures(START).failed_percent < 15, "half of the runs fail without the limit"
+    after = service.figures(START + 1500)
+    assert (after.failed_percent, service.state.backlog) == (0, None)
+    assert after.p50 < 30
+
+
+@pytest.mark.full
+@every_seed
+def test_a_second_burst_is_limited_by_the_run_time_from_before_the_first(seed):
+    service = thrashing(seed, starts=(START, START + 900)).run(2400)
+    assert service.figures(START).failed_percent < 15
+    assert max(each.usual_seconds for each in backlogs(service) if each.limit) < 30
+
+
+@every_seed
+@both_queues
+def test_a_slow_database_gets_few_pods_and_its_throughput_is_not_wasted(seed, shares):
+    service = slow_database(seed, shares=shares).run(900)
+    assert service.share(ConditionType.SCALING_LIMITED, START) > 0.5
+    assert service.figures(START).max_pods <= 8
+    assert service.figures(START + 400).pods <= 3
+    assert service.figures(START + 500, START + 800).failed_percent < 58  # the database serves half of the runs
+
+    service.agent.shared = inf
+    recovered = service.run(360).figures(START + 1140)
+    assert (recovered.failed_percent, recovered.late_percent, service.state.backlog) == (0, 0, None)
+    assert recovered.min_workers > 32
+    assert service.state.capacity.ceiling is None
+
+
+@every_seed
+def test_patient_clients_keep_their_place_during_a_mild_overload(seed):
+    service = slow_database(seed, timeout=300)
+    service.agent.shared = 25
+    service.run(600).agent.shared = inf
+    assert service.run(200).figures(START).failed_percent < 0.5
+    assert not was_limited(service)
+
+
+@every_seed
+def test_a_burst_of_much_longer_runs_is_not_limited(seed):
+    service = warmed_up(Agent(seconds=10, timeout=600), 2, seed, shares=True, bursts=[(START, 600, 5)])
+    service.agent.seconds = 120
+    assert not was_limited(service.run(400))
+
+
+def test_workers_in_mode_off_are_not_limited():
+    service = slow_database(workers={"mode": "Off", "initial": 32}).run(600)
+    assert any(each.is_shared for each in backlogs(service))
+    assert not was_limited(service)
+
+
+def test_workers_that_need_a_restart_are_not_limited(monkeypatch):
+    target = closed_loop.Target
+    monkeypatch.setattr(closed_loop, "Target", lambda *args, **named: target(*args, **named, restart_delivery=True))
+    service = slow_database().run(600)
+    assert any(each.is_shared for each in backlogs(service))
+    assert not was_limited(service)
+
+
+def test_missing_metrics_shrink_nothing_and_end_the_limit_after_ten_minutes(monkeypatch):
+    service = slow_database().run(480)
+    before, limit = service.last.settings, service.state.backlog.limit
+    monkeypatch.setattr(service, "_observe", lambda: Observation(service.epoch + service.now))
+    assert service.run(300).last.settings == before
+    assert service.state.backlog.limit == limit > 0
+    assert service.run(360).last.settings.workers > before.workers
+    assert service.figures(START + 480).min_pods == before.replicas
+
+
+@every_seed
+def test_a_limit_that_costs_throughput_is_undone(seed):
+    service = slow_database(seed, timeout=120).run(480)
+    assert service.state.backlog.limit
+    service.agent.shared, service.agent.seconds = inf, 25
+    assert service.run(600).figures(START + 900).failed_percent < 1
+    assert not any(each.state.backlog and each.state.backlog.limit for at, each in service.decisions if at > 1320)
+
+
+@every_seed
+@pytest.mark.parametrize(("seconds", "timeout"), [(15, 60), (50, 300), (50, 60)])
+def test_a_slower_provider_is_not_throttled(seed, seconds, timeout):
+    service = warmed_up(Agent(timeout=timeout), 6, seed)
+    service.agent.seconds = seconds
+    assert not was_limited(service.run(600))
+    assert service.figures(START + 400).late_percent < 5
+
+
+@every_seed
+def test_a_provider_that_slows_down_gradually_is_not_throttled(seed):
+    service = warmed_up(Agent(timeout=300), 6, seed, shares=True)
+    for _ in range(10):
+        service.agent.seconds += 4.5
+        service.run(30)
+    assert not was_limited(service.run(300))
+    assert service.figures(START + 400).p50 < 50  # the median run takes 44 s without waiting
+
+
+@every_seed
+def test_a_burst_of_longer_runs_is_not_limited(seed):
+    service = warmed_up(Agent(timeout=900), 1, seed, shares=True, bursts=[(START, 300, 3)])
+    service.agent.seconds = 100
+    assert not was_limited(service.run(600))
+
+
+@every_seed
+@both_queues
+@pytest.mark.parametrize(
+    ("agent", "rate", "most"),
+    [
+        (Agent(pool=4, timeout=60), 10, 20),
+        (Agent(pool=4, timeout=300), 8, 5),
+        (Agent(cpu=0.1, cores=1, seconds=20, timeout=180), 5, 20),
+    ],
+    ids=["pool", "pool at the maximum", "CPU"],
+)
+def test_a_burst_gets_the_pods_that_help(seed, shares, agent, rate, most):
+    service = warmed_up(replace(agent), 1, seed, shares=shares, bursts=[(START, 300, rate)], replicas={"max": most})
+    assert service.run(400).figures(START).max_pods >= min(most, 12)
+    assert not any(each.is_shared or each.limit for each in backlogs(service))
+
+
+@every_seed
+def test_an_agent_that_loses_its_proven_capacity_gets_pods_before_its_workers_fill(seed):
+    given = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"min": 1, "max": 30}}}
+    service = Service(Agent(seconds=20, timeout=180), given, rate=lambda _: 2, pods=3, seed=seed, step=1.0).run(1500)
+    assert service.state.capacity.proven_concurrency >= 32
+    service.agent.pool = 4
+    assert service.run(1200).figures(1500).failed_percent < 10, "a quarter of the runs fail without the trial"
+    assert service.figures(1900).failed_percent == 0
+
+
+@every_seed
+def test_runs_that_all_hang_get_no_trial_pods_once_they_have_failed_to_help(seed):
+    given = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"min": 1, "max": 30}}}
+    service = Service(Agent(seconds=20, timeout=180), given, rate=lambda _: 2, pods=3, seed=seed, step=1.0).run(1500)
+    service.agent.seconds = 600
+    service.run(300).agent.seconds = 20
+    trials = [each.settings.replicas for _, each in service.run(200).decisions if "tests whether" in each.summary]
+    assert max(trials, default=0) <= 12
+
+
+def test_a_stored_backlog_without_the_limit_keeps_its_meaning():
+    stored = {"at": 5.0, "load": 90, "usual_errors": 0.01, "pods": 3, "goodput": 2.5, "is_shared": True}
+    assert stored_memory.decode({"version": 5, "backlog": stored}).backlog == Backlog(5.0, 90, 0.01, 3, 2.5, True)

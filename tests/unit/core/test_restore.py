@@ -1,0 +1,89 @@
+"""The state that has to survive an operator restart."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from agentscaler.core.learn import restore
+from agentscaler.core.model.observation import Health, Observation
+from agentscaler.core.model.policy import Behavior, ScalingRules
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.state import ControllerState
+from tests.support.core.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe
+
+HOLD_SECONDS = 300
+PATIENT = replace(
+    POLICY,
+    replicas=replace(
+        POLICY.replicas,
+        behavior=Behavior(scale_up=ScalingRules(), scale_down=ScalingRules(stabilization_window_seconds=HOLD_SECONDS)),
+    ),
+)
+
+
+def history(until: float, *, busy_seconds: float, quiet_seconds: float) -> tuple[Observation, ...]:
+    """Return the observations of a peak and the quiet time after it, 15 s apart."""
+    first = until - busy_seconds - quiet_seconds
+    times = [first + 15 * step for step in range(int((until - first) // 15))]
+    return tuple(observe(at, **(BUSY if at < until - quiet_seconds else {})) for at in times)
+
+
+def restarted(loop: Loop, past: tuple[Observation, ...], applied: Settings | None) -> None:
+    kept = replace(loop.state, needs=(), known_since=None)
+    loop.state = restore(loop.policy, loop.target, past, kept, applied=applied)
+
+
+def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_window() -> None:
+    loop = Loop(PATIENT)
+    peak = loop.ticks(40, **BUSY).settings.replicas
+    quiet_since = loop.now
+    loop.now += 90
+    restarted(loop, history(loop.now, busy_seconds=120, quiet_seconds=90), loop.state.settings)
+    while loop.tick().settings.replicas >= peak:
+        pass
+    assert loop.now - quiet_since >= HOLD_SECONDS - 15
+
+
+def test_replicas_found_at_startup_are_held_for_the_whole_window() -> None:
+    loop = Loop(PATIENT, target=replace(TARGET, replicas=8, ready_replicas=8))
+    restarted(loop, history(loop.now, busy_seconds=0, quiet_seconds=120), None)
+    since = loop.now
+    while loop.tick().settings.replicas >= 8:
+        pass
+    assert loop.now - since >= HOLD_SECONDS - 15
+
+
+def sees_a_rise(seen_before: Callable[[float, float], Observation | None], *, blind_at_first: bool = False) -> bool:
+    """Return whether a rise is detected right after a restart. `seen_before` gets a time and its age in seconds."""
+
+    def needed(usual_rate: float) -> int:
+        loop = Loop(
+            target=replace(TARGET, replicas=8, ready_replicas=8), state=ControllerState(decided_at=START - 3600)
+        )
+        past = (seen_before(START - ago, ago) for ago in range(600, -1, -15))
+        restarted(loop, tuple(each for each in past if each is not None), None)
+        if blind_at_first:
+            loop.tick(blind())
+        return loop.tick(in_flight=80.0, request_rate_60=160.0, request_rate_300=usual_rate).needed or 0
+
+    return needed(100.0) > needed(160.0)
+
+
+def test_rise_is_detected_after_a_restart_although_pods_were_added() -> None:
+    assert sees_a_rise(lambda at, ago: observe(at, pods_reporting=8.0 if ago < 60 else 2.0))
+
+
+def test_young_or_interrupted_rates_are_not_a_rise() -> None:
+    assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 120 else None)
+    assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 90 else observe(at, request_rate_60=Health.EMPTY))
+    assert not sees_a_rise(lambda at, ago: Observation(at, {}) if 180 < ago < 220 else observe(at))
+    assert not sees_a_rise(lambda at, _: observe(at), blind_at_first=True)
+
+
+def test_applied_settings_take_precedence_over_status() -> None:
+    loop = Loop()
+    settings = loop.ticks(5).settings
+    applied = replace(settings, workers=(settings.workers or 0) + 3)
+    assert restore(POLICY, loop.target, (), loop.state, applied=applied).settings == applied
+    assert restore(POLICY, loop.target, (), loop.state).settings == loop.state.settings

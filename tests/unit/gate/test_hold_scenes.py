@@ -1,0 +1,84 @@
+"""Situations in which a hold or an open breaker could leave an agent worse off than without a gate."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+from benchmarks.gate.pods import PACKAGES, ROOT
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def seen():
+    path = os.pathsep.join(str(ROOT / each) for each in (*PACKAGES, "."))
+    environment = {"PYTHONPATH": path, "PYTHONHASHSEED": "0", "SSL_CERT_FILE": os.devnull}
+    command = [sys.executable, "-m", "tests.support.gate.hold_scenes"]
+    return json.loads(subprocess.check_output(command, env=environment, cwd=ROOT))
+
+
+def test_an_open_breaker_fails_fast_with_a_connection_error_if_the_provider_is_silent(seen):
+    assert seen["hang"]["same"] == ["connection error", 0]
+
+
+def test_an_open_breaker_leaves_a_short_timeout_to_the_client(seen):
+    assert seen["hang"]["short"] == "timeout"
+
+
+def test_an_open_breaker_sends_a_call_that_waits_longer_than_those_that_timed_out(seen):
+    assert seen["hang"]["patient"] == 200
+
+
+def test_an_open_breaker_sends_the_retries_beyond_the_default_of_an_sdk(seen):
+    assert seen["hang"]["persistent"] == "timeout"
+
+
+def test_an_open_breaker_sends_a_call_that_limits_its_own_hold(seen):
+    assert seen["hang_with_header"] == ["timeout"] * 3
+
+
+def test_a_hold_does_not_save_a_run_whose_client_has_sent_it_again(seen):
+    assert seen["client_leaves"] == ["sent again"]
+
+
+def test_a_call_that_changes_stored_state_is_sent_once(seen):
+    received = dict(seen["stateful"])
+    assert received.pop("stateless") > 1
+    assert received == {"path": 1, "field": 1, "container": 1}
+
+
+def test_held_calls_do_not_wait_for_the_answer_to_a_long_probe(seen):
+    statuses, seconds = seen["long_calls"]
+    assert statuses == [200] * 30
+    assert seconds < 10 + 45 + 8
+
+
+def test_a_client_can_renew_a_token_that_expires_during_a_hold(seen):
+    assert seen["token"] == [200, 401]
+
+
+def test_pings_reach_a_client_before_its_timeout(seen):
+    assert seen["pings"] == 200
+
+
+def test_a_prompt_that_always_fails_gives_its_worker_to_waiting_runs(seen):
+    assert seen["bad_prompt"] < 10
+
+
+def test_a_full_hold_neither_ends_the_retries_of_an_sdk_nor_delays_its_fallback_again(seen):
+    (few, few_seconds), (many, _) = seen["short_hold"]
+    assert (few, many) == (503, 200)
+    assert few_seconds < 35
+
+
+def test_a_tight_limit_rejects_runs_before_they_start_even_if_their_prompts_are_the_same(seen):
+    finished, failed_after_start = seen["tight_limit"]
+    assert finished >= 12
+    assert failed_after_start <= 4
+
+
+def test_a_held_call_is_not_sent_with_too_little_of_its_timeout_left(seen):
+    assert seen["late"] == [[200] * 4, [1] * 4]

@@ -1,0 +1,131 @@
+"""A namespace whose series make its queries time out does not take the signals of the others."""
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Sequence
+
+import pytest
+
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.frameworks.registry import PRESETS
+from agentscaler.signals.client.errors import TimedOut
+from agentscaler.signals.client.prometheus import PrometheusClient, QueryResponse
+from agentscaler.signals.client.servers import Server
+from agentscaler.signals.collector import Collector, Late
+from agentscaler.signals.endpoint import THREADS, THREADS_OF_OWNER
+from agentscaler.signals.evaluation.continuity import Continuity
+from agentscaler.signals.query.request import SignalRequest
+
+pytestmark = pytest.mark.varies
+
+HEAVY = "n01-heavy"
+
+
+class Rig:
+    """A collector whose queries time out at once if they contain `failing`."""
+
+    def __init__(self) -> None:
+        self.now = 1000.0
+        self.failing: str | None = HEAVY
+        self.timeout_seconds = 0.0
+        self.sent: list[str] = []
+        self.late: set[str] = set()
+        server = Server("main", "http://127.0.0.1:1", scrape_interval_seconds=15)
+        self.collector = Collector({"main": server}, PRESETS, clock=lambda: self.now)
+
+    def instant(self, promql: str, *_: float) -> QueryResponse:
+        self.sent.append(promql)
+        if self.failing is not None and self.failing in promql:
+            self.now += self.timeout_seconds
+            raise TimedOut("no response within 5 s")
+        return QueryResponse([])
+
+    async def blind(self, namespaces: Sequence[str], after_seconds: float = 20) -> set[str]:
+        """Run one pass, and return the namespaces for which a query has failed."""
+        self.now += after_seconds
+        self.sent.clear()
+        late: list[Late] = []
+        requests = [SignalRequest(each, each, "agent", "main", "generic") for each in namespaces]
+        seen = await self.collector.collect(requests, self.now, on_late=late.append)
+        self.late = {request.uid for each in late for request in each.requests}
+        for each in late:
+            seen |= await each.observations
+        assert seen.keys() == set(namespaces)
+        load = (SignalName.IN_FLIGHT, SignalName.REQUEST_RATE_60)
+        return {uid for uid, each in seen.items() if any(each.signal(name).health is Health.ERROR for name in load)}
+
+
+@pytest.fixture
+async def rig(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Rig]:
+    made = Rig()
+    monkeypatch.setattr(PrometheusClient, "instant", made.instant)
+    monkeypatch.setattr(Continuity, "bridged", lambda self, seen, _: self.complete(seen))  # It would hide a failure.
+    yield made
+    await made.collector.close()
+
+
+def with_heavy(count: int) -> list[str]:
+    return [HEAVY, *(f"n{number:02}" for number in range(count - 1))]
+
+
+@pytest.mark.parametrize("count", [4, 30])
+@pytest.mark.parametrize("has_pass_between", [False, True])
+async def test_the_neighbors_of_a_heavy_namespace_have_their_load_in_its_second_pass(
+    rig: Rig, count: int, has_pass_between: bool
+) -> None:
+    namespaces = with_heavy(count)
+    assert await rig.blind(namespaces) == set(namespaces)
+    for _ in range(2):
+        if has_pass_between:
+            assert not await rig.blind(["other", "third"])
+        assert await rig.blind(namespaces) == {HEAVY}
+    assert rig.late == {HEAVY}
+
+
+async def test_a_heavy_namespace_that_is_due_alone_is_not_awaited_and_later_shares_queries_again(rig: Rig) -> None:
+    await rig.blind([HEAVY])
+    assert not await rig.blind(["other"])
+    assert await rig.blind([HEAVY]) == rig.late == {HEAVY}
+    rig.failing = None
+    assert not await rig.blind([HEAVY])
+    assert not await rig.blind([HEAVY])
+    assert not rig.late
+
+
+async def test_an_outage_makes_no_namespace_heavy(rig: Rig) -> None:
+    namespaces, rig.failing = with_heavy(30), ""
+    await rig.blind(namespaces)
+    for _ in range(3):
+        assert await rig.blind(namespaces) == set(namespaces)
+        assert len(rig.sent) == 1
+    rig.failing = None
+    assert not await rig.blind(namespaces)
+    assert not rig.late
+
+
+async def test_a_heavy_namespace_sends_further_queries_after_a_timeout(rig: Rig) -> None:
+    await rig.blind([HEAVY])
+    assert not await rig.blind(["other"])
+    await rig.blind([HEAVY])
+    rig.timeout_seconds = 5.0
+    assert await rig.blind([HEAVY]) == rig.late == {HEAVY}
+    assert len(rig.sent) > THREADS_OF_OWNER
+
+
+async def test_hanging_queries_for_single_pods_delay_no_pass(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    resume = threading.Event()
+
+    def instant(_client: PrometheusClient, promql: str, *_: float) -> QueryResponse:
+        if HEAVY in promql:
+            resume.wait()
+        return QueryResponse([])
+
+    monkeypatch.setattr(PrometheusClient, "instant", instant)
+    names = [f"agent-{number}" for number in range(3 * THREADS)]
+    hanging = asyncio.gather(*(rig.collector.pods_in_flight("main", "generic", HEAVY, x, rig.now) for x in names))
+    try:
+        assert not await asyncio.wait_for(rig.blind(["other"], after_seconds=0), 30)
+        assert not hanging.done()
+    finally:
+        resume.set()
+        await hanging
