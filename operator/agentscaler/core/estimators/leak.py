@@ -49,6 +49,8 @@ SUSPECT_PEAK_SHARE, PEAK_SHARE = 0.7, 0.9
 the garbage grows with the heap."""
 WITNESS_SHARE = 0.95
 """The peaks of the pod that shows whether the growth ends may reach this share of the memory limit."""
+PLATEAU_STEPS = 1.5
+"""Memory that has leveled off may rise this many steps above its last one before it is suspected again."""
 MAX_PAUSE_SECONDS = 3 * 3600
 """Growth after a longer pause is dated to this time, so that a single step is not reported as a leak for days."""
 TIMES_LEFT = (300, 900, 1800, 3600, 3 * 3600, 6 * 3600, 12 * 3600, 86_400, 3 * 86_400, 7 * 86_400, 30 * 86_400)
@@ -153,7 +155,8 @@ def plateau_bytes(ctx: DecisionContext) -> float:
     leak, steps = ctx.state.leak, ctx.state.climb.steps
     if leak is None or leak.is_proven or leak.image != ctx.target.image or not _is_flat(ctx, leak):
         return 0.0
-    return steps[-1].held_bytes + STEP_SHARE * (ctx.target.memory_limit_bytes or 0)
+    # Memory can stop just below the next step. Without a margin, the noise of one run would count as new growth.
+    return steps[-1].held_bytes + PLATEAU_STEPS * STEP_SHARE * (ctx.target.memory_limit_bytes or 0)
 
 
 def _run_bytes(ctx: DecisionContext) -> float:
