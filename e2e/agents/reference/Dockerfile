@@ -7,7 +7,7 @@ RUN python3 -m venv /build && python3 -m venv --without-pip /opt/agent
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
 WORKDIR /source
 COPY requirements/build.lock e2e/agents/reference/requirements.lock ./
-RUN /build/bin/pip install --quiet --no-deps --require-hashes -r requirements/build.lock && \
+RUN /build/bin/pip install --quiet --no-deps --require-hashes -r build.lock && \
     /build/bin/pip --python /opt/agent/bin/python install --quiet --no-compile --no-deps --require-hashes --only-binary :all: \
       -r requirements.lock
 COPY clients/python clients/python
