@@ -372,10 +372,10 @@ spec:
                     - message: 'a header of the connection or the body cannot identify a client: name one such as X-User-Id'
                       rule: '!self.matches(''(?i)^(host|connection|keep-alive|te|trailer|transfer-encoding|upgrade|expect|(content|proxy|agentscaler)-.*)$'')'
                     description: 'HTTP header that identifies the client of a run, for example X-User-Id. If set, one client''s
-                      batch does not stall the others: a free worker goes to the client with the fewest runs, each pod keeps
-                      its last worker for clients without a run, and a full queue rejects the client with the most runs first.
-                      A trusted gateway must set the header. Requires a gate image that supports it. Effective default: none,
-                      so runs are served in order of arrival.'
+                      batch does not stall the others: they pass it in the queue, each pod keeps its last worker for them,
+                      and a full queue rejects the batch first. A batch is three or more queued runs in a pod. A trusted gateway
+                      must set the header. Requires a gate image that supports it. Effective default: none, so runs are served
+                      in order of arrival.'
                   runTimeoutSeconds:
                     maximum: 86400
                     minimum: 1

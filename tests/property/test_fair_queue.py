@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-from agentscaler.gate.fair_queue import SPARE_SECONDS, STARVING_SECONDS
+from agentscaler.gate.fair_queue import BATCH_RUNS, ONSET_SECONDS, REMOTE_BATCH_SECONDS, SPARE_SECONDS, STARVING_SECONDS
 from agentscaler_runtime import RejectReason
 from agentscaler_runtime.limiter import HandedOverError
 from agentscaler_runtime.run_queue import Admission
@@ -55,6 +55,101 @@ def test_the_second_run_of_a_user_does_not_wait_beside_an_idle_worker():
         await batch(pod, "other", 1, 600)
         await batch(pod, "user", 2, 600)
         assert (pod.limiter.running, pod.limiter.waiting) == (3, 0)
+
+    play(scenario())
+
+
+def test_a_user_with_many_active_websockets_gets_the_last_worker():
+    async def scenario() -> None:
+        pod = Pod(8, fair=True)
+        assert await send(pod, "other", lasts(1))
+        for _ in range(7):
+            pod.limiter.take("user")
+        await asyncio.sleep(1)
+        assert await send(pod, "user", lasts(1))
+        assert now() == 3
+
+    play(scenario())
+
+
+@pytest.mark.parametrize(("sent", "running"), [(4, 4), (20, 3)])
+def test_a_burst_gets_the_last_worker_only_if_no_batch_follows(sent, running):
+    async def scenario() -> None:
+        pod = Pod(4, fair=True)
+        assert await send(pod, "user", lasts(1))
+        await batch(pod, "burst", sent, 600)
+        await asyncio.sleep(ONSET_SECONDS)
+        pod.limiter.pump()
+        assert pod.limiter.running == running
+
+    play(scenario())
+
+
+def test_a_batch_that_holds_most_workers_does_not_count_as_starving():
+    async def scenario() -> None:
+        pod = Pod(4, fair=True)
+        _ = await batch(pod, "batch", 1, 100), await batch(pod, "batch", 9, 600)
+        assert await send(pod, "user", lasts(1))
+        assert now() == 101
+
+    play(scenario())
+
+
+def test_a_peer_keeps_its_last_worker_only_from_a_client_with_a_batch_elsewhere():
+    async def scenario() -> None:
+        pod = Pod(4, fair=True)
+        await batch(pod, "other", 1, 600)
+        await batch(pod, "client", 2, 600)
+        await asyncio.sleep(1)
+        pod.queue.note_batch("client")
+        assert not pod.limiter.reserve(client="client")
+        assert pod.metric("agent_spare_workers") == 1
+        await asyncio.sleep(REMOTE_BATCH_SECONDS + 1)
+        assert pod.limiter.reserve(client="client")
+
+    play(scenario())
+
+
+def test_a_client_without_a_batch_is_never_passed_or_displaced_and_gets_an_idle_worker():
+    async def scenario(chance: random.Random) -> None:
+        workers = chance.randint(1, 8)
+        pod = Pod(workers, queue_size=chance.randint(3, 20), fair=True)
+        waiting: dict[object, tuple[str, float]] = {}
+        light = ("a", "b", "c")
+
+        async def run() -> None:
+            client, key, arrived_at = chance.choice((*light, "batch", "batch", "")), object(), now()
+            if client in light and sum(name == client for name, _ in waiting.values()) == BATCH_RUNS - 1:
+                return
+
+            async def work(_: Pod) -> bool:
+                del waiting[key]
+                await asyncio.sleep(0)  # other runs may have started at the same moment
+                assert not [at for name, at in waiting.values() if name in light and at < arrived_at]
+                await asyncio.sleep(chance.choice((1, 5, 40)) * chance.random())
+                pod.limiter.pump()  # as the runtime does regularly
+                await asyncio.sleep(0)
+                late = [name for name, at in waiting.values() if name in light and now() > at + ONSET_SECONDS]
+                assert pod.limiter.running == workers or not late
+                return True
+
+            waiting[key] = client, arrived_at
+            if not await pod.serve(work, admission=Admission(client=client)):
+                del waiting[key]
+                assert client not in light or now() == arrived_at
+
+        await arrive(chance, 200, 5 / workers, run)
+
+    for seed in seeds(24):
+        play(scenario(random.Random(seed)))
+
+
+def test_a_flood_without_the_header_leaves_a_batch_half_of_the_workers():
+    async def scenario() -> None:
+        pod = Pod(8, fair=True)
+        named, _ = await batch(pod, "named", 24, 10), await batch(pod, "", 200, 10)
+        assert all(await asyncio.gather(*named))
+        assert now() < 10 * (1 + 16 / 4) + 1
 
     play(scenario())
 

@@ -203,9 +203,9 @@ class Gate(Model):
     Effective default: 100."""
     caller_header: _CallerHeader | None = None
     """HTTP header that identifies the client of a run, for example X-User-Id. If set, one client's batch does not stall
-    the others: a free worker goes to the client with the fewest runs, each pod keeps its last worker for clients
-    without a run, and a full queue rejects the client with the most runs first. A trusted gateway must set the header.
-    Requires a gate image that supports it. Effective default: none, so runs are served in order of arrival."""
+    the others: they pass it in the queue, each pod keeps its last worker for them, and a full queue rejects the batch
+    first. A batch is three or more queued runs in a pod. A trusted gateway must set the header. Requires a gate image
+    that supports it. Effective default: none, so runs are served in order of arrival."""
     run_timeout_seconds: _Timeout | None = None
     """Maximum duration of a run after it has left the queue. The gate then closes its connection to the agent, frees
     the worker and counts an error. The client gets status 504, or a broken response if that has begun. It does not

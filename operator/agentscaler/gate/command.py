@@ -183,8 +183,8 @@ def build_parser() -> ArgumentParser:
     option(
         "--caller-header",
         "NAME",
-        "Header that names the client of a run. The queue then serves the client with the fewest runs first. Default: "
-        "runs are served in order of arrival.",
+        "Header that names the client of a run. Other clients then pass one client's batch. Default: runs are "
+        "served in order of arrival.",
     )
     option(
         "--run-timeout-seconds",

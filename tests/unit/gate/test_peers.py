@@ -164,6 +164,11 @@ async def test_a_worker_that_is_granted_too_late_is_released(tasks: Tasks) -> No
     assert link.calls == [(Call.OFFER, ""), (Call.RELEASE, "ticket")]
 
 
+@pytest.mark.parametrize("offer", [Offer(), Offer(3), Offer(None, "id"), Offer(3, "id", has_batch=True)], ids=str)
+def test_an_offer_reaches_the_peer_unchanged(offer: Offer) -> None:
+    assert Offer.decode(offer.encode()) == offer
+
+
 async def test_a_batch_that_a_free_peer_declines_does_not_block_the_client_behind_it(tasks: Tasks) -> None:
     class KeepsSpare:
         async def call(self, _peer: Peer, _call: Call, subject: str) -> Reply:

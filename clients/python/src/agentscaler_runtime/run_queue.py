@@ -100,6 +100,13 @@ class RunQueue:
         """Whether some runs cannot get the last worker."""
         return False
 
+    def has_batch(self, client: str) -> bool:
+        """Return whether so many runs of a client wait here that other clients may pass them."""
+        return False
+
+    def note_batch(self, client: str) -> None:
+        """Record that a client has a batch in another pod."""
+
     def asks(self, client: str, *, is_last: bool) -> bool:
         """Note that a client asks for a worker, and return whether it may take one that no waiting run can use."""
         return True

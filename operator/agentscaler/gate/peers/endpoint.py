@@ -85,7 +85,7 @@ class Endpoint:
         if call is Call.OFFER and self._may_have_worker(call, subject):
             offer = Offer.decode(subject)
             ticket = self._reservations.reserve(
-                math.inf if offer.fewer_than is None else offer.fewer_than, offer.client
+                math.inf if offer.fewer_than is None else offer.fewer_than, offer.client, has_batch=offer.has_batch
             )
         if call is not Call.LOCATE:
             return replace(self._status(), ticket=ticket)

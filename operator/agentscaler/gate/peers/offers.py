@@ -111,7 +111,8 @@ class Offers:
 
     async def ask(self, peer: Peer, *, fewer_than: int | None = None, client: str = "") -> Reply | None:
         """Send one offer. With `fewer_than`, the peer accepts only if it has fewer runs."""
-        reply = await self._link.call(peer, Call.OFFER, Offer(fewer_than, client).encode())
+        offer = Offer(fewer_than, client, self._limiter.queue.has_batch(client))
+        reply = await self._link.call(peer, Call.OFFER, offer.encode())
         self._metrics.offers.labels("failed" if reply is None else "accepted" if reply.ticket else "declined").inc()
         return reply
 

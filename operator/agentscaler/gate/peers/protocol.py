@@ -50,6 +50,7 @@ class Call(StrEnum):
 
 
 CALLS: Final = {each.value: each for each in Call}
+_BATCH: Final = ";batch"
 _FLAGS: Final = ("knows_sender", "owns", "accepting", "free", "conditional_offers", "unconfirmed", "leaving")
 
 
@@ -110,25 +111,29 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """The conditions of an offer. An older gate ignores both if there is a client.
+    """The conditions of an offer. An older gate ignores them if there is a client.
 
     Attributes:
         fewer_than: If set, the peer accepts only if it has fewer runs.
         client: The hashed client of the run, or an empty string.
+        has_batch: Whether that client has a batch in the sender's queue.
     """
 
     fewer_than: int | None = None
     client: str = ""
+    has_batch: bool = False
 
     def encode(self) -> str:
         """Return the subject of the call."""
-        return ("" if self.fewer_than is None else str(self.fewer_than)) + (self.client and f";{self.client}")
+        number = "" if self.fewer_than is None else str(self.fewer_than)
+        return number + (self.client and f";{self.client}{_BATCH if self.has_batch else ''}")
 
     @classmethod
     def decode(cls, subject: str) -> Offer:
         """Parse a subject. An invalid number counts as none."""
         number, _, client = subject.partition(";")
-        return cls(int(number) if number.isdecimal() and len(number) < 10 else None, client)
+        fewer_than = int(number) if number.isdecimal() and len(number) < 10 else None
+        return cls(fewer_than, client.removesuffix(_BATCH), client.endswith(_BATCH))
 
 
 @dataclass(frozen=True, slots=True)

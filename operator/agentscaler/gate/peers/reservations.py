@@ -25,11 +25,13 @@ class Reservations:
         self._seconds = seconds
         self._expiry: dict[str, asyncio.TimerHandle] = {}
 
-    def reserve(self, fewer_than: float = math.inf, client: str = "") -> str:
+    def reserve(self, fewer_than: float = math.inf, client: str = "", *, has_batch: bool = False) -> str:
         """Reserve a worker and return its ticket.
 
         The result is empty if a run could not start now, or if this pod already has `fewer_than` runs.
         """
+        if has_batch:
+            self._runtime.limiter.queue.note_batch(client)
         if self._runtime.running >= fewer_than or not self._runtime.reserve_worker(client):
             return ""
         ticket = secrets.token_hex(16)
