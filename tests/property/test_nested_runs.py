@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import heapq
 import random
 from collections.abc import Awaitable
 
 import pytest
 
-from agentscaler.gate.inbound.nested import GIVE_UP_SECONDS, GUESS_AGAIN_SECONDS, REJECT_SECONDS, Tracked
+from agentscaler.gate.inbound.nested import GIVE_UP_SECONDS, GUESS_AGAIN_SECONDS, GUESS_SECONDS, REJECT_SECONDS, Tracked
 from agentscaler_runtime import RejectReason
+from agentscaler_runtime.limiter import HandedOverError
 from agentscaler_runtime.run_queue import Admission
 from tests.support.core.queue_world import Pod, Request, Work, arrive, now, play, thinks, tree
 from tests.support.effort import seeds
@@ -60,7 +62,7 @@ def test_every_tree_succeeds(services, pods, depth, child):
         assert all(play(trees(seed, services, pods, depth, child))), seed
 
 
-@pytest.mark.parametrize(("pods", "extra_runs"), [(1, 0), (2, 1)])
+@pytest.mark.parametrize(("pods", "extra_runs"), [(1, 1), (2, 0)])
 def test_an_untraced_tree_that_needs_more_extra_runs_than_are_allowed_ends_with_a_rejection(pods, extra_runs):
     async def scenario() -> None:
         world = [Pod(1, extra_runs=extra_runs) for _ in range(pods)]
@@ -124,7 +126,7 @@ def test_a_deadlock_ends_if_the_connections_are_unknown():
             return (lambda _: pod.call(pod.serve(chain(depth - 1)))) if depth else thinks(1)
 
         assert await pod.serve(chain(2))
-        assert GUESS_AGAIN_SECONDS < now() < GUESS_AGAIN_SECONDS + 200
+        assert 0 < now() - GUESS_SECONDS - GUESS_AGAIN_SECONDS < 200
 
     play(scenario())
 
@@ -260,7 +262,7 @@ def test_a_pod_full_of_unanswered_calls_of_hours_rejects_nothing(extra_runs, gap
     play(scenario())
 
 
-@pytest.mark.parametrize("first_seconds", [100, 5], ids=["a new queue", "a queue that is older than the stall"])
+@pytest.mark.parametrize("first_seconds", [1000, 5], ids=["a new queue", "a queue that is older than the stall"])
 def test_without_a_sign_of_a_child_runs_start_in_order_of_arrival(first_seconds):
     async def scenario() -> None:
         pod, started, runs = Pod(1), [], []
@@ -268,7 +270,7 @@ def test_without_a_sign_of_a_child_runs_start_in_order_of_arrival(first_seconds)
         def work(number: int, seconds: float) -> Work:
             return lambda _: started.append(number) or thinks(seconds)(pod)
 
-        for number, (gap_seconds, seconds) in enumerate([(1, first_seconds), (1, 100), (8, 10), (1, 10), (1, 10)]):
+        for number, (gap_seconds, seconds) in enumerate([(1, first_seconds), (1, 1000), (8, 10), (1, 10), (1, 10)]):
             runs.append(asyncio.create_task(pod.serve(work(number, seconds))))
             await asyncio.sleep(gap_seconds)
         assert all(await asyncio.gather(*runs))
@@ -290,15 +292,65 @@ def test_a_short_run_of_another_program_does_not_move_its_like_to_the_front():
     play(scenario())
 
 
+def test_wrong_guesses_start_no_run_later_than_the_order_of_arrival_would():
+    async def scenario(chance: random.Random) -> float:
+        pod = Pod(chance.randint(1, 8))
+        free_at, gap_seconds = [0.0] * pod.limiter.limit, chance.choice((0.005, 2, 30))
+
+        async def run() -> bool:
+            seconds = chance.uniform(0.5, 1) * chance.choice((5, 200, 1200))
+            due_at = max(now(), free_at[0])
+            heapq.heapreplace(free_at, due_at + seconds + 0.005)
+
+            def work(_: Pod) -> Awaitable[bool]:
+                assert now() <= due_at + 0.001
+                return thinks(seconds)(pod)
+
+            return await pod.serve(work, Request({"User-Agent": chance.choice("abc")}))
+
+        assert all(await arrive(chance, 5 * pod.limiter.limit, gap_seconds, run))
+        assert (pod.most <= pod.limiter.limit + 4, pod.limiter.running) == (True, 0)
+        return pod.metric(EXTRA)
+
+    assert sum(play(scenario(random.Random(seed))) for seed in seeds(48))
+
+
+def test_a_burst_that_looks_like_children_leaves_the_oldest_run_first():
+    async def scenario() -> None:
+        pod, runs = Pod(4, extra_runs=1), []
+        for seconds in (100, 300, 300, 300, 1, 400, 400, 400, 1):
+            runs.append(asyncio.create_task(pod.serve(thinks(seconds))))
+            await asyncio.sleep(0.01)
+        assert await runs[4]
+        assert (now() < 102, pod.metric(EXTRA) > 0) == (True, True)
+
+    play(scenario())
+
+
+def test_a_run_behind_long_calls_can_still_move_to_a_peer():
+    async def scenario() -> None:
+        pod = Pod(2)
+        runs = [asyncio.create_task(pod.serve(thinks(1000))) for _ in range(2)]
+        await asyncio.sleep(5)
+        queued = asyncio.create_task(pod.serve(thinks(5), sub_agent(), Admission(movable=True)))
+        await asyncio.sleep(GUESS_SECONDS - 10)
+        assert pod.limiter.hand_over("peer")
+        with pytest.raises(HandedOverError):
+            await queued
+        assert all(await asyncio.gather(*runs))
+
+    play(scenario())
+
+
 def test_websockets_that_fall_silent_count_against_the_extra_runs():
     async def scenario() -> None:
         pod = Pod(1, extra_runs=1)
 
         async def handshake() -> None:
-            await pod.limiter.acquire(Admission(context=Tracked(Request(), is_socket=True)))
-            pod.limiter.release()
+            await pod.limiter.acquire(admission := Admission(context=Tracked(Request(), is_socket=True)))
+            pod.limiter.finish(admission)
 
-        run = asyncio.create_task(pod.serve(thinks(300)))
+        run = asyncio.create_task(pod.serve(thinks(1500)))
         await asyncio.sleep(1)
         await asyncio.gather(run, *(handshake() for _ in range(5)))
         assert pod.metric(EXTRA) == 1
@@ -306,11 +358,12 @@ def test_websockets_that_fall_silent_count_against_the_extra_runs():
     play(scenario())
 
 
-def test_an_agent_that_refuses_an_extra_run_gets_no_second_one():
+@pytest.mark.parametrize(("seconds", "refused"), [(GUESS_SECONDS, 0), (2 * GUESS_SECONDS, 1)])
+def test_an_agent_that_refuses_an_extra_run_gets_no_second_one(seconds, refused):
     async def scenario() -> None:
         pod = Pod(4, agent_limit=4)
-        results = await arrive(random.Random(0), 16, 2, lambda: pod.serve(thinks(600)))
-        assert (results.count(False), pod.metric(EXTRA)) == (1, 1)
+        results = await arrive(random.Random(0), 16, 2, lambda: pod.serve(thinks(seconds)))
+        assert (results.count(False), pod.metric(EXTRA)) == (refused, refused)
 
     play(scenario())
 

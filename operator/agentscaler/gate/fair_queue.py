@@ -151,6 +151,10 @@ class FairQueue(RunQueue):
         heads = (first_movable(self._clients[name].waiters) for name in names)
         return self._first(list(filter(None, heads)), self._rank)
 
+    def precedes(self, first: Waiter, second: Waiter) -> bool:
+        """Return whether one run is due before another, without regard to promotions. It need not wait any more."""
+        return self._rank(first) <= self._rank(second)
+
     def displaced_by(self, client: str) -> Waiter | None:
         """Return the newest run of the largest batch, unless the new run's client would then have as many runs."""
         batches = filter(self.has_batch, self._clients)

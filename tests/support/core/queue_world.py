@@ -107,7 +107,7 @@ class Pod:
                 succeeded = not refused and await work(self)
             finally:
                 self._nested.ended(tracked, succeeded=succeeded, refused=refused)
-                self.limiter.release(admission.client)
+                self.limiter.finish(admission)
         return succeeded
 
     async def call(self, response: Awaitable[T]) -> T:

@@ -66,6 +66,8 @@ class WorkerLimiter:
         self.on_start: Callable[[str], None] = lambda _: None
         self._clock = clock
         self._running = 0
+        self._early: list[Waiter] = []
+        """The runs in flight that have no worker yet, oldest first."""
         self.queue = RunQueue()
         self._idle = asyncio.Event()
         self._idle.set()
@@ -80,7 +82,7 @@ class WorkerLimiter:
 
     @property
     def running(self) -> int:
-        """The number of runs in flight. It can exceed the limit after a reduction, through `take` or `admit`."""
+        """The number of runs in flight. It can exceed the limit after a reduction, `take` or `start_early`."""
         return self._running
 
     @property
@@ -94,7 +96,7 @@ class WorkerLimiter:
         return self.queue.next_movable() is not None
 
     async def acquire(self, admission: Admission = ORDINARY) -> float:
-        """Wait for a worker. Afterwards, `release` it with the client of the admission.
+        """Wait for a worker. Afterwards, call `finish` with the admission.
 
         Returns:
             The wait in seconds. It is exactly 0 if a worker was free and the run had not waited before.
@@ -133,7 +135,7 @@ class WorkerLimiter:
     def reserve(self, route: str = "", client: str = "") -> bool:
         """Take a worker if one is free and no waiting run can use it. Then `release` it, or pass it to `acquire`."""
         # Queued runs go first. They can be waiting for memory while a worker is free.
-        if not self.queue.asks(client, is_last=self._limit - self._running <= 1) or self._next() is not None:
+        if not self.queue.asks(client, is_last=self._free() <= 1) or self._next() is not None:
             return False
         if self.holds(route) or not self._takes_worker(self._clock(), waits=False):
             return False
@@ -161,6 +163,21 @@ class WorkerLimiter:
         self.queue.count(client, 1)
         self._metrics.queue_wait.observe(0.0)
 
+    def start_early(self, waiter: Waiter) -> None:
+        """Start a waiting run now, above the limit. It takes a worker only in its turn, so it delays no other run.
+
+        Use it only without `pod`.
+        """
+        self._early = sorted([*self._early, waiter], key=lambda each: each.arrived_at)
+        self._admit(waiter)
+        self.pump()
+
+    def finish(self, admission: Admission) -> None:
+        """End a run that `acquire` has admitted."""
+        if self._early:
+            self._early = [each for each in self._early if each.admission is not admission]
+        self.release(admission.client)
+
     def release(self, client: str | None = None) -> None:
         """Release the worker of a client's run, or a reserved one that no run has used."""
         if client is not None:
@@ -180,16 +197,19 @@ class WorkerLimiter:
 
     def pump(self) -> None:
         """Start as many waiting runs as the limit and `may_start` allow."""
-        while (waiter := self._next()) is not None:
-            if waiter.turn.done():  # canceled, but its task has not handled that yet
+        while (waiter := self._next()) is not None or self._early:
+            if self._early and self._free() > 0 and (waiter is None or self.queue.precedes(self._early[0], waiter)):
+                del self._early[0]  # it now has the free worker
+            elif waiter is None:
+                return
+            elif waiter.turn.done():  # canceled, but its task has not handled that yet
                 self.queue.remove(waiter)
             elif self._takes_worker(waiter.arrived_at, waits=True):
-                self.admit(waiter)
+                self._admit(waiter)
             else:
                 return
 
-    def admit(self, waiter: Waiter) -> None:
-        """Start a waiting run now, even above the limit. Outside this class, use it only without `pod`."""
+    def _admit(self, waiter: Waiter) -> None:
         self.queue.remove(waiter)
         self._start()
         self.queue.count(waiter.admission.client, 1)
@@ -231,12 +251,15 @@ class WorkerLimiter:
             await self._idle.wait()
 
     def _next(self) -> Waiter | None:
-        return self.queue.next(self.holds, is_last=self._limit - self._running <= 1)
+        return self.queue.next(self.holds, is_last=self._free() <= 1)
+
+    def _free(self) -> int:
+        return self._limit - self._running + len(self._early)
 
     def _takes_worker(self, arrived_at: float, *, waits: bool) -> bool:
         if self.pod is not None:
             return self.pod.take_worker(arrived_at, self._limit, self._may_start, waits=waits)
-        return self._running < self._limit and self._may_start(self._running)
+        return self._free() > 0 and self._may_start(self._running)
 
     def _start(self) -> None:
         self._running += 1
@@ -253,6 +276,6 @@ class WorkerLimiter:
         if turn.done() and not turn.cancelled():
             # The run got a worker as it was canceled, so release the worker. A rejected run has none.
             if turn.exception() is None:
-                self.release(waiter.admission.client)
+                self.finish(waiter.admission)
         else:
             self.queue.remove(waiter)

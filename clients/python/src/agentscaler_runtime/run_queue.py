@@ -91,6 +91,10 @@ class RunQueue:
         """Return the run that gets a worker of another pod, which may be for one client, or not for some."""
         return first_movable(chain(self._promoted, self._waiters))
 
+    def precedes(self, first: Waiter, second: Waiter) -> bool:
+        """Return whether one run is due before another, without regard to promotions. It need not wait any more."""
+        return first.arrived_at <= second.arrived_at
+
     def arrived_until(self, moment: float) -> list[Waiter]:
         """Return the runs that arrived at or before a moment."""
         return list(takewhile(lambda each: each.arrived_at <= moment, self._waiters))

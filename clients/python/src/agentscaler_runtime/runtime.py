@@ -283,7 +283,7 @@ class Runtime:
             self.breaker.cancel_reservation(reservation)
             self.metrics.count_run(status, time.monotonic() - arrived_at)
             self.metrics.cohorts.finish(admitted, succeeded=status == "success" and not run.abandoned)
-            self._limiter.release(admission.client)
+            self._limiter.finish(admission)
 
     def reserve_worker(self, client: str = "") -> bool:
         """Take a worker for a run that another pod will send, if that run could start now.
@@ -404,7 +404,7 @@ class Runtime:
                     self.check_providers()
                 return wait_seconds, self.breaker.reserve()  # the breaker may have opened during the wait
             except CircuitOpenError:
-                self._limiter.release(admission.client)
+                self._limiter.finish(admission)
                 raise
         except CircuitOpenError as error:
             raise RejectedError(RejectReason.BREAKER, error.retry_after_seconds) from error

@@ -9,7 +9,8 @@ deadlocked run has a queued descendant that arrived after its start, so the newe
 
 Invariants:
 - At most `workers.maxExtraRuns` runs are in flight that this module has started above the limit.
-- Until `GUESS_AGAIN_SECONDS`, no run passes the next one in the queue unless some run shows a sign of a child.
+- An extra run takes a worker only in its turn, so a wrong guess delays no other run.
+- Until `GUESS_SECONDS`, a pod starts no extra run unless it has seen that runs nest.
 - Time alone rejects no run.
 """
 
@@ -20,7 +21,7 @@ import logging
 import math
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, Protocol, cast
@@ -36,6 +37,9 @@ MIN_STALL_SECONDS: Final = 20.0
 PROVEN_STALL_SECONDS, PROOF_SECONDS = 1.0, 3600.0
 """An extra run that ends before the ordinary stalled runs shows that runs nest. The first time then applies for the
 second, to candidates with a sign."""
+GUESS_SECONDS: Final = 600.0
+"""The stall after which a pod acts although it has not seen that runs nest. A guess cannot be taken back: the agent
+may refuse the run, or let it wait where no peer can take it. Most SDKs of providers end a call within this time."""
 GUESS_AGAIN_SECONDS: Final = 1800.0
 """After this time, an extra run needs no other sign. Long runs end, and a deadlock does not."""
 REJECT_SECONDS, GIVE_UP_SECONDS = 300.0, 3600.0
@@ -103,6 +107,17 @@ class Tracked:
         return self.request.headers.get("User-Agent", "")
 
 
+@dataclass(frozen=True, slots=True)
+class _Silence:
+    """How many calls had been silent since a moment."""
+
+    calls: int
+    since: float
+
+    def lasts(self, calls: Sequence[TcpSocket], now: float) -> bool:
+        return sum(_is_silent(each, now - self.since) for each in calls) >= self.calls
+
+
 class NestedRuns:
     """Watches the runs of one pod.
 
@@ -126,11 +141,18 @@ class NestedRuns:
         """The runs in flight with their start times, oldest first."""
         self._run_seconds: deque[float] = deque(maxlen=_RECENT_RUNS)
         self._moved_at = self._proven_at = -math.inf
+        self._seen_at = -math.inf
+        """The latest evidence that runs nest. Unlike a proof, it outlasts a deadlock that another pod has ended."""
+        self._in_vain = 0
+        """The extra runs that have started since the pod last moved. Each run that ends takes one off."""
         self._spent = 0
         """The refused runs and the WebSockets among the extra runs of this stall. They count against the bound."""
         self._child_program: str | None = None
         self._suspects: list[Waiter] | None = None
         """The likely children. None unless it is still open whether the latest extra run was needed."""
+        self._silence = _Silence(0, 0.0)
+        """The silent calls at the start of the latest extra run."""
+        self._doubts_promotion = False
         self._extra_runs = Counter(
             "agent_extra_runs",
             "Runs that were started above the limit, because the runs in flight seemed to wait for them.",
@@ -145,6 +167,8 @@ class NestedRuns:
     def ended(self, run: Tracked, *, succeeded: bool, refused: bool = False) -> None:
         """Record the end of a run, before it releases its worker. With `refused`, the agent had no room for it."""
         now, started_at = self._clock(), self._runs.pop(run)
+        if self._in_vain:
+            self._in_vain -= 1
         if succeeded and not run.stalled and not run.is_extra:
             self._run_seconds.append(now - started_at)
         if not run.is_extra and not run.stalled:
@@ -159,8 +183,9 @@ class NestedRuns:
             # Another pod may have ended a real deadlock, so the next stall time is this duration and not twice that.
             self._run_seconds.append((now - started_at) / 2)
         elif suspects is not None and succeeded:
-            self._proven_at, self._child_program = now, run.program
+            self._proven_at, self._seen_at, self._child_program = now, now, run.program
             self._limiter.queue.promote(suspects)  # otherwise a new parent would take each worker that becomes free
+            self._doubts_promotion = bool(suspects)
 
     async def watch(self) -> None:
         """Call `tick` until canceled."""
@@ -170,6 +195,7 @@ class NestedRuns:
 
     async def tick(self) -> None:
         """Take the next step if it is due."""
+        await self._check_promotion()
         if not self._limiter.waiting or self._stall_seconds() < self._patience_seconds(_Sign.KNOWN):
             return
         connections = await self._calls()
@@ -181,6 +207,9 @@ class NestedRuns:
         if not (candidates := [each for each in free if each.arrived_at >= last_start]):
             return
         signs = self._signs(free, runs, calls)
+        is_harmless = limiter.running < limiter.limit  # the run would only take the spare worker
+        if now - last_start < GUESS_SECONDS and not is_harmless and not self._has_seen_nesting(signs, runs):
+            return
         head = limiter.queue.next(limiter.holds, is_last=False)
         sent_at = [now - each.sent_seconds_ago for each in calls]  # that of the newest child may not be silent yet
         nests = any(_follows(each, sent_at, _TRANSIT_SECONDS) for each in free)
@@ -201,11 +230,19 @@ class NestedRuns:
             return
         if self._may_start_extra():
             self._start_extra(chosen, runs)
+            self._silence = _Silence(sum(_is_silent(each, patience) for each in calls), now - patience)
             # A short run that passes long ones looks like a child too. Runs without a sign must not pass older ones.
             likely = (each for each in ranked[: max(len(calls), len(runs))] if each is not chosen)
             self._suspects = [each for each in likely if signs[each] >= _Sign.CALL]
         else:
             limiter.refuse(chosen, RejectReason.DEADLOCK, TICK_SECONDS)
+
+    async def _check_promotion(self) -> None:
+        """Withdraw a promotion if the end of the extra run has answered no call. Then no run has waited for it."""
+        if self._doubts_promotion:
+            self._doubts_promotion = False
+            if self._silence.lasts(await self._calls() or (), self._clock()):
+                self._limiter.queue.promote(())
 
     def _start_extra(self, waiter: Waiter, stalled: Sequence[Tracked]) -> None:
         if not self._is_proven():
@@ -218,10 +255,11 @@ class NestedRuns:
             each.stalled = True
         run, limiter = _run(waiter), self._limiter
         run.is_extra, run.turns = True, 1 + limiter.running // limiter.limit
+        self._in_vain += not run.is_socket
         self._spent += run.is_socket  # it leaves when it falls silent, and can take a worker again at any time
         self._moved_at = self._clock()
         self._extra_runs.inc()
-        limiter.admit(waiter)
+        limiter.start_early(waiter)
 
     def _stalled(self) -> list[Tracked]:
         """Return the oldest runs that together keep the queue from moving, or nothing if something else does."""
@@ -238,7 +276,8 @@ class NestedRuns:
     def _patience_seconds(self, sign: _Sign) -> float:
         """Return how long a stall must last before the next step."""
         horizon, longest = self._runtime.settings.measurement.horizon_seconds, max(self._run_seconds, default=0.0)
-        usual, steps = max(MIN_STALL_SECONDS, horizon / 2, 2 * longest), self._extras() + self._spent
+        usual = max(MIN_STALL_SECONDS, horizon / 2, 2 * longest)
+        steps = min(self._in_vain, self._extras()) + self._spent
         if not self._may_start_extra():
             return max(usual, REJECT_SECONDS if sign is _Sign.KNOWN else GIVE_UP_SECONDS)
         if steps >= _JUSTIFIED_EXTRAS.get(sign, math.inf):
@@ -251,6 +290,11 @@ class NestedRuns:
 
     def _is_proven(self) -> bool:
         return self._clock() < self._proven_at + PROOF_SECONDS
+
+    def _has_seen_nesting(self, signs: Mapping[Waiter, _Sign], runs: Sequence[Tracked]) -> bool:
+        if any(each >= _Sign.CALL for each in signs.values()) or _traced_children(signs, runs):
+            self._seen_at = self._clock()
+        return self._clock() < self._seen_at + PROOF_SECONDS
 
     def _extras(self) -> int:
         return min(sum(each.is_extra for each in self._runs), max(self._limiter.running - self._limiter.limit, 0))
@@ -292,13 +336,18 @@ def _evident_children(
     candidates: Sequence[Waiter], runs: Sequence[Tracked], calls: Sequence[TcpSocket], now: float
 ) -> list[Waiter]:
     """Return the runs that continue a trace from another program, or else those that follow an unanswered call."""
-    programs = _root_programs(runs)
-    traced = [x for x in candidates if programs.get(_run(x).trace, _run(x).program) != _run(x).program]
+    traced = _traced_children(candidates, runs)
     if traced and (len(traced) <= len(calls) or not calls):  # each child has a call, unless the calls are unknown
         return traced
     sent_at = [now - each.sent_seconds_ago for each in calls if _awaits_response(each)]
     following = [each for each in candidates if _follows(each, sent_at, _RETURN_SECONDS)]
     return following if len(following) <= len(sent_at) else []  # more runs than calls are a client's burst
+
+
+def _traced_children(waiters: Iterable[Waiter], runs: Sequence[Tracked]) -> list[Waiter]:
+    """Return the queued runs that continue the trace of a stalled run from another program."""
+    programs = _root_programs(runs)
+    return [x for x in waiters if programs.get(_run(x).trace, _run(x).program) != _run(x).program]
 
 
 def _root_programs(runs: Sequence[Tracked]) -> dict[str, str]:
