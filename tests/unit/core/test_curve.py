@@ -73,6 +73,12 @@ def test_quick_calls_that_a_full_pod_delays_do_not_pass_for_fast_long_runs():
         assert prove(cohorts, has_quick=True) <= 5 < prove(cohorts)
 
 
+def test_delayed_quick_calls_prove_nothing_however_long_they_last():
+    moments = [((3, 4, 5), 8.0)] * 5 + [((20, 24, 32), 2.0)] * 20
+    for rng in map(random.Random, range(10)):
+        assert prove((cohort(rng, levels, seconds=seconds) for levels, seconds in moments), has_quick=True) <= 5
+
+
 def test_runs_that_are_as_fast_as_earlier_ones_prove_their_concurrency_without_contrast_in_a_cohort():
     for rng in map(random.Random, range(10)):
         assert prove(cohort(rng, (level,), runs=30) for level in (4, 4, 4, 16, 16, 16)) >= 10

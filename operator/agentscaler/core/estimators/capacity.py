@@ -16,7 +16,7 @@ from math import ceil, inf, sqrt
 from typing import NamedTuple
 
 from agentscaler.core.estimators import cohorts, curve, fullness, proof, provider
-from agentscaler.core.model.cohort import LEVELS, Cohort, Level
+from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode, WorkerPolicy
@@ -111,7 +111,8 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
         Known(capacity.ceiling or 0, Source.CURVE),
     )
     upper = [Known(each.runs, each.source) for each in ceilings(capacity)]
-    upper += [] if capacity.ceiling else [Known(each, Source.CURVE) for each in suspected_ceilings(capacity)]
+    if not capacity.ceiling:  # a suspicion can come from one odd cohort, so it at most halves what is proven
+        upper += [Known(max(each, proven // 2), Source.CURVE) for each in suspected_ceilings(capacity)]
     found = min([*upper, max(lower, key=lambda each: each.runs)], key=lambda each: each.runs)
     bounded = max(min(found.runs, policy.usual_max if policy.mode is Mode.AUTO else found.runs), policy.min, 1)
     is_default = found.runs >= bounded and policy.usual_max < policy.max
@@ -181,10 +182,13 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
 def remember_runs(ctx: DecisionContext, capacity: Capacity) -> tuple[Level, ...]:
     """Return the runs that the next cohort is compared with. `capacity` is the result of `learn_capacity`."""
     before = ctx.state.capacity
-    if (capacity.horizon_seconds, capacity.image) != (before.horizon_seconds, before.image or capacity.image):
+    growth = (capacity.horizon_seconds or DEFAULT_HORIZON_SECONDS) / cohorts.applied_horizon(ctx)
+    if growth < 1 or capacity.image != (before.image or capacity.image):
         return ()
-    cohort = _complete_cohort(ctx, capacity)
-    return proof.remembered(ctx.state.recent_runs, cohort.without_quick_runs()) if cohort else ctx.state.recent_runs
+    cohort, recent = _complete_cohort(ctx, capacity), ctx.state.recent_runs
+    recent = proof.remembered(recent, cohort.without_quick_runs()) if cohort else recent
+    # The horizon grows when overload slows the runs, and just then the faster ones are needed for comparison.
+    return proof.stretched(recent, growth) if growth > 1 else recent
 
 
 def _complete_cohort(ctx: DecisionContext, capacity: Capacity) -> Cohort | None:
@@ -267,7 +271,10 @@ def _is_swamped(ctx: DecisionContext) -> bool:
         return False
     first, last = work[0], work[-1]
     growth = max(last.load - first.load, 0.0) / max(last.at - first.at, 1.0)
-    usual = (ctx.amount(SignalName.REQUEST_RATE_60) + growth) * seconds
+    ending = ctx.amount(SignalName.REQUEST_RATE_60)
+    if seconds > RATE_SECONDS:  # so few long runs end in a minute that a quiet one means nothing
+        ending = max(ending, ctx.amount(SignalName.REQUEST_RATE_300))
+    usual = (ending + growth) * seconds
     # The longer the runs, the fewer of them one minute shows.
     noise = NOISE_SIGMAS * sqrt(usual * max(seconds / RATE_SECONDS, 1.0))
     return last.running > STEP * usual + noise

@@ -8,14 +8,15 @@ come from `curve`, which the provider's speed does not affect.
 from __future__ import annotations
 
 from itertools import takewhile
-from math import exp, inf, sqrt
+from math import exp, inf, log, sqrt
 
 from agentscaler.core.estimators.curve import ONE_COHORT, PLAUSIBLE, TIED, errors
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
+from agentscaler.core.model.observation import NOISE_SIGMAS
 from agentscaler.core.model.state import Curve
 
-KEEP = 0.8
-"""The weight that earlier runs keep with each new cohort."""
+KEEP = 0.95
+"""The weight that earlier runs keep with each new cohort. With less, a gradual overload becomes the usual speed."""
 ONE_RUN = 0.3
 """The most that one run adds to a score, so that a few lucky runs prove nothing."""
 CHANGE, MIN_LOG_SPEED = 0.15, 0.3
@@ -28,15 +29,16 @@ def update(
 ) -> tuple[float, ...]:
     """Add a cohort to the scores: for each of `LEVELS`, how much more likely a flat curve is than a ceiling there.
 
-    With quick calls, a rise in speed proves nothing either. Those that a full pod delays look like fast long runs.
+    With quick calls, nothing is proven while fuller pods seem faster. Delayed quick calls look like fast long runs.
     """
     if not cohort.levels or not cohort.squares:
         return scores
     scores = scores if len(scores) == len(LEVELS) else (0.0,) * len(LEVELS)
-    added = [both - old for both, old in zip(errors(_joined(recent, cohort)), errors(recent), strict=True)]
-    speed, runs = _mean_log_speed(cohort.levels), sum(level.runs for level in cohort.levels)
+    joined = _joined(recent, cohort)
+    added = [both - old for both, old in zip(errors(joined), errors(recent), strict=True)]
+    speed, runs = _mean_log_speed(cohort.levels), _runs(cohort.levels)
     fall = _mean_log_speed(recent) - speed if recent else 0.0
-    has_changed = (abs(fall) if has_quick else fall) > CHANGE + sqrt(variance / runs)
+    has_changed = fall > CHANGE + sqrt(variance / runs) or (has_quick and _speeds_up(joined, variance))
     most = 0.0 if has_changed or speed < MIN_LOG_SPEED else min(ONE_RUN * runs, ONE_COHORT)
     gains = (min(max((each - added[-1]) / (2 * variance), -ONE_COHORT), most) for each in added)
     return tuple(min(max(old + gain, -PLAUSIBLE), 2 * ONE_COHORT) for old, gain in zip(scores, gains, strict=True))
@@ -76,9 +78,28 @@ def remembered(recent: tuple[Level, ...], cohort: Cohort) -> tuple[Level, ...]:
     return tuple(level for level in faded if level.runs > 0.05)
 
 
+def stretched(recent: tuple[Level, ...], factor: float) -> tuple[Level, ...]:
+    """Return the recent runs with their speeds for a horizon that is longer by a factor."""
+    return tuple(Level(each.concurrency, each.runs, each.log_speed + each.runs * log(factor)) for each in recent)
+
+
 def _joined(recent: tuple[Level, ...], cohort: Cohort) -> tuple[Level, ...]:
     return Cohort(0.0, 0.0, recent).joined(cohort).levels
 
 
+def _speeds_up(levels: tuple[Level, ...], variance: float) -> bool:
+    """Return whether the runs above some level are faster than the others by more than chance explains."""
+    splits = ((levels[:index], levels[index:]) for index in range(1, len(levels)))
+    return any(
+        _mean_log_speed(high) - _mean_log_speed(low)
+        > CHANGE + NOISE_SIGMAS * sqrt(variance / _runs(low) + variance / _runs(high))
+        for low, high in splits
+    )
+
+
+def _runs(levels: tuple[Level, ...]) -> float:
+    return sum(level.runs for level in levels)
+
+
 def _mean_log_speed(levels: tuple[Level, ...]) -> float:
-    return sum(level.log_speed for level in levels) / sum(level.runs for level in levels)
+    return sum(level.log_speed for level in levels) / _runs(levels)
