@@ -1,12 +1,13 @@
 """Direct signs of a full pod, the trusted runs and the scout, on observations that are written by hand."""
 
 from dataclasses import astuple, replace
+from math import log
 
 import pytest
 
 from agentscaler.core.estimators.capacity import Known, Source, known, lowest_ceiling
 from agentscaler.core.estimators.fullness import FIRST_HOLD_SECONDS
-from agentscaler.core.model.cohort import Cohort, Level
+from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Mode, ReplicaPolicy, WorkerPolicy
 from agentscaler.core.model.settings import Settings
@@ -305,10 +306,34 @@ def test_a_pod_admits_a_burst_of_four_times_its_proven_concurrency(proven, most,
     assert hold(world, 4, runs=10, queue_depth=5).settings.workers == workers
 
 
-@pytest.mark.parametrize(("horizon", "proven", "trial"), [(60, 16.0, 26), (300, 16.0, 40), (300, 4.0, 14)])
-def test_the_scout_takes_a_larger_step_from_a_proven_concurrency_if_runs_are_long(horizon, proven, trial):
+@pytest.mark.parametrize(
+    ("horizon", "proven", "told", "trial"),
+    [(60, 16.0, None, 26), (300, 16.0, None, 40), (300, 4.0, None, 20), (300, 4.0, 8, 14)],
+)
+def test_the_scout_takes_a_larger_step_if_runs_are_long_but_not_from_a_told_capacity(horizon, proven, told, trial):
     world = loop(proven=proven, horizon_seconds=horizon)
+    world.policy = replace(world.policy, workers=replace(world.policy.workers, initial=told))
     assert hold(world, 1, runs=8, service_time=horizon / 3).trial_runs == trial
+
+
+def test_runs_before_an_overload_are_remembered_when_it_lengthens_the_horizon():
+    world = loop(horizon_seconds=60)
+    world.state = replace(world.state, recent_runs=(Level(4, 10.0, 20.0),))
+    decision = world.tick(replace(observe(service_time=50.0), counts_cohorts=True))
+    assert decision.horizon_seconds == 150
+    assert decision.state.recent_runs == (Level(4, 10.0, pytest.approx(20.0 + 10 * log(150 / 60))),)
+
+
+def test_a_suspected_ceiling_at_most_halves_the_proven_concurrency():
+    suspicion = Curve(tuple(0.0 if level == 3 else -4.0 for level in LEVELS))
+    assert known(Capacity("agent:1", 16.0, curve=suspicion), WorkerPolicy(), 64) == Known(8, Source.CURVE)
+
+
+def test_a_quiet_minute_of_long_runs_does_not_discredit_a_new_image():
+    world = loop(proven=48.0, curve=Curve(points=(Point(8, 9.0, 0.0),)))
+    world.target = replace(world.target, image="agent:2")
+    rates = {"request_rate_60": 0.05, "request_rate_120": 0.2, "request_rate_300": 0.4, "service_time": 200}
+    assert hold(world, 4, runs=20, **rates).state.capacity.assumed_concurrency == 32
 
 
 def test_the_workers_of_a_surge_at_the_maximum_replicas_leave_with_it():
