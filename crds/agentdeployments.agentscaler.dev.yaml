@@ -363,7 +363,7 @@ spec:
                     minimum: 0
                     type: integer
                     description: 'Maximum number of runs that wait for a worker in each pod. Further runs get status 503.
-                      Effective default: 100.'
+                      Effective default: 100, or as many runs as the pod starts in 30 seconds, up to 1000.'
                   callerHeader:
                     maxLength: 64
                     pattern: ^[A-Za-z][A-Za-z0-9_-]*$

@@ -11,7 +11,7 @@ spec:
     runs: {methods: [POST], paths: ["/run"]}                 # other requests are not limited; default: every POST
     shareQueue: true        # pods with a free worker take queued runs, and sessions reach their pod; default: false
     sessionHeaders: [X-Session-Id]                           # in addition to Mcp-Session-Id; default: none
-    queueSize: 50           # runs that wait for a worker in each pod; default: 100
+    queueSize: 50           # runs that wait for a worker in each pod; default: 100 or more
     callerHeader: X-User-Id # one client's batch does not stall the others; default: order of arrival
     runTimeoutSeconds: 240  # frees the worker of a hung run; default: no limit
     providers: [openai]     # the gate proxies calls to OpenAI and holds them during an outage; default: none

@@ -97,6 +97,25 @@ async def test_full_queue_rejects(metrics: Metrics) -> None:
     await waiting
 
 
+@pytest.mark.parametrize(("started", "idle_seconds", "queued"), [(1, 0, 2), (5, 0, 6), (50, 0, 8), (50, 300, 2)])
+async def test_the_queue_can_grow_to_the_runs_that_have_just_started(
+    metrics: Metrics, started: int, idle_seconds: float, queued: int
+) -> None:
+    clock = Clock()
+    limiter = WorkerLimiter(1, 2, metrics, clock=clock)
+    limiter.largest_queue = 8
+    for _ in range(started):
+        await limiter.acquire()
+        limiter.release()
+    clock.now += idle_seconds
+    runs = [asyncio.create_task(limiter.acquire()) for _ in range(20)]
+    await settle()
+    assert limiter.waiting == queued
+    for run in runs:
+        run.cancel()
+    await asyncio.gather(*runs, return_exceptions=True)
+
+
 async def test_without_a_queue_a_free_worker_still_serves(metrics: Metrics) -> None:
     limiter = make(metrics, queue_size=0)
     await limiter.acquire()

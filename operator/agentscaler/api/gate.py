@@ -200,7 +200,7 @@ class Gate(Model):
     """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
     queue_size: Annotated[int, Field(ge=0, le=100_000)] | None = None
     """Maximum number of runs that wait for a worker in each pod. Further runs get status 503.
-    Effective default: 100."""
+    Effective default: 100, or as many runs as the pod starts in 30 seconds, up to 1000."""
     caller_header: _CallerHeader | None = None
     """HTTP header that identifies the client of a run, for example X-User-Id. If set, one client's batch does not stall
     the others: they pass it in the queue, each pod keeps its last worker for them, and a full queue rejects the batch

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from agentscaler.gate.defaults import (
     DRAIN_SECONDS,
+    LARGEST_QUEUE,
     PODS_VARIABLE,
     QUEUE_SIZE,
     RUN_METHODS,
@@ -99,7 +100,7 @@ def _stand_by(parsed: Namespace, listen: Address, admin: Address) -> None:
         admin,
         _runs(parsed),
         QuietRequests(parsed.ignore_path or (), parsed.probe_path or ()),
-        parsed.queue_size,
+        QUEUE_SIZE if parsed.queue_size is None else parsed.queue_size,
         STANDBY_HOLD_SECONDS if parsed.max_hold_seconds is None else parsed.max_hold_seconds,
         parsed.drain_seconds,
         None if parsed.memory_limit is None else parsed.memory_limit * 2**20,
@@ -176,8 +177,8 @@ def build_parser() -> ArgumentParser:
     option(
         "--queue-size",
         "NUMBER",
-        "Maximum number of runs that wait for a worker. Further runs are rejected with status 503.",
-        QUEUE_SIZE,
+        "Maximum number of runs that wait for a worker. Further runs are rejected with status 503. Default: "
+        f"{QUEUE_SIZE}, or as many as start in 30 seconds, up to {LARGEST_QUEUE}.",
         type=int,
     )
     option(
@@ -352,7 +353,7 @@ def _read(words: Sequence[str]) -> Namespace:
         parser.error("--workers must be at least 1.")
     if parsed.memory_limit is not None and parsed.memory_limit < 64:
         parser.error("--memory-limit must be at least 64.")
-    if parsed.queue_size < 0:
+    if parsed.queue_size is not None and parsed.queue_size < 0:
         parser.error("--queue-size must be at least 0.")
     for name in ("drain_seconds", "session_idle_seconds", "session_drain_seconds"):
         if not getattr(parsed, name) >= 0:  # also rejects NaN

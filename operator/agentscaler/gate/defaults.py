@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 QUEUE_SIZE: Final = 100
+LARGEST_QUEUE: Final = 1000
+"""The default queue grows up to this size if runs are short. They would fill it long before a new pod is ready."""
 DRAIN_SECONDS: Final = 3
 RUN_METHODS: Final = ("POST",)
 RUN_PATHS: Final = ("/*",)

@@ -16,7 +16,7 @@ from yarl import URL
 
 from agentscaler.gate.addressee import for_own_service
 from agentscaler.gate.admin import Admin, Inbound
-from agentscaler.gate.defaults import DRAIN_SECONDS, QUEUE_SIZE
+from agentscaler.gate.defaults import DRAIN_SECONDS, LARGEST_QUEUE, QUEUE_SIZE
 from agentscaler.gate.fair_queue import FairQueue
 from agentscaler.gate.inbound import bypass
 from agentscaler.gate.inbound.nested import NestedRuns
@@ -53,7 +53,8 @@ class Options:
     settings_dir: Path | None = None
     workers: int = 8
     """Limit on concurrent runs, unless `tuning.json` sets one."""
-    queue_size: int = QUEUE_SIZE
+    queue_size: int | None = None
+    """None for the default, which grows with the rate of runs."""
     drain_seconds: float = DRAIN_SECONDS
     """Minimum duration of a drain. A terminating pod still receives new connections for about this long."""
     runs: Runs = field(default_factory=Runs)
@@ -99,13 +100,15 @@ async def serve(options: Options) -> None:
     runtime = Runtime(
         settings_directory=options.settings_dir,
         defaults=Settings(workers=WorkerSettings(max_concurrent=options.workers)),
-        queue_size=options.queue_size,
+        queue_size=QUEUE_SIZE if options.queue_size is None else options.queue_size,
         drain_delay_seconds=0.0 if agent is None else options.drain_seconds,
         serve_while_draining=True,
         runs_elsewhere=True,
         may_start=lambda: agent is None or not agent.worth_waiting,
         rejects_for_providers=False,
     )
+    if options.queue_size is None:
+        runtime.limiter.largest_queue = LARGEST_QUEUE
     work = Work(runtime.metrics.registry, lambda: runtime.running)
     terminating = asyncio.Event()
     for each in (signal.SIGTERM, signal.SIGINT):

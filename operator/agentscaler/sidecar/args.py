@@ -62,9 +62,7 @@ class GateArgs:
     cache_calls: str | None = field(
         default=None, metadata=_option("--cache-calls", "cache.calls", gate_default="deterministic")
     )
-    queue_size: int | None = field(
-        default=None, metadata=_option("--queue-size", "queueSize", int, defaults.QUEUE_SIZE)
-    )
+    queue_size: int | None = field(default=None, metadata=_option("--queue-size", "queueSize", int))
     run_timeout_seconds: float | None = field(
         default=None, metadata=_option("--run-timeout-seconds", "runTimeoutSeconds", float)
     )

@@ -66,6 +66,23 @@ async def test_runs_are_limited_queued_and_rejected(gate: Gate, server: Server, 
     assert not [name for name in found if name.startswith("process_")]  # they would be mistaken for the agent's
 
 
+@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.usefixtures("http_client")  # it waits for the gate
+async def test_the_default_queue_holds_a_burst_of_short_runs(gate: Gate, server: Server) -> None:
+    async with ClientSession(connector=TCPConnector(limit=0)) as client:
+
+        async def run(path: str) -> int:
+            async with client.post(f"{gate.url}{path}") as response:
+                return response.status
+
+        for _ in range(8):
+            assert set(await asyncio.gather(*(run("/plain") for _ in range(50)))) == {200}
+        runs = [asyncio.create_task(run("/waits")) for _ in range(121)]
+        await metric(client, gate, "agent_queue_depth", 120)
+        server.go_on.set()
+        assert set(await asyncio.gather(*runs)) == {200}
+
+
 async def test_settings_apply_while_the_gate_serves(gate: Gate, http_client: ClientSession) -> None:
     settings = {"schemaVersion": 1, "generation": 7, "workers": {"maxConcurrent": 3}}
     (gate.directory / "tuning.json").write_text(json.dumps(settings))

@@ -101,11 +101,15 @@ def test_removed_field_is_reported(field: str) -> None:
 
 
 def test_equal_behavior_is_no_difference() -> None:
-    defaults = {"queueSize": 100, "drainSeconds": 3, "runs": {"methods": ["POST"]}, "shareQueue": False, "port": 8000}
+    defaults = {"drainSeconds": 3, "runs": {"methods": ["POST"]}, "shareQueue": False, "port": 8000}
     assert "Delivered" not in conditions(gated(pod()), defaults)
     assert "Delivered" not in conditions(gated(pod(lifecycle={"preStop": {"sleep": {"seconds": 20}}})), {})
     stored = gated(pod(), resources={"limits": {"cpu": "500m"}})
     assert "Delivered" not in conditions(stored, {"resources": {"limits": {"cpu": "0.5"}}})
+
+
+def test_a_queue_size_of_100_differs_from_the_default_which_can_grow() -> None:
+    assert "spec.gate.queueSize" in conditions(gated(pod()), {"queueSize": 100})["Delivered"].message
 
 
 def test_patch_applies_all_that_it_can_and_names_the_rest() -> None:

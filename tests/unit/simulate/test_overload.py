@@ -129,6 +129,12 @@ def test_a_full_queue_rejects_runs(routing: Routing, pods: int) -> None:
     assert w.state.queue_counters[c.REJECTED] == w.state.ints[c.REFUSED_N] == 10 - 4 * pods
 
 
+def test_the_queue_grows_to_the_runs_that_have_just_started() -> None:
+    arrivals = [*(1.0 + each / 10 for each in range(100)), *[12.0] * 50]
+    w = played(agent(workers=1, queue_size=3), arrivals, 0.05, 100.0)
+    assert w.state.ints[c.REFUSED_N] == 50 - 1 - 30
+
+
 def test_a_pod_can_have_256_workers() -> None:
     w = world(workload([5.0] * 260, 500.0, cores=0.0, peak=1.0), 1, Variant(model=ServiceModel().with_memory(100, 1)))
     w.order(Orders(1, workers=256))

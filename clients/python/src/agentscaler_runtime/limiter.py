@@ -12,6 +12,7 @@ from agentscaler_runtime.pod import Pod
 from agentscaler_runtime.run_queue import ORDINARY, Admission, RunQueue, Waiter
 
 _RETRY_QUEUE_FULL_SECONDS = 1.0
+QUEUE_SECONDS = 30.0
 
 
 class HandedOverError(Exception):
@@ -41,6 +42,7 @@ class WorkerLimiter:
 
     Attributes:
         queue: The waiting runs and their order. Replace it only before the first run.
+        largest_queue: Up to this size, the queue also holds as many runs as have started in about `QUEUE_SECONDS`.
         pod: Set if several processes share the workers. The limit then applies to the whole pod.
         on_movable: Called when a movable run joins the queue.
         holds: Returns whether the runs of a route must wait. Those of other routes pass them.
@@ -57,7 +59,8 @@ class WorkerLimiter:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._limit = limit
-        self._queue_size = queue_size
+        self._queue_size = self.largest_queue = queue_size
+        self._starts, self._started_at = 0.0, -math.inf
         self._metrics = metrics
         self._may_start = may_start
         self.pod: Pod | None = None
@@ -110,7 +113,7 @@ class WorkerLimiter:
             self.queue.count(admission.client, 1)
             self._metrics.queue_wait.observe(admission.waited_seconds)
             return admission.waited_seconds
-        if len(self.queue) >= self._queue_size and not admission.returning:
+        if self._is_queue_full() and not admission.returning:
             if (displaced := self.queue.displaced_by(admission.client)) is None:
                 raise RejectedError(RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
             self.refuse(displaced, RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
@@ -261,7 +264,15 @@ class WorkerLimiter:
             return self.pod.take_worker(arrived_at, self._limit, self._may_start, waits=waits)
         return self._free() > 0 and self._may_start(self._running)
 
+    def _is_queue_full(self) -> bool:
+        return len(self.queue) >= max(self._queue_size, min(self._recent_starts(self._clock()), self.largest_queue))
+
+    def _recent_starts(self, now: float) -> float:
+        return self._starts * math.exp((self._started_at - now) / QUEUE_SECONDS)
+
     def _start(self) -> None:
+        now = self._clock()
+        self._starts, self._started_at = self._recent_starts(now) + 1, now
         self._running += 1
         self._idle.clear()
         self._metrics.refresh()

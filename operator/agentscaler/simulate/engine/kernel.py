@@ -11,7 +11,7 @@ from agentscaler.simulate.engine.cohorts import change_horizon, scrape_cohorts
 from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.lifecycle import conclude, pass_time, share_dependency
 from agentscaler.simulate.engine.memory import reported_memory
-from agentscaler.simulate.engine.overload import accepted_concurrency
+from agentscaler.simulate.engine.overload import accepted_concurrency, queue_room
 from agentscaler.simulate.engine.pods import note_wait, outage_share, pod_event, start_run
 from agentscaler.simulate.engine.routing import NO_POD, REJECT, ready_pods, route
 from agentscaler.simulate.engine.state import State
@@ -105,7 +105,7 @@ def serve(s: State, t: float) -> None:
             refuse(s, r, t)
         elif s.pod_ints[p, c.BUSY] < s.ints[c.WORKERS]:
             start_run(s, p, r, t)
-        elif s.queue_length[p] < s.constants[c.QUEUE_SIZE]:
+        elif s.queue_length[p] < s.constants[c.QUEUE_SIZE] or s.queue_length[p] < queue_room(s, ready_pods(s), t):
             push(s, p, r)
         else:
             overflow(s, r)
@@ -193,7 +193,7 @@ def arrive(s: State, t: float) -> None:
     r = s.ints[c.ARRIVED]
     s.ints[c.ARRIVED] += 1
     queued, size = s.queue_length[SHARED], s.constants[c.QUEUE_SIZE]
-    if queued >= size and queued >= size * ready_pods(s):
+    if queued >= size and queued >= queue_room(s, ready_pods(s), t) * ready_pods(s):
         overflow(s, r)
         return
     push(s, SHARED, r)

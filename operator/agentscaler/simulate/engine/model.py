@@ -195,7 +195,8 @@ class ServiceModel:
     cold_speed: float = 1.0
     """A new pod runs at this speed for this time after it becomes ready."""
     queue_size: float = inf
-    """Queued runs per pod above which new ones are rejected. A shared queue holds this many for each ready pod."""
+    """Queued runs per pod above which new ones are rejected. Like the gate's default, it grows if runs are short.
+    A shared queue holds that many for each ready pod."""
     usable_cores: float = inf
     """Cores that the agent can use, whatever its CPU limit: 1 for a single Python or Node.js process."""
     timeout_seconds: float = inf

@@ -14,6 +14,27 @@ REFUSAL_SECONDS = 0.01
 """How long an agent takes to refuse a run."""
 CONVINCING_REFUSALS = 4
 REFUSAL_MEMORY_SECONDS = 600.0
+QUEUE_SECONDS, QUEUE_GROWTH = 30.0, 10.0
+"""As in the gate, a queue also holds the runs that start in this time, up to this multiple of its size."""
+
+
+@inlined
+def _recent_starts(s: State, t: float) -> float:
+    return float(s.world[c.RECENT_STARTS] * np.exp((s.world[c.STARTED_AT] - t) / QUEUE_SECONDS))
+
+
+@inlined
+def note_start(s: State, t: float) -> None:
+    """Record that a run has left the queue, or did not have to wait."""
+    s.world[c.RECENT_STARTS] = _recent_starts(s, t) + 1.0
+    s.world[c.STARTED_AT] = t
+
+
+@inlined
+def queue_room(s: State, pods: int, t: float) -> float:
+    """Return how many runs each of the ready pods can queue."""
+    size = s.constants[c.QUEUE_SIZE]
+    return float(min(max(_recent_starts(s, t) / max(pods, 1), size), QUEUE_GROWTH * size))
 
 
 @inlined

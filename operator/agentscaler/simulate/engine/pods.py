@@ -21,7 +21,7 @@ from agentscaler.simulate.engine.lifecycle import (
     remove_pod,
 )
 from agentscaler.simulate.engine.memory import is_crowded, update_memory
-from agentscaler.simulate.engine.overload import REFUSAL_SECONDS, note_refusal, pool_size
+from agentscaler.simulate.engine.overload import REFUSAL_SECONDS, note_refusal, note_start, pool_size
 from agentscaler.simulate.engine.routing import close_if_queued
 from agentscaler.simulate.engine.state import State
 
@@ -143,6 +143,7 @@ def start_run(s: State, p: int, r: int, t: float) -> None:
     k = s.pod_ints[p, c.BUSY]
     s.pod_ints[p, c.BUSY] = k + 1
     note_admission(s, p, r)
+    note_start(s, t)
     s.slot_ints[p, k, c.REQUEST] = r
     _enter_agent(s, p, k, t)
     trial = s.pod_ints[p, c.BREAKER] != c.CLOSED and s.slot_ints[p, k, c.POOLED] == 1  # Other runs make no call.

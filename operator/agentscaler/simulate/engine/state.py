@@ -161,8 +161,10 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     DEPENDENCY_SPEED,
     HORIZON,
     NEW_HORIZON,
+    RECENT_STARTS,  # The runs that have started, as a sum that decays. The next is the time of the last one.
+    STARTED_AT,
     WORLD_FLOATS,
-) = range(19)
+) = range(21)
 
 # The world, integers.
 (
