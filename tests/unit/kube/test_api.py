@@ -295,16 +295,32 @@ async def test_burst_of_one_namespace_reserves_few_tokens(monkeypatch: pytest.Mo
     assert len(reserved) == 6 + 1
 
 
+def shed(_: web.Request) -> web.StreamResponse:
+    """Respond as the API server's flow control does."""
+    return web.Response(status=429, text="Too many requests, please try again later.", headers={"Retry-After": "3600"})
+
+
+DENIED = status(429, 'admission webhook "limit.example.com" denied the request', retryAfterSeconds=3600)
+
+
 @pytest.mark.parametrize(
-    ("resource", "throttled", "congested"),
-    [("events", "ab", ""), ("configmaps", "a", "a"), ("configmaps", "ab", "abc")],
+    ("resource", "answers", "congested"),
+    [
+        ("events", (DENIED, DENIED), ""),
+        ("configmaps", (DENIED,), "a"),
+        ("configmaps", (DENIED, DENIED), "ab"),
+        ("configmaps", (shed,), "a"),
+        ("configmaps", (DENIED, shed), "ab"),
+        ("configmaps", (shed, shed), "abc"),
+    ],
 )
-async def test_throttled_write_pauses_its_namespace_and_a_second_one_pauses_all(
-    resource: str, throttled: str, congested: str, monkeypatch: pytest.MonkeyPatch
+async def test_throttled_write_pauses_only_its_namespace_unless_the_server_is_overloaded(
+    resource: str, answers: tuple[Responder, ...], congested: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agentscaler.kube.client.api._MAX_RETRY_AFTER_SECONDS", 3600)
+    throttled = "ab"[: len(answers)]
     async with serving() as (server, api):
-        server.answer = failing(*[status(429, headers={"Retry-After": "3600"})] * len(throttled))
+        server.answer = failing(*answers)
         paths = [f"/api/v1/namespaces/{each}/{resource}" for each in throttled]
         writes = [asyncio.create_task(api.create(path, {}, field_manager="m")) for path in paths]
         async with asyncio.timeout(30):
@@ -314,6 +330,20 @@ async def test_throttled_write_pauses_its_namespace_and_a_second_one_pauses_all(
             if "c" not in congested:
                 await api.delete(CONFIG_MAPS.path("c", "x"))
         assert api.requests["create", resource] == len(throttled), "no retry comes before Retry-After"
+        for write in writes:
+            write.cancel()
+
+
+async def test_paused_namespaces_hold_no_write_slots(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agentscaler.kube.client.api._MAX_RETRY_AFTER_SECONDS", 3600)
+    monkeypatch.setattr(slots, "OVERDUE_SECONDS", 3600.0)
+    async with serving() as (server, api):
+        server.answer = lambda request: web.json_response({}) if "/other/" in request.path else DENIED(request)
+        writes = [asyncio.create_task(api.delete(CONFIG_MAPS.path(name, "x"))) for name in "abc" * 20]
+        await asyncio.sleep(0)
+        await asyncio.wait_for(api.delete(CONFIG_MAPS.path("other", "x")), 30)
+        await asyncio.wait_for(api.delete(CONFIG_MAPS.path("other", "y")), 30)
+        assert not any(write.done() for write in writes)
         for write in writes:
             write.cancel()
 

@@ -120,6 +120,8 @@ class KubeApi:
         self._writers = Slots(_MAX_CONCURRENT_WRITES, _MAX_WRITES_OF_NAMESPACE)
         self._paused_until: dict[str, float] = {}
         """By namespace, in monotonic seconds."""
+        self._shed = ("", 0.0)
+        """The last namespace whose write the server shed for overload, and the end of its pause."""
         self._leadership = leadership
 
     def is_congested(self, namespace: str) -> bool:
@@ -306,32 +308,39 @@ class KubeApi:
         attempt = 1
         while True:
             try:
-                async with self._writers.of(request.access.namespace):
-                    if (pause_seconds := self._pause_seconds(request.access.namespace)) > 0:
-                        await asyncio.sleep(pause_seconds)
-                    # Only within a slot. Otherwise a burst of one namespace would reserve the tokens of many seconds.
-                    await self._bucket.take()
-                    return self._announced(request, await self._send(request, self._write_threads, leadership))
+                return self._announced(request, await self._write_in_turn(request, leadership))
             except Throttled as error:
                 if attempt == _WRITE_ATTEMPTS or error.retry_after_seconds > _MAX_RETRY_AFTER_SECONDS:
                     raise
                 if request.access.resource == "events":  # The plugin EventRateLimit limits single namespaces.
                     await asyncio.sleep(error.retry_after_seconds)
                 else:
-                    self._pause(request.access.namespace, error.retry_after_seconds)
+                    self._pause(request.access.namespace, error)
             except Unavailable as error:
                 if attempt == _WRITE_ATTEMPTS or error.status in TIMED_OUT:
                     raise
                 await asyncio.sleep(0.25 * 2**attempt * random.uniform(0.5, 1.0))  # noqa: S311 (jitter)
             attempt += 1
 
-    def _pause(self, namespace: str, seconds: float) -> None:
-        """Pause the writes of a namespace, whose admission webhook may have sent the 429. A second one pauses all."""
-        now = time.monotonic()
+    async def _write_in_turn(self, request: Request, leadership: Leadership | None) -> Body:
+        namespace = request.access.namespace
+        while True:
+            async with self._writers.of(namespace):
+                if (pause_seconds := self._pause_seconds(namespace)) <= 0:
+                    # Only within a slot. Otherwise a burst of one namespace would reserve the tokens of many seconds.
+                    await self._bucket.take()
+                    return await self._send(request, self._write_threads, leadership)
+            await asyncio.sleep(pause_seconds)  # Without a slot, which other namespaces can use.
+
+    def _pause(self, namespace: str, error: Throttled) -> None:
+        """Pause the writes of a namespace. Pause all if the server's flow control sheds those of a second one too."""
+        now, seconds = time.monotonic(), error.retry_after_seconds
         self._paused_until = {each: until for each, until in self._paused_until.items() if until > now}
         self._paused_until[namespace] = max(self._paused_until.get(namespace, now), now + seconds)
-        if len(self._paused_until) > 1:
-            self._bucket.pause(seconds)
+        if error.is_overload:
+            (other, until), self._shed = self._shed, (namespace, now + seconds)
+            if other != namespace and until > now:  # A FlowSchema can also limit a single namespace.
+                self._bucket.pause(seconds)
 
     def _pause_seconds(self, namespace: str) -> float:
         return self._paused_until[namespace] - time.monotonic() if namespace in self._paused_until else 0.0

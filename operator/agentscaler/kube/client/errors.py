@@ -100,10 +100,15 @@ class Throttled(KubeError):  # noqa: N818 (see NotFound)
 
     Attributes:
         retry_after_seconds: How long to wait; 1 when the server does not say.
+        is_overload: Whether the server shed the request before it looked at the object. Otherwise an admission webhook
+            or plugin has refused it, which says nothing about other namespaces.
     """
 
-    def __init__(self, message: str, *, retry_after_seconds: float = 1.0, **context: Any) -> None:
+    def __init__(
+        self, message: str, *, retry_after_seconds: float = 1.0, is_overload: bool = False, **context: Any
+    ) -> None:
         super().__init__(message, **context)
+        self.is_overload = is_overload
         self.retry_after_seconds = retry_after_seconds
 
 
@@ -199,6 +204,8 @@ def from_response(access: Access, status: int, body: bytes, headers: Mapping[str
         return Invalid(message, causes=_causes(details), **context)
     if status == 429:
         retry_after = _retry_after(headers, details)
+        # Flow control responds in plain text. A refusal by admission is always a Status, whatever a webhook sends.
+        context["is_overload"] = response.get("kind") != "Status"
         return Throttled(message, retry_after_seconds=1.0 if retry_after is None else retry_after, **context)
     if status >= 500:
         return Unavailable(message, retry_after_seconds=_retry_after(headers, details), **context)
