@@ -6,6 +6,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Hashable, KeysView, Mapping
+from contextvars import Context
 from math import inf
 from typing import Generic, TypeVar
 
@@ -27,21 +28,25 @@ class BackgroundReads(Generic[K]):
         """The keys of the reads that have not ended."""
         return self._tasks.keys()
 
-    def start(self, reads: Mapping[K, Read]) -> list[asyncio.Task[None]]:
-        """Start the reads whose keys have none in progress, and return their tasks."""
-        new = {key: asyncio.create_task(self._read(key, read)) for key, read in reads.items() if key not in self._tasks}
-        self._tasks |= new
-        return list(new.values())
+    def start(self, reads: Mapping[K, Read]) -> None:
+        """Start reads that no pass waits for, such as retries after a timeout. They inherit no deadline of a pass."""
+        Context().run(self._start, reads)
 
     async def run(self, reads: Mapping[K, Read], until: float) -> None:
         """Start reads, and wait for them up to a time in monotonic seconds. Earlier reads are not awaited again."""
-        if tasks := self.start(reads):
+        if tasks := self._start(reads):
             await asyncio.wait(tasks, timeout=None if until == inf else until - time.monotonic())
 
     def close(self) -> None:
         """Abandon the reads in progress."""
         for task in self._tasks.values():
             task.cancel()
+
+    def _start(self, reads: Mapping[K, Read]) -> list[asyncio.Task[None]]:
+        """Start the reads whose keys have none in progress, and return their tasks."""
+        new = {key: asyncio.create_task(self._read(key, read)) for key, read in reads.items() if key not in self._tasks}
+        self._tasks |= new
+        return list(new.values())
 
     async def _read(self, key: K, read: Read) -> None:
         try:

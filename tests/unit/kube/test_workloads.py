@@ -6,6 +6,7 @@ import asyncio
 import re
 from dataclasses import replace
 from math import inf
+from unittest.mock import Mock
 
 import pytest
 
@@ -183,3 +184,27 @@ async def test_pass_does_not_wait_again_for_the_scales_of_an_api_that_is_down():
     await api.go_through_outage(lambda: scales.refresh(workloads))
     assert sorted(await scales.refresh(workloads)) == ["a", "b"]
     assert scales.completed("b", View((workloads["b"],), loaded=True, error=None)).values[0].replicas == 7
+
+
+async def test_namespaces_take_turns_for_the_retries_of_scales():
+    asked, timeouts = [], asyncio.Queue()
+
+    async def get(path):
+        asked.append(path.split("/")[-4])
+        await timeouts.get()
+        raise Unavailable("the request timed out", access=Access("get", "example.com", "ps", ""))
+
+    scales = Scales(Mock(get=get))
+    slow = {f"slow-{number}": replace(workload(POOL), namespace="slow") for number in range(5)}
+    other = {"other": replace(workload(POOL), namespace="other")}
+    for _ in range(6):
+        timeouts.put_nowait(None)
+    await scales.refresh(slow | other)
+    asked.clear()
+    for workloads in (slow, other):
+        await scales.refresh(workloads)
+        await asyncio.sleep(0)
+    timeouts.put_nowait(None)
+    await asyncio.sleep(0)
+    scales.close()
+    assert asked == ["slow", "other"]

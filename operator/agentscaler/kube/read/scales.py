@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from math import inf
 from typing import NamedTuple
@@ -11,10 +11,10 @@ from typing import NamedTuple
 from agentscaler.background import BackgroundReads, Read
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, Unavailable
+from agentscaler.kube.client.paths import Resource
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import with_scale
 from agentscaler.kube.watch.cache import View
-from agentscaler.kube.workloads.retries import Retries
 
 
 def unset_count_field(error: KubeError) -> str:
@@ -31,6 +31,11 @@ class _Read(NamedTuple):
     version: str = ""
     """The resourceVersion that the cached workload had at that time."""
 
+    @property
+    def was_unavailable(self) -> bool:
+        """Whether the next read is a retry, for which no pass waits."""
+        return isinstance(self.error, Unavailable) and not self.version
+
 
 class Scales:
     """Workloads with their scales, by the uid of the AgentDeployment."""
@@ -41,7 +46,9 @@ class Scales:
         self._running: BackgroundReads[str] = BackgroundReads()
         self._outlasted: set[str] = set()
         """The uids whose read has outlasted a `refresh`, and whose result has not been used."""
-        self._retries = Retries()
+        self._retries: BackgroundReads[Resource] = BackgroundReads()
+        self._to_retry: dict[Resource, dict[str, dict[str, Workload]]] = {}
+        """By API, then by namespace in the order of their turns, and then by uid."""
         self._finished: set[str] = set()
         """The uids whose reads have ended since `refresh` last returned."""
 
@@ -61,17 +68,16 @@ class Scales:
             The uids of the AgentDeployments whose reads have ended since the last call.
         """
         reads: dict[str, Read] = {}
-        retries: dict[Hashable, list[Read]] = {}
         for uid, each in workloads.items():
             last = self._last(uid, each)
             # A slow result is used once. Otherwise a workload that changes during every read would wait forever.
             if last.version == each.resource_version or uid in self._outlasted:
                 continue
-            if isinstance(last.error, Unavailable) and not last.version:
-                retries.setdefault(each.resource, []).append(partial(self._read, uid, each))
+            if last.was_unavailable:
+                self._to_retry.setdefault(each.resource, {}).setdefault(each.namespace, {})[uid] = each
             else:
                 reads[uid] = partial(self._read, uid, each)
-        self._retries.start(retries)
+        self._retries.start({resource: partial(self._retry, resource) for resource in self._to_retry})
         await self._running.run(reads, until)
         self._outlasted = self._running.running | (self._outlasted - workloads.keys())
         finished, self._finished = self._finished, set()
@@ -99,6 +105,23 @@ class Scales:
         read = self._reads.get(uid)
         is_valid = read is not None and (read.workload is None or read.workload.uid == workload.uid)
         return read if read is not None and is_valid else _Read(None, None)
+
+    async def _retry(self, resource: Resource) -> None:
+        """Send one read at a time to an API, because a read that hangs holds a thread. Namespaces take turns."""
+        turns = self._to_retry[resource]
+        while turns:
+            namespace = next(iter(turns))
+            waiting = turns[namespace]
+            uid = next(iter(waiting))
+            workload = waiting.pop(uid)
+            try:
+                if self._last(uid, workload).was_unavailable:
+                    await self._read(uid, workload)
+            finally:
+                del turns[namespace]
+                if waiting:
+                    turns[namespace] = waiting
+        del self._to_retry[resource]
 
     async def _read(self, uid: str, workload: Workload) -> None:
         try:

@@ -14,7 +14,6 @@ from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, NotFound, Unavailable
 from agentscaler.kube.client.paths import DEPLOYMENTS, Resource
 from agentscaler.kube.workloads.reference import WorkloadRef
-from agentscaler.kube.workloads.retries import Retries
 
 RETRY_SECONDS: Final = 10.0
 """How soon a kind that cannot be scaled is looked up again, because its CRD may have been installed since."""
@@ -81,7 +80,6 @@ class Discovery:
         self._listed: dict[str, _Listed] = {}
         self._unavailable: set[str] = set()
         self._lookups: BackgroundReads[str] = BackgroundReads()
-        self._retries = Retries()
 
     async def refresh(self, refs: Iterable[WorkloadRef], until: float = inf) -> None:
         """Look up the kinds that are not resolved yet, without waiting for unavailable APIs. Raises no `KubeError`.
@@ -93,13 +91,12 @@ class Discovery:
         now = time.monotonic()
         unresolved = {ref.discovery_path for ref in refs if not isinstance(self.of(ref), Resource)}
         due = {path for path in unresolved if path not in self._listed or now >= self._listed[path].retry_at}
-        self._retries.start({path: [partial(self._read, path)] for path in due & self._unavailable})
+        self._lookups.start({path: partial(self._read, path) for path in due & self._unavailable})
         await self._lookups.run({path: partial(self._read, path) for path in due - self._unavailable}, until)
 
     def close(self) -> None:
         """Abandon the lookups in progress."""
         self._lookups.close()
-        self._retries.close()
 
     def of(self, ref: WorkloadRef) -> Resource | UnscalableKindError | KubeError | None:
         """Return the resource of a workload, why there is none, or None before the first lookup."""
