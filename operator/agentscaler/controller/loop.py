@@ -19,7 +19,7 @@ restart (`Loop._restore`). A pass waits only briefly for reads of the cluster. A
 as it is, and stays due.
 
 A request that a standby holds cannot wait for the next pass. While an object has a standby, each of its events
-reconciles it at once, with the signals of its last pass (`Loop._hurry`).
+reconciles it at once, with the signals of its last pass (`Loop._hurry`). Each namespace has a rate limit for that.
 
 A failure on one object does not affect the others.
 """
@@ -31,6 +31,7 @@ import logging
 import time
 from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 from weakref import WeakSet
 
@@ -39,6 +40,7 @@ from agentscaler.controller.apply.abandoned_sleepers import AbandonedSleepers
 from agentscaler.controller.apply.actuator import Actuator
 from agentscaler.controller.apply.leftover_marks import LeftoverMarks
 from agentscaler.controller.decide import decisions
+from agentscaler.controller.hurry_limit import HurryLimit
 from agentscaler.controller.observe.observer import LateRead, Observer, Reading
 from agentscaler.controller.report.reporter import Reporter
 from agentscaler.controller.scheduler import Scheduler
@@ -94,7 +96,7 @@ class Loop:
         owns: Callable[[str], bool] = lambda _: True,
     ) -> None:
         self._scheduler = Scheduler(store, owns, self._forget, tick_seconds)
-        self._observer = Observer(api, targets, collector, telemetry, self._hurry)
+        self._observer = Observer(api, targets, collector, telemetry, partial(self._hurry, is_report=True))
         self._actuator = Actuator(api, gate_image)
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
@@ -104,8 +106,9 @@ class Loop:
         self._wake = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._follow_ups: WeakSet[asyncio.Task[None]] = WeakSet()
-        self._hurried: set[str] = set()
-        """The uids of the objects that wait to be reconciled outside of a pass."""
+        self._hurried: set[tuple[str, bool]] = set()
+        """The uids of the objects that wait to be reconciled outside of a pass, and whether that is for a report."""
+        self._hurry_limit = HurryLimit()
         self._sweepers = (
             LeftoverMarks(api, store, targets.namespaces, owns),
             AbandonedSleepers(api, store, targets.namespaces, owns),
@@ -254,6 +257,9 @@ class Loop:
             problem = await reporter.announce_scale_in(tracked, inputs, decisions.announce(inputs, outcome))
             outcome = outcome if problem is None else actuator.cancel_scaling(outcome, problem)
 
+        # Queries and writes can have taken many seconds, and the write's precondition covers only the workload.
+        if outcome.scale_to is not None and (observer.has_new_rival(inputs) or self._scheduler.is_outdated(tracked)):
+            outcome = actuator.postpone_scaling(outcome)
         outcome = await actuator.scale(inputs, outcome, progress)
         outcome = await actuator.stand_by(inputs, outcome, progress)
         outcome = await actuator.refresh(inputs, outcome, progress)
@@ -291,16 +297,17 @@ class Loop:
         self._scheduler.target_changed(uid)
         self._hurry(uid)
 
-    def _hurry(self, uid: str) -> None:
+    def _hurry(self, uid: str, *, is_report: bool = False) -> None:
         tracked = self._scheduler.objects.get(uid)
-        if tracked is not None and tracked.observation is not None and uid not in self._hurried:
-            self._hurried.add(uid)
-            self._start(self._reconcile_now(tracked))
+        if tracked is not None and tracked.observation is not None and (uid, is_report) not in self._hurried:
+            self._hurried.add((uid, is_report))
+            self._follow_ups.add(self._start(self._reconcile_now(tracked, is_report=is_report)))
 
-    async def _reconcile_now(self, tracked: TrackedObject) -> None:
+    async def _reconcile_now(self, tracked: TrackedObject, *, is_report: bool) -> None:
+        await self._hurry_limit.take(tracked.record.namespace, is_report=is_report)
         while tracked.task is not None and tracked.is_being_written:
             await asyncio.wait([tracked.task])
-        self._hurried.discard(tracked.record.uid)
+        self._hurried.discard((tracked.record.uid, is_report))
         now = time.time()
         if (item := self._scheduler.take(tracked, now)) is None:
             return

@@ -12,10 +12,18 @@ from agentscaler.controller.scheduler import STARTING_SECONDS
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.errors import Unavailable
-from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, Access
+from agentscaler.kube.client.paths import (
+    AGENT_DEPLOYMENTS,
+    CONFIG_MAPS,
+    DEPLOYMENTS,
+    HORIZONTAL_POD_AUTOSCALERS,
+    PODS,
+    Access,
+)
 from agentscaler.stored.decision_records import from_json
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.controller.stage import AT_LEAST_TWO, RATES, Stage
+from tests.support.kube.watch_stage import catch_up
 
 
 async def test_metrics_outage_reduces_nothing(stage: Stage) -> None:
@@ -261,3 +269,32 @@ async def test_resource_version_conflict_is_retried_in_the_same_pass(
     stage.cluster.kubectl("scale", "agd/one", "-n", stage.namespace, "--replicas=4")
     await stage.tick()
     assert stage.deployment()["spec"]["replicas"] == 4
+
+
+@pytest.mark.parametrize("change", ["autoscaler", "spec"])
+async def test_count_is_not_written_if_its_reason_has_gone_since_the_read(
+    stage: Stage, change: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, inspect = AGENT_DEPLOYMENTS.path(stage.namespace, "one"), stage.loop._observer.inspect_pods
+    stage.apply(tuning={"replicas": {"min": 1, "max": 1}})
+    await stage.settle()
+    stage.merge(path, {"spec": {"tuning": {"replicas": {"min": 3, "max": 3}}}})
+
+    async def slowly(*given):
+        if change == "spec":
+            stage.merge(path, {"spec": {"paused": True}})
+            stage.store.put(stage.object())
+        else:
+            spec = {"maxReplicas": 1, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "one"}}
+            hpa = {"metadata": {"name": "hpa"}, "spec": spec}
+            made = await stage.api.create(HORIZONTAL_POD_AUTOSCALERS.path(stage.namespace), hpa, field_manager="user")
+            await catch_up(stage.cluster, *stage.targets.sources.caches, revision=made["metadata"]["resourceVersion"])
+        return await inspect(*given)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(stage.loop._observer, "inspect_pods", slowly)
+        await stage.tick()
+    assert stage.deployment()["spec"]["replicas"] == 1
+    if change == "autoscaler":
+        await stage.tick()
+        assert stage.condition("Conflict")["reason"] == "ForeignAutoscaler"

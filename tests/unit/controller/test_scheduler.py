@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.controller import resolve, scheduler
+from agentscaler.controller import hurry_limit, resolve, scheduler
 from agentscaler.controller.due_queue import DueQueue
 from agentscaler.core.model.observation import Health
 from agentscaler.kube.read.live_state import LiveState
@@ -181,6 +181,26 @@ async def test_object_that_is_hurried_during_the_queries_keeps_their_signals(mon
     await cluster.tick()
     assert tracked.decision is decision
     assert tracked.observation.evaluated_at == began
+
+
+async def test_stream_of_events_delays_neither_a_wake_nor_another_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(hurry_limit, "BURST", 3)
+    monkeypatch.setattr(hurry_limit, "PER_SECOND", 1e-6)
+    cluster, hurried = await at_rest("busy/one", "other/one"), []
+    for tracked in cluster.loop._scheduler.objects.values():
+        tracked.observation = observe(cluster.now)
+    monkeypatch.setattr(cluster.loop._observer, "reread", lambda tracked, _: hurried.append(tracked.record.uid))
+    report = cluster.loop._observer._gate_client._changed
+    for notify, uid in [(cluster.target_changed, "busy/one")] * 50 + [(cluster.target_changed, "other/one")]:
+        notify(uid)
+        await asyncio.sleep(0)
+    assert hurried == ["busy/one"] * 3 + ["other/one"]
+    report("busy/one")
+    await asyncio.sleep(0)
+    assert hurried[4:] == ["busy/one"]
+    stop = asyncio.Event()
+    stop.set()
+    await asyncio.wait_for(cluster.loop.run(stop), 30)  # A shutdown does not wait for the limit.
 
 
 async def test_history_is_read_only_once_the_live_state_is_known(monkeypatch: pytest.MonkeyPatch) -> None:

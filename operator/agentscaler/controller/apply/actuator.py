@@ -81,6 +81,11 @@ class Actuator:
         """Give up the prepared replica count because of a problem."""
         return replace(outcome, scale_to=None, problem=outcome.problem or problem)
 
+    @staticmethod
+    def postpone_scaling(outcome: Outcome) -> Outcome:
+        """Give up the prepared replica count, so that the next pass decides again."""
+        return replace(outcome, scale_to=None, missed=True)
+
     async def scale(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Write the prepared replica count, if there is one, and add the event for a changed setting."""
         decision, facts, wanted = inputs.decision, inputs.live.workload, outcome.scale_to

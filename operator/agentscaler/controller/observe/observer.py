@@ -216,6 +216,10 @@ class Observer:
         ages = await self._collector.oldest_runs(tracked.request, inputs.now) if is_at_stake and tracked.request else {}
         return values.replace(inputs, inspection=Inspection(pods, runs, problem, ages))
 
+    def has_new_rival(self, inputs: Inputs) -> bool:
+        """Return whether another autoscaler or AgentDeployment has claimed the workload since it was read."""
+        return self._targets.rival(inputs.record) not in (None, inputs.live.conflict)
+
     def note_writes(self, item: WorkItem, outcome: Outcome) -> None:
         """Record the operator's own replica write, so that the next read does not take it for a foreign one."""
         if "scale" in outcome.writes and outcome.replicas is not None:

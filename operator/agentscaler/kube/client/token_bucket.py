@@ -1,4 +1,4 @@
-"""The token bucket that keeps our writes from flooding the API server."""
+"""A token bucket, such as the one that keeps our writes from flooding the API server."""
 
 from __future__ import annotations
 

@@ -172,6 +172,11 @@ class Targets:
         """Return the live state of an object that has been listed before, with its pods and without waiting."""
         return self._live(record, now, show_pods=True)
 
+    def rival(self, record: AgentDeploymentRecord) -> ConflictFacts | None:
+        """Return the conflict with another AgentDeployment or autoscaler that the caches show now, if any."""
+        tracked = self._tracked.get(record.uid)
+        return None if tracked is None else self._rival(record, tracked, _autoscalers(tracked.needs))
+
     def scaled(self, uid: str, replicas: int) -> None:
         """Record the operator's own replica write, so that a different count at the next read counts as foreign.
 
@@ -344,16 +349,22 @@ class Targets:
         autoscalers: _Autoscalers,
         now: float,
     ) -> ConflictFacts | None:
-        claims = self._claims[tracked.target]
-        conflict = shared_conflict(record, filter(None, map(self._store.get, claims))) if len(claims) > 1 else None
-        if conflict is None and autoscalers.found:
-            conflict = autoscaler_conflict(record, autoscalers.found)
+        conflict = self._rival(record, tracked, autoscalers)
         if conflict is None and not autoscalers.loaded:
             conflict = stored_conflict(record)
         written = (
             self._writers.conflict(record.uid, workload, now, idle_seconds_of(record)) if workload is not None else None
         )
         return conflict or written
+
+    def _rival(
+        self, record: AgentDeploymentRecord, tracked: _Tracked, autoscalers: _Autoscalers
+    ) -> ConflictFacts | None:
+        claims = self._claims[tracked.target]
+        conflict = shared_conflict(record, filter(None, map(self._store.get, claims))) if len(claims) > 1 else None
+        if conflict is None and autoscalers.found:
+            return autoscaler_conflict(record, autoscalers.found)
+        return conflict
 
 
 def _standby(record: AgentDeploymentRecord, needs: Needs) -> StandbyFacts | None:
