@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from math import floor
 from typing import Final
 
-from agentscaler.signals.client.errors import QueryError
-from agentscaler.signals.client.prometheus import PrometheusClient
-from agentscaler.signals.endpoint import Endpoint
+from agentscaler.signals.endpoint import Call
 from agentscaler.signals.evaluation.cohorts import Counted, parse
 from agentscaler.signals.evaluation.rows import Key
 from agentscaler.signals.query import cohorts
-from agentscaler.signals.query.parts import divided
+from agentscaler.signals.query.fair_share import fair_share
 from agentscaler.signals.query.plan import Plan
 from agentscaler.signals.query.request import SignalRequest
+from agentscaler.signals.side_queries import SideQueries, SideQuery
 
 LAG_SECONDS: Final = 5
 """A window ends this long before its pass, so that its samples are stored. The runs of a later sample are lost."""
@@ -38,23 +36,31 @@ class CohortReader:
         """Unix seconds, by UID."""
 
     async def read(
-        self, endpoint: Endpoint, query_plan: Plan, requests: Sequence[SignalRequest], now: float
+        self,
+        queries: SideQueries,
+        query_plan: Plan,
+        requests: Sequence[SignalRequest],
+        *,
+        now: float,
+        patience_seconds: float | None,
     ) -> dict[str, Counted]:
-        """Return what is known about some objects of one plan, by UID. A failed query leaves a gap and never raises."""
+        """Return what is known about some objects of one plan, by UID. A failed query leaves a gap and never raises.
+
+        So does the query of a namespace that has failed before, if it takes longer than `patience_seconds`.
+        """
         if query_plan.preset.cohorts is None:
             return {request.uid: Counted(None, counts_cohorts=False) for request in requests}
         end = floor(now) - LAG_SECONDS
-        reads = []
-        for start, members in self._windows(requests, end).items():
-            promql = cohorts.increase(query_plan.preset.cohorts, query_plan.dialect, end - start)
-            objects = Counter(request.namespace for request in members)
-            parts = divided(objects, objects)
-            if not all(query_plan.dialect.can_narrow(promql, part) for part in parts):
-                parts = [frozenset(objects)]  # Each part would read all namespaces.
-            for part in parts:
-                its = [request for request in members if request.namespace in part]
-                reads.append(_read(endpoint, query_plan.dialect.narrowed(promql, part), its, start, end))
-        return {uid: counted for found in await asyncio.gather(*reads) for uid, counted in found.items()}
+        found: dict[Key, Counted] = {}
+        started = await asyncio.gather(
+            *(
+                queries.ask(_query(query_plan, members, start, end, found), (each.namespace for each in members))
+                for start, members in self._windows(requests, end).items()
+            )
+        )
+        if tasks := [task for each in started for task in each]:
+            await asyncio.wait(tasks, timeout=patience_seconds)
+        return {each.uid: counted for each in requests if (counted := found.get(each.key))}
 
     def forget(self, uids: Iterable[str]) -> None:
         """Drop the state of deleted objects."""
@@ -69,7 +75,7 @@ class CohortReader:
             # An end in the future means that the clock has moved backwards.
             starts[request.uid] = last if last is not None and 0 <= end - last <= MAX_SECONDS else end - FIRST_SECONDS
             self._ends[request.uid] = end
-        shared = _shared_starts(Counter(start for start in starts.values() if start < end))
+        shared = _shared_starts([(each.namespace, starts[each.uid]) for each in requests if starts[each.uid] < end])
         windows: dict[int, list[SignalRequest]] = {}
         for request in requests:
             if starts[request.uid] < end:
@@ -77,25 +83,32 @@ class CohortReader:
         return windows
 
 
-def _shared_starts(objects: Counter[int]) -> dict[int, int]:
-    """Map each start to one of at most `MAX_WINDOWS`. A rare start moves to a later one, which only leaves a gap."""
-    if len(objects) <= MAX_WINDOWS:
-        return {start: start for start in objects}
-    kept = {max(objects), *(start for start, _ in objects.most_common(MAX_WINDOWS - 1))}
-    return {start: min(each for each in kept if each >= start) for start in objects}
+def _shared_starts(claims: Sequence[tuple[str, int]]) -> dict[int, int]:
+    """Map each start to one of at most `MAX_WINDOWS`. The others move to a later one, which only leaves a gap.
+
+    Args:
+        claims: The namespace and the start of each object. Namespaces take turns.
+    """
+    starts = {start for _, start in claims}
+    if len(starts) <= MAX_WINDOWS:
+        return {start: start for start in starts}
+    kept = {max(starts), *fair_share(claims, MAX_WINDOWS - 1)}
+    return {start: min(each for each in kept if each >= start) for start in starts}
 
 
-async def _read(
-    endpoint: Endpoint, promql: str, requests: Sequence[SignalRequest], start: int, end: int
-) -> Mapping[str, Counted]:
-    objects = {(request.namespace, request.workload) for request in requests}
+def _query(
+    query_plan: Plan, requests: Sequence[SignalRequest], start: int, end: int, found: dict[Key, Counted]
+) -> SideQuery[dict[Key, Counted]]:
+    """Build the query for one window. It adds its results to `found`."""
+    assert query_plan.preset.cohorts is not None
+    dialect, objects = query_plan.dialect, {request.key for request in requests}
 
-    def call(client: PrometheusClient, timeout_seconds: float) -> dict[Key, Counted]:
-        response = client.instant(promql, end, timeout_seconds)
-        return parse(response, endpoint.server, objects, float(start), float(end))
+    def call(text: str) -> Call[dict[Key, Counted]]:
+        return lambda client, timeout_seconds: parse(
+            client.instant(text, end, timeout_seconds), dialect.server, objects, float(start), float(end)
+        )
 
-    key = (cohorts.RUNS, min(objects))
-    found = await endpoint.ask(key, call, endpoint.server.timeout_seconds * TIMEOUT_SHARE)
-    if isinstance(found, QueryError):
-        return {}
-    return {each.uid: counted for each in requests if (counted := found.get((each.namespace, each.workload)))}
+    subject = ("cohorts", requests[0].preset, tuple(workload for workload, _ in dialect.pods))
+    promql = cohorts.increase(query_plan.preset.cohorts, dialect, end - start)
+    timeout_seconds = dialect.server.timeout_seconds * TIMEOUT_SHARE
+    return SideQuery(subject, promql, dialect, timeout_seconds, call, lambda _, result: found.update(result))

@@ -38,6 +38,7 @@ from agentscaler.signals.query.plan import Plan, plan
 from agentscaler.signals.query.promql import OBJECT, SIGNAL, Dialect, union
 from agentscaler.signals.query.request import Override, SignalRequest
 from agentscaler.signals.sender import Pending, Sender
+from agentscaler.signals.side_queries import SideQueries
 
 GONE_SECONDS: Final = 900.0
 """An object that was not requested for this long is dropped from the plan. The longest reconcile interval is 300 s."""
@@ -45,8 +46,8 @@ HISTORY_TIMEOUT_FACTOR: Final = 4.0
 """The range queries after a restart may together take this many times the server's timeout."""
 DETECTION_SHARE: Final = 0.4
 """Share of the server's timeout that interval detection may use. The pass waits for it."""
-DETECTION_PATIENCE_SECONDS: Final = 0.25
-"""How long a pass waits for the interval detection of overrides."""
+PATIENCE_SECONDS: Final = 0.25
+"""How long a pass waits for the intervals and cohorts that are queried apart from the shared ones."""
 NO_SERVER: Final = (
     "No Prometheus server is configured. Set prometheus.main.url in the Helm values or the operator's settings."
 )
@@ -69,6 +70,7 @@ class _GroupKey(NamedTuple):
     server: str
     preset: str
     interval_seconds: int
+    container_interval_seconds: int
     batch: batches.Batch
 
 
@@ -151,7 +153,10 @@ class Collector:
         self._presets = presets
         self._clock = clock
         self._endpoints = {name: Endpoint(server, clock) for name, server in servers.items()}
-        self._intervals = {name: ScrapeIntervals(each, presets, clock) for name, each in self._endpoints.items()}
+        self._sides = {name: SideQueries(each, clock) for name, each in self._endpoints.items()}
+        self._intervals = {
+            name: ScrapeIntervals(each, self._sides[name], presets, clock) for name, each in self._endpoints.items()
+        }
         self._groups: dict[_GroupKey, _Group] = {}
         self._batches = batches.Batches()
         self._cohorts = CohortReader()
@@ -205,7 +210,7 @@ class Collector:
         groups, observations = self._grouped(requests, now)
         self.last_tick_queries = {}
         self._expire()
-        await self._learn(groups, now, None if on_late is None else DETECTION_PATIENCE_SECONDS)
+        await self._learn(groups, now, None if on_late is None else PATIENCE_SECONDS)
         for result in await asyncio.gather(
             *(
                 self._collect_preset(key, members, now, departures, with_cohort, on_late=on_late)
@@ -331,7 +336,9 @@ class Collector:
         endpoint, intervals = self._endpoints[request.server], self._intervals[request.server]
         scraped = replace(endpoint.server, scrape_interval_seconds=intervals.of(request))
         metrics = self._presets[request.preset].metrics
-        query_plan = plan(scraped, metrics, [request], endpoint.capabilities, intervals.container_seconds)
+        query_plan = plan(
+            scraped, metrics, [request], endpoint.capabilities, intervals.of_containers(request.namespace)
+        )
         return await lowest_memory(endpoint, query_plan, request, at)
 
     async def agent_names(self, request: SignalRequest, now: float) -> frozenset[str] | None:
@@ -358,8 +365,8 @@ class Collector:
         """Stop the threads and close the connections."""
         for task in self._late:
             task.cancel()
-        for intervals in self._intervals.values():
-            intervals.close()
+        for queries in self._sides.values():
+            queries.close()
         for endpoint in self._endpoints.values():
             endpoint.close()
 
@@ -402,10 +409,14 @@ class Collector:
         """Split the objects of a server and preset by batch, and by scrape interval, which sets the rate windows."""
         intervals = self._intervals[key[0]]
         size = batches.MAX_OBJECTS if self._endpoints[key[0]].capabilities.long_queries else 1
-        groups: dict[tuple[int, batches.Batch], list[SignalRequest]] = {}
+        groups: dict[tuple[int, int, batches.Batch], list[SignalRequest]] = {}
         for request in requests:
-            groups.setdefault((intervals.of(request), self._batches.of(request, size)), []).append(request)
-        return {_GroupKey(*key, *rest): members for rest, members in groups.items()}
+            seconds = intervals.of(request)
+            # A shorter interval of the container metrics changes no query, so it must not split a group.
+            of_containers = max(seconds, intervals.of_containers(request.namespace))
+            groups.setdefault((seconds, of_containers, self._batches.of(request, size)), []).append(request)
+        server, preset = key
+        return {_GroupKey(server, preset, *rest): members for rest, members in groups.items()}
 
     def _expire(self) -> None:
         clock = self._clock()
@@ -419,17 +430,15 @@ class Collector:
 
     def _plan(self, key: _GroupKey, requests: Sequence[SignalRequest]) -> Plan:
         """Return the plan for all recently seen objects, so that queries do not depend on which objects are due."""
-        name, preset, interval_seconds, _ = key
+        name, preset, interval_seconds, container_interval_seconds, _ = key
         group = self._groups.setdefault(key, _Group())
         endpoint = self._endpoints[name]
-        detected = (endpoint.capabilities, self._intervals[name].container_seconds)
         changed = group.saw(requests, self._clock())
-        dialect = group.plan.dialect if group.plan is not None else None
-        if changed or dialect is None or (dialect.capabilities, dialect.kubelet_interval_seconds) != detected:
+        if changed or group.plan is None or group.plan.dialect.capabilities != endpoint.capabilities:
             server = replace(endpoint.server, scrape_interval_seconds=interval_seconds)
-            group.plan = plan(server, self._presets[preset].metrics, group.requests, *detected)
+            metrics = self._presets[preset].metrics
+            group.plan = plan(server, metrics, group.requests, endpoint.capabilities, container_interval_seconds)
             group.readings = {}
-        assert group.plan is not None
         return group.plan
 
     async def _collect_preset(
@@ -448,9 +457,9 @@ class Collector:
         groups = self._by_plan(key, requests)
         sent = await asyncio.gather(*(self._query(*group, now) for group in groups.items()))
         # Cohorts are read last, so that they never take a connection from a signal.
-        cohorts = await asyncio.gather(
-            *(self._cohorts.read(endpoint, tick.plan, tick.countable(with_cohort), now) for tick, _, _ in sent)
-        )
+        patience_seconds = None if on_late is None else PATIENCE_SECONDS
+        read = partial(self._cohorts.read, self._sides[key[0]], now=now, patience_seconds=patience_seconds)
+        cohorts = await asyncio.gather(*(read(tick.plan, tick.countable(with_cohort)) for tick, _, _ in sent))
         leaving = await departures if departures is not None else {}
         observations: dict[str, Observation] = {}
         late: list[Late] = []

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Generic, TypeVar
 
 from agentscaler.signals.client import capabilities
@@ -15,16 +16,15 @@ from agentscaler.signals.client.credentials import lacking
 from agentscaler.signals.client.errors import NotConfigured, NotSent, QueryError, is_rejected
 from agentscaler.signals.client.prometheus import PrometheusClient, QueryResponse
 from agentscaler.signals.client.servers import Server
+from agentscaler.signals.lane import Lane
 from agentscaler.signals.query import rules
 from agentscaler.signals.query.promql import NEEDS_QUOTES, is_classic
 from agentscaler.slots import Slots
 
 THREADS: Final = 4
 """Concurrent queries per server. Prometheus' default limit is 20 for all of its clients together."""
-OWNED_THREADS: Final = 8
-"""`Owned` queries have threads of their own, so that slow ones never hold up a shared query."""
 THREADS_OF_OWNER: Final = 2
-"""How many of them one owner can hold."""
+"""Concurrent `Owned` queries of one owner. They have threads of their own, so that they hold up no shared query."""
 FIRST_PAUSE_SECONDS: Final = 1.0
 MAX_PAUSE_SECONDS: Final = 15.0
 MAX_RETRY_AFTER_SECONDS: Final = 30.0
@@ -125,10 +125,8 @@ class Endpoint:
         self._failing: dict[object, Backoff] = {}
         self._answered_at = float("-inf")
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"prometheus-{server.name}")
-        self._owned_threads = ThreadPoolExecutor(OWNED_THREADS, thread_name_prefix=f"prometheus-{server.name}-owned")
-        self._owned_slots = Slots(THREADS, THREADS_OF_OWNER)
-        self._object_threads = ThreadPoolExecutor(OWNED_THREADS, thread_name_prefix=f"prometheus-{server.name}-object")
-        self._object_slots = Slots(THREADS, THREADS)
+        self._owned = Lane(f"prometheus-{server.name}-owned", Slots(THREADS, THREADS_OF_OWNER), clock)
+        self._of_objects = Lane(f"prometheus-{server.name}-object", Slots(THREADS, THREADS), clock)
         self._local = threading.local()
         self._clients: list[PrometheusClient] = []
         self._lacking = ""
@@ -249,15 +247,11 @@ class Endpoint:
         return results
 
     async def _send(self, call: Call[T], limits: _Limits) -> T | QueryError:
-        loop = asyncio.get_running_loop()
+        send = partial(self._in_thread, call, limits)
         try:
-            if isinstance(call, OfObject):
-                async with self._object_slots.of(call.owner):
-                    return await loop.run_in_executor(self._object_threads, self._in_thread, call, limits)
             if isinstance(call, Owned):
-                async with self._owned_slots.of(call.owner):
-                    return await loop.run_in_executor(self._owned_threads, self._in_thread, call, limits)
-            return await loop.run_in_executor(self._threads, self._in_thread, call, limits)
+                return await (self._of_objects if isinstance(call, OfObject) else self._owned).run(call.owner, send)
+            return await asyncio.get_running_loop().run_in_executor(self._threads, send)
         except QueryError as error:
             return error
 
@@ -329,8 +323,9 @@ class Endpoint:
 
     def close(self) -> None:
         """Stop the threads and close the connections. Running queries end at their timeout."""
-        for threads in (self._threads, self._owned_threads, self._object_threads):
-            threads.shutdown(wait=False, cancel_futures=True)
+        self._threads.shutdown(wait=False, cancel_futures=True)
+        self._owned.close()
+        self._of_objects.close()
         for client in self._clients:
             client.close()
 

@@ -9,14 +9,12 @@ from collections.abc import Collection, Sequence
 from math import ceil
 from typing import Final
 
-from agentscaler.signals.client.errors import NotSent, QueryError, is_rejected
+from agentscaler.signals.client.errors import NotSent, is_too_heavy
 from agentscaler.signals.endpoint import THREADS, Endpoint, instant
-from agentscaler.signals.query.parts import Part
+from agentscaler.signals.query.parts import PIECES, Part
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.request import SignalRequest
 
-PIECES: Final = 8
-"""A search divides the suspects into this many pieces. It lasts one timeout, because only a heavy piece is slow."""
 MAX_PIECE: Final = 32
 """The most namespaces in a piece. More suspects need more pieces."""
 MAX_HEAVY: Final = 2 * MAX_PIECE
@@ -35,7 +33,7 @@ class HeavyNamespaces:
     def review(self, parts: Sequence[Part], results: Sequence[object]) -> None:
         """Suspect the namespaces of a pass's shared queries, if enough have failed to hold every thread."""
         failed = [
-            part for part, why in zip(parts, results, strict=True) if _is_too_heavy(why) and not part.query.objects
+            part for part, why in zip(parts, results, strict=True) if is_too_heavy(why) and not part.query.objects
         ]
         if failed and len(failed) + sum(isinstance(why, NotSent) for why in results) >= THREADS:
             self._promql = failed[0].query.promql
@@ -57,7 +55,7 @@ class HeavyNamespaces:
         results = await endpoint.ask_pass(calls, clock, (calls[0][1], calls[-1][1]) if len(calls) > 1 else ())
         if endpoint.available:  # Otherwise the failures say nothing about any namespace.
             self._suspected.difference_update(names)
-            failed = [piece for piece, why in zip(pieces, results, strict=True) if _is_too_heavy(why)]
+            failed = [piece for piece, why in zip(pieces, results, strict=True) if is_too_heavy(why)]
             if len(failed) < THREADS and len(heavy := self._heavy.union(*failed)) <= MAX_HEAVY:
                 self._heavy = heavy
         return True
@@ -78,8 +76,3 @@ class HeavyNamespaces:
         """Forget the namespaces that no longer have objects."""
         self._heavy.intersection_update(namespaces)
         self._suspected.intersection_update(namespaces)
-
-
-def _is_too_heavy(result: object) -> bool:
-    """Return whether a query may have failed for its cost. A refusal is quick, so halving the query is enough."""
-    return isinstance(result, QueryError) and result.of_size and not is_rejected(result)

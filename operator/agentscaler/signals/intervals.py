@@ -1,15 +1,18 @@
 """Detection of scrape intervals from the timestamps of samples.
 
 Each object is measured separately, because the jobs of one server may have different intervals. Results are rounded
-to a few values so that objects can share queries. A failed measurement changes nothing.
+to a few values so that objects can share queries. A failed measurement changes nothing. No result depends on the series
+of another namespace.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from typing import Final
 
@@ -17,15 +20,17 @@ from agentscaler.catalog.metrics import Metrics
 from agentscaler.catalog.signals import CONTRACT
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.preset import Preset
-from agentscaler.signals.client.errors import InvalidOverride, QueryError
+from agentscaler.signals.client.errors import InvalidOverride
+from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.client.servers import DEFAULT_INTERVAL_SECONDS
-from agentscaler.signals.endpoint import Endpoint, Owned, instant
+from agentscaler.signals.endpoint import Endpoint, instant
 from agentscaler.signals.evaluation.rows import MALFORMED, Key
 from agentscaler.signals.query import containers
 from agentscaler.signals.query.plan import Overrides, with_overrides
-from agentscaler.signals.query.promql import OBJECT, Dialect
+from agentscaler.signals.query.promql import OBJECT, Dialect, as_label
 from agentscaler.signals.query.request import SignalRequest, listed_pods
 from agentscaler.signals.query.templates import UP
+from agentscaler.signals.side_queries import SideQueries, SideQuery, Task
 
 INTERVALS_SECONDS: Final = (DEFAULT_INTERVAL_SECONDS, 30, 60, 120)
 """The values that measurements are rounded up to. Each has its own shortest rate window."""
@@ -40,14 +45,14 @@ RECHECK_SECONDS: Final = 60.0
 RETRY_SECONDS: Final = 10.0
 """Time between two attempts while samples exist and the interval is not known yet."""
 MAX_MEASUREMENTS: Final = 8
-"""Limit on the queries that measure objects, per server and pass. The objects that have waited longest go first."""
+"""Limit on the groups of objects that are measured, per server and pass. Namespaces take turns."""
 
 _logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
 class _Measurement:
-    """The scrape interval of one object. Times are monotonic seconds."""
+    """The scrape interval of one object, or of the containers of one namespace. Times are monotonic seconds."""
 
     seconds: float | None = None
     attempted_at: float = -inf
@@ -59,26 +64,31 @@ class ScrapeIntervals:
 
     Args:
         endpoint: The server.
+        queries: Sends the queries.
         presets: Framework presets by name.
         clock: Monotonic seconds.
     """
 
-    def __init__(self, endpoint: Endpoint, presets: Mapping[str, Preset], clock: Callable[[], float]) -> None:
+    def __init__(
+        self, endpoint: Endpoint, queries: SideQueries, presets: Mapping[str, Preset], clock: Callable[[], float]
+    ) -> None:
         self._endpoint = endpoint
+        self._queries = queries
         self._presets = presets
         self._clock = clock
         self._objects: dict[tuple[str, str, bool], _Measurement] = {}
-        self._kubelet = _Measurement()
-        self._of_overrides: set[asyncio.Task[None]] = set()
+        self._kubelet: dict[str, _Measurement] = {}
+        """By namespace, because a tenant can export series with the names of the kubelet's."""
+        self._forgotten_at = -inf
 
     def of(self, request: SignalRequest) -> int:
         """Return the interval, in seconds, from which an object's rate windows and staleness limit follow."""
         return self._endpoint.server.scrape_interval_seconds or _rounded(self._measured(request))
 
-    @property
-    def container_seconds(self) -> int:
-        """The interval of the kubelet's container metrics, which come from a separate job."""
-        return self._endpoint.server.scrape_interval_seconds or _rounded(self._kubelet.seconds)
+    def of_containers(self, namespace: str) -> int:
+        """Return the interval of the kubelet's container metrics, which come from a separate job."""
+        known = self._kubelet.get(namespace)
+        return self._endpoint.server.scrape_interval_seconds or _rounded(known.seconds if known else None)
 
     def advice(self, request: SignalRequest) -> str:
         """Describe the interval in use, for the message about an object whose samples are too old or too sparse."""
@@ -109,27 +119,17 @@ class ScrapeIntervals:
         Args:
             requests: This server's objects in the current pass.
             at: Evaluation time, Unix seconds.
-            timeout_seconds: Limit for all measurements, which run concurrently.
-            patience_seconds: How long to wait for those of overrides. Later passes use the results that take longer.
+            timeout_seconds: Limit for each query. They run concurrently.
+            patience_seconds: How long to wait for those that are not shared. Later passes use slower results.
         """
         if self._endpoint.server.scrape_interval_seconds is not None or not self._endpoint.available:
             return
         now = self._clock()
-        due = self._due(requests, now)
-        queries = [self._measure_objects(batch, at, timeout_seconds) for batch in due if not batch[0].overrides]
-        own = [asyncio.create_task(self._measure_objects(x, at, timeout_seconds)) for x in due if x[0].overrides]
-        self._of_overrides = {*own, *(task for task in self._of_overrides if not task.done())}
-        if now - self._kubelet.attempted_at >= self._kubelet.pause_seconds:
-            queries.append(self._measure_kubelet(requests, at, timeout_seconds))
-            self._forget(now)
-        await asyncio.gather(*queries)
-        if own:
-            await asyncio.wait(own, timeout=patience_seconds)
-
-    def close(self) -> None:
-        """Abandon the measurements in progress."""
-        for task in self._of_overrides:
-            task.cancel()
+        self._forget(now)
+        queries = [self._measure_objects(batch, at, timeout_seconds) for batch in self._due(requests, now)]
+        started = await asyncio.gather(*queries, self._measure_kubelet(requests, at, timeout_seconds))
+        if tasks := [task for each in started for task in each]:
+            await asyncio.wait(tasks, timeout=patience_seconds)
 
     def review(self, request: SignalRequest, observation: Observation) -> None:
         """Bring the next measurement of an object forward if its signals suggest that the interval is wrong."""
@@ -162,68 +162,84 @@ class ScrapeIntervals:
         for group in sorted(groups.values(), key=lambda members: min(due_at for due_at, _ in members)):
             namespaces = {request.namespace for due_at, request in group if due_at <= now}
             batches.append([request for _, request in group if request.namespace in namespaces])
-        return [batch for batch in batches if batch][:MAX_MEASUREMENTS]
+        turns: Counter[frozenset[str]] = Counter()
 
-    async def _measure_objects(self, batch: Sequence[SignalRequest], at: float, timeout_seconds: float) -> None:
-        server, dialect = self._endpoint.server, replace(self._dialect(), pods=listed_pods(batch))
-        for request in batch:
-            known = self._objects[_key(request)]
+        def turn(batch: Sequence[SignalRequest]) -> int:
+            owner = frozenset(request.namespace for request in batch)
+            turns[owner] += 1
+            return turns[owner]
+
+        return sorted(filter(None, batches), key=turn)[:MAX_MEASUREMENTS]
+
+    async def _measure_objects(self, batch: Sequence[SignalRequest], at: float, timeout_seconds: float) -> list[Task]:
+        first, dialect = batch[0], replace(self._dialect(), pods=listed_pods(batch))
+        measurements = {request.key: self._objects[_key(request)] for request in batch}
+        for known in measurements.values():
             known.attempted_at, known.pause_seconds = self._clock(), REFRESH_SECONDS
         try:
-            metrics = with_overrides(self._presets[batch[0].preset].metrics, batch[0].overrides, dialect)
+            metrics = with_overrides(self._presets[first.preset].metrics, first.overrides, dialect)
         except InvalidOverride:
-            return  # The object's own signals report the error.
-        promql = objects_query(metrics, dialect)
-        found = await self._query(promql, batch, at, timeout_seconds, is_owned=bool(batch[0].overrides))
-        for request in batch:
-            known, seconds = self._objects[_key(request)], found.get((request.namespace, request.workload))
-            if seconds is None:
-                continue
-            if _rounded(seconds) != _rounded(known.seconds):
-                _logger.info(
-                    "Detected a scrape interval of %.0f s for workload %s/%s on Prometheus server %s.",
-                    seconds,
-                    request.namespace,
-                    request.workload,
-                    server.name,
-                )
-            known.seconds = seconds
+            return []  # The object's own signals report the error.
 
-    async def _measure_kubelet(self, requests: Sequence[SignalRequest], at: float, timeout_seconds: float) -> None:
-        self._kubelet.attempted_at = self._clock()
-        names = containers.names_of(self._endpoint.server, (request.container for request in requests))
-        found = await self._query(kubelet_query(self._dialect(), names), requests, at, timeout_seconds, is_owned=False)
-        self._kubelet.seconds = next(iter(found.values()), self._kubelet.seconds)
-        self._kubelet.pause_seconds = RECHECK_SECONDS if self._kubelet.seconds is None else REFRESH_SECONDS
+        def take(namespaces: frozenset[str], response: QueryResponse) -> None:
+            for key, seconds in self._parsed(namespaces, response).items():
+                if (known := measurements.get(key)) is None:
+                    continue
+                if _rounded(seconds) != _rounded(known.seconds):
+                    message = "Detected a scrape interval of %.0f s for workload %s/%s on Prometheus server %s."
+                    _logger.info(message, seconds, *key, dialect.server.name)
+                known.seconds = seconds
 
-    async def _query(
-        self, promql: str, requests: Collection[SignalRequest], at: float, timeout_seconds: float, *, is_owned: bool
-    ) -> dict[Key, float]:
-        """Return the measured seconds by object, or nothing if the query fails or its response is incomplete."""
-        server = self._endpoint.server
-        namespaces = frozenset(request.namespace for request in requests)
-        call = instant(self._dialect().narrowed(promql, namespaces), at)
-        response = await self._endpoint.ask(promql, Owned(namespaces, call) if is_owned else call, timeout_seconds)
-        if isinstance(response, QueryError):
-            _logger.debug("Cannot detect scrape intervals on Prometheus server %s: %s", server.name, response)
-            return {}
+        subject = ("intervals", first.preset, first.overrides, first.pods is not None and first.uid)
+        promql, call = objects_query(metrics, dialect), partial(instant, at=at)
+        query = SideQuery(subject, promql, dialect, timeout_seconds, call, take, is_owned=bool(first.overrides))
+        return await self._queries.ask(query, (request.namespace for request in batch))
+
+    async def _measure_kubelet(
+        self, requests: Sequence[SignalRequest], at: float, timeout_seconds: float
+    ) -> list[Task]:
+        now, dialect = self._clock(), self._dialect()
+        due: dict[str, _Measurement] = {}
+        for namespace in {request.namespace for request in requests}:
+            known = self._kubelet.setdefault(namespace, _Measurement())
+            if now - known.attempted_at >= (RECHECK_SECONDS if known.seconds is None else REFRESH_SECONDS):
+                known.attempted_at, due[namespace] = now, known
+        if not due:
+            return []
+
+        def take(namespaces: frozenset[str], response: QueryResponse) -> None:
+            for (namespace, _), seconds in self._parsed(namespaces, response).items():
+                # The few series of one namespace vary more than the tolerance, and each change regroups its objects.
+                if _rounded(seconds * TOLERANCE) != _rounded(due[namespace].seconds) or due[namespace].seconds is None:
+                    due[namespace].seconds = seconds
+
+        members = [request for request in requests if request.namespace in due]
+        promql = kubelet_query(dialect, containers.names_of(dialect.server, (each.container for each in members)))
+        query = SideQuery("kubelet interval", promql, dialect, timeout_seconds, partial(instant, at=at), take)
+        return await self._queries.ask(query, (request.namespace for request in members))
+
+    def _parsed(self, namespaces: frozenset[str], response: QueryResponse) -> dict[Key, float]:
+        """Return the measured seconds by object, or nothing if the response is incomplete."""
+        label = self._endpoint.server.namespace_label
         try:
             found = {
-                (row["metric"].get(server.namespace_label, ""), row["metric"].get(OBJECT, "")): float(row["value"][1])
+                (row["metric"].get(label, ""), row["metric"].get(OBJECT, "")): float(row["value"][1])
                 for row in ([] if response.partial else response.result)
             }
         except MALFORMED:
             return {}
-        return {key: seconds for key, seconds in found.items() if 0 < seconds < inf}
+        return {key: seconds for key, seconds in found.items() if key[0] in namespaces and 0 < seconds < inf}
 
     def _dialect(self) -> Dialect:
         return Dialect(self._endpoint.server, capabilities=self._endpoint.capabilities)
 
     def _forget(self, now: float) -> None:
-        """Drop the measurements of deleted objects, which no pass has requested for a long time."""
-        oldest = now - 12 * REFRESH_SECONDS
-        for key in [key for key, known in self._objects.items() if -inf < known.attempted_at < oldest]:
-            del self._objects[key]
+        """Drop the measurements of deleted objects and namespaces, which no pass has requested for a long time."""
+        if now - self._forgotten_at < REFRESH_SECONDS:
+            return
+        self._forgotten_at, oldest = now, now - 12 * REFRESH_SECONDS
+        self._objects = {key: each for key, each in self._objects.items() if not -inf < each.attempted_at < oldest}
+        self._kubelet = {key: each for key, each in self._kubelet.items() if each.attempted_at >= oldest}
 
 
 def objects_query(metrics: Metrics, dialect: Dialect) -> str:
@@ -243,9 +259,9 @@ def objects_query(metrics: Metrics, dialect: Dialect) -> str:
 
 
 def kubelet_query(dialect: Dialect, container_names: tuple[str, ...]) -> str:
-    """Build the query for the scrape interval of the container metrics: the median, since their timestamps vary."""
-    memory = containers.narrowed(CONTRACT.memory[0], container_names)
-    return f"quantile(0.5, {_shortest_gap(dialect.sample_time(memory))})"
+    """Build the query for the interval of each namespace's container metrics: the median, since timestamps vary."""
+    memory, namespace = containers.narrowed(CONTRACT.memory[0], container_names), dialect.server.namespace_label
+    return f"quantile by ({as_label(namespace)})(0.5, {_shortest_gap(dialect.sample_time(memory))})"
 
 
 def _shortest_gap(sample_times: str) -> str:

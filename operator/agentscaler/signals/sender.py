@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 
-from agentscaler.signals.client.errors import QueryError, is_rejected
+from agentscaler.signals.client.errors import QueryError, is_rejected, is_too_heavy
 from agentscaler.signals.client.prometheus import PrometheusClient
-from agentscaler.signals.endpoint import Call, Endpoint, Owned
+from agentscaler.signals.endpoint import THREADS, Call, Endpoint, Owned
 from agentscaler.signals.evaluation import rows
 from agentscaler.signals.evaluation.slow import Slow, SlowResults
 from agentscaler.signals.evaluation.tick import Tick
@@ -231,9 +231,10 @@ class Sender:
         return [*done, *results]
 
     async def _retried(self, parts: Sequence[Part], results: Sequence[rows.Rows | QueryError]) -> list[Result]:
-        """Send each part again that has just begun to fail, in two halves if it may have been too large."""
+        """Send each part again that has just begun to fail, divided if it may have been too large."""
         done: list[Result] = []
         again: list[list[Part]] = []
+        searches: dict[Part, list[Part]] = {}
         failures = Counter(x.query.key for x, why in zip(parts, results, strict=True) if isinstance(why, QueryError))
         for part, result in zip(parts, results, strict=True):
             if isinstance(result, QueryError) and self._endpoint.available:
@@ -241,12 +242,23 @@ class Sender:
                     done.append((part, result))
                     continue
                 smaller, is_cause = [part], failures[part.query.key] <= MAX_CAUSES
-                if result.of_size:
+                # Each round takes a timeout, so halves are too few. More failures are left to `HeavyNamespaces`.
+                if is_too_heavy(result) and failures.total() < THREADS and self._endpoint.may_retry(part.key):
+                    smaller = searches[part] = self._parts.in_pieces(part, self._plan.dialect, self._clock)
+                elif result.of_size:
                     smaller = self._parts.halved(part, self._plan.dialect, self._clock, is_cause=is_cause)
                 if self._endpoint.may_retry(part.key):
                     again.append(smaller)
                     continue
             done.append((part, result))
+        done += await self._resent(again)
+        if searches:
+            self._conclude(searches, dict(done))
+        return done
+
+    async def _resent(self, again: list[list[Part]]) -> list[Result]:
+        """Send the pieces of some failed parts. A half that is refused alone is divided further."""
+        done: list[Result] = []
         while again:
             sent = [part for halves in again for part in halves]
             found = dict(zip(sent, await self._ask_more(sent), strict=True))
@@ -258,6 +270,16 @@ class Sender:
                     del found[cause]
             done += found.items()
         return done
+
+    def _conclude(self, searches: Mapping[Part, Sequence[Part]], results: Mapping[Part, object]) -> None:
+        """Choose the parts of later passes from the results of the pieces."""
+        for part, pieces in searches.items():
+            failed = [piece for piece in pieces if isinstance(results.get(piece), QueryError)]
+            if not failed:  # No single namespace is the cause, so fewer queries may do.
+                self._parts.halved(part, self._plan.dialect, self._clock, is_cause=True)
+            elif len(failed) < min(len(pieces), THREADS):
+                for piece in failed:
+                    self._parts.in_pieces(piece, self._plan.dialect, self._clock)
 
     async def _ask_more(self, parts: Sequence[Part]) -> list[rows.Rows | QueryError]:
         return await self._endpoint.ask_more(self._calls(parts), self._began) if parts else []

@@ -80,6 +80,9 @@ def staged() -> Stage:
     stage.gauge("container_memory_working_set_bytes", 3e8, {**kubelet, **labels("every-10"), "job": "kubelet"}, last=60)
     stage.counter("container_cpu_usage_seconds_total", 0.5, kubelet)
     stage.step_seconds = 15
+    for number in range(9):
+        forged = {**labels("every-15", number), "namespace": "other", "container": "agent"}
+        stage.gauge("container_memory_working_set_bytes", 1, forged)
     stage.gauge("up", 1, {**labels("meshed"), "job": "sidecars"})
     stage.agent(pod_name("interrupted"), last=240)
     stage.agent(pod_name("interrupted"), first=45)
@@ -161,6 +164,12 @@ async def test_a_slower_kubelet_job_does_not_hide_memory_and_cpu(url: str) -> No
         seen = await signals.collect([request_for("every-15"), request_for("every-10")], NOW + 10)
     assert window(seen["agents/every-15"]) == 60
     assert seen["agents/every-15"].value(SignalName.CPU_CORES) == pytest.approx(0.5)
+    assert seen["agents/every-10"].value(SignalName.MEMORY_MAX_BYTES) == 3e8, "its newest sample is 70 s old"
+
+
+async def test_series_of_another_namespace_do_not_change_the_interval_of_the_kubelet(url: str) -> None:
+    async with detecting(url) as signals:
+        seen = await signals.collect([request_for("every-10"), request_for("every-15", namespace="other")], NOW + 10)
     assert seen["agents/every-10"].value(SignalName.MEMORY_MAX_BYTES) == 3e8, "its newest sample is 70 s old"
 
 

@@ -311,6 +311,29 @@ async def test_query_that_times_out_is_narrowed_down_to_one_namespace_and_stays_
         assert [seen[f"{team}/researcher"].value(SignalName.IN_FLIGHT) for team in TEAMS] == [7, 7, 7, None]
 
 
+@pytest.mark.parametrize(("others", "passes_needed"), [(0, 1), (60, 2)])
+@pytest.mark.parametrize("is_override", [False, True])
+async def test_neighbors_of_a_namespace_that_times_out_have_their_load_after_two_passes_at_most(
+    passes, others, passes_needed, is_override
+):
+    names = (*TEAMS, *(f"other-{number:02}" for number in range(others)))
+    everyone = [overriding(name, "agent_queue_depth") if is_override else request(namespace=name) for name in names]
+    passes.fail(LOAD, "team-3", *(["agent_queue_depth"] if is_override else []), status=503)
+    for _ in range(passes_needed):
+        seen = await passes.next(*everyone)
+    load = 3 if is_override else 7
+    assert [seen[f"{team}/researcher"].value(SignalName.IN_FLIGHT) for team in TEAMS] == [load, load, load, None]
+
+
+async def test_query_whose_pieces_all_succeed_continues_in_halves(passes):
+    everyone = [request(namespace=name) for name in TEAMS]
+    passes.fail(LOAD, status=503, times=1)
+    await passes.next(*everyone)
+    assert len(passes.sent(LOAD)) == 1 + len(TEAMS)
+    await passes.next(*everyone)
+    assert len(passes.sent(LOAD)) == 2
+
+
 @pytest.mark.parametrize("heavy", ["team-0", "team-1", "team-3"])
 async def test_namespace_for_which_every_query_fails_is_not_taken_for_an_outage(passes, heavy):
     everyone = [request(namespace=name) for name in TEAMS]

@@ -109,3 +109,8 @@ class UnknownServer(QueryError):  # noqa: N818 (see Unreachable)
 def is_rejected(result: object) -> bool:
     """Return whether a working server objected to this particular query."""
     return isinstance(result, Refused) and not result.of_server
+
+
+def is_too_heavy(result: object) -> bool:
+    """Return whether a query may have failed for its cost, and was slow to do so. A refusal is quick."""
+    return isinstance(result, QueryError) and result.of_size and not is_rejected(result)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
@@ -19,6 +20,8 @@ NEWEST: Final = "memoryNewest"
 """Row with the time of the newest memory sample."""
 MAX_NAMES: Final = 20
 """If the agent containers have more distinct names than this, all containers are queried."""
+_NAME: Final = re.compile("[a-z0-9-]{1,63}")
+"""Nothing validates the names in a custom workload's template, and an odd character can make a query invalid."""
 _LABELS: Final = ("exported_container", "container")
 """Prometheus renames a series' own label to `exported_*` if the scrape configuration sets the same label."""
 
@@ -49,7 +52,8 @@ def names_of(server: Server, containers: Iterable[str]) -> tuple[str, ...]:
         containers: Names of the agent containers. A name that is not known yet is empty.
     """
     names = tuple(sorted(set(containers)))
-    return names if all(names) and len(names) <= MAX_NAMES and not server.pod_label.startswith("exported_") else ()
+    are_usable = len(names) <= MAX_NAMES and all(map(_NAME.fullmatch, names))
+    return names if are_usable and not server.pod_label.startswith("exported_") else ()
 
 
 def _containers_first(metrics: Iterable[Metric]) -> Iterator[Metric]:

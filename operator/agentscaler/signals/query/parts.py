@@ -20,6 +20,8 @@ is then in the part's own namespaces.
 """
 MAX_CAUSES: Final = 2**MAX_SPLITS // 2
 """The most failing parts of a query that one pass halves at any depth."""
+PIECES: Final = 8
+"""A search after a timeout uses this many pieces. It lasts one timeout, because only a heavy piece is slow."""
 SPLIT_SECONDS: Final = 600.0
 """How long the halves of a failed part are queried separately."""
 
@@ -103,6 +105,13 @@ class Parts:
         for half in halves:
             known.update(dict.fromkeys(half.namespaces, (half, clock + SPLIT_SECONDS)))
         return halves
+
+    def in_pieces(self, part: Part, dialect: Dialect, clock: float) -> list[Part]:
+        """Halve a failed part repeatedly, into at most `PIECES`. Later passes use them too."""
+        pieces = [part]
+        for _ in range(PIECES.bit_length() - 1):
+            pieces = [half for each in pieces for half in self.halved(each, dialect, clock, is_cause=True)]
+        return pieces
 
     def _forget(self, clock: float) -> None:
         for key, known in list(self._halves.items()):
