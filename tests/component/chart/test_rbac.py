@@ -7,9 +7,11 @@ import time
 from pathlib import Path
 
 import pytest
+import yaml
 
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import load_configuration
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.kube.client.permissions import LEASE_RULE, RULES, missing
 from agentscaler.operator_settings import MAX_SHARDS
 from harness.cluster import ControlPlane
@@ -17,6 +19,7 @@ from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.chart.helm import RELEASE, Helm, Json, kinds
 from tests.support.chart.rbac import API, SYSTEM, Permission, bound, without
 from tests.support.controller.stage import AT_LEAST_TWO, TEMPLATE, Stage
+from tests.support.docs_examples import EXAMPLES
 from tests.support.effort import sampled
 
 AGENTS = "rbac-agents"
@@ -196,3 +199,30 @@ def test_edit_role_includes_agent_deployments(accounts: ControlPlane, tmp_path: 
         assert not may("may-view", "create")
     finally:
         accounts.kubectl("delete", "clusterroles", "--selector=app.kubernetes.io/part-of=agentscaler")
+
+
+def test_documented_policy_refuses_an_author_who_may_not_create_deployments(accounts: ControlPlane) -> None:
+    (text,) = (each for each in EXAMPLES.values() if "kind: ValidatingAdmissionPolicy" in each)
+    policy, binding = yaml.safe_load_all(text)
+    binding["spec"]["matchResources"] = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": EMPTY}}}
+    rule = {"apiGroups": ["agentscaler.dev"], "resources": ["agentdeployments"], "verbs": ["create"]}
+    role = {"apiVersion": f"{API}/v1", "kind": "Role", "metadata": {"namespace": EMPTY}, "rules": [rule]}
+    accounts.apply([policy, binding, *bound([role], "author")])
+    body = {"apiVersion": "agentscaler.dev/v1alpha1", "kind": "AgentDeployment", "metadata": {"name": "one"}}
+    body |= {"spec": {"template": TEMPLATE}}
+    create = (
+        "create",
+        "-f-",
+        "--dry-run=server",
+        f"--namespace={EMPTY}",
+        f"--as=system:serviceaccount:{SYSTEM}:author",
+    )
+
+    def is_refused() -> bool:
+        return "who may create Deployments" in accounts.kubectl(*create, input=yaml.dump(body), check=False).stderr
+
+    try:
+        wait_until(is_refused, WAIT_TIMEOUT_SECONDS, "the policy")
+        accounts.request("POST", AGENT_DEPLOYMENTS.path(EMPTY), body, params={"dryRun": "All"}).raise_for_status()
+    finally:
+        accounts.kubectl("delete", "-f-", input=text)
