@@ -88,7 +88,7 @@ class Inputs:
     """The lists of pods that the standby's pods have read, as far as they have reported one."""
     inspection: Inspection = _NOT_INSPECTED
     pod_memory: tuple[PodMemory, ...] | None = None
-    """None unless a leaking pod may have to be replaced."""
+    """None unless a leaking pod may have to be replaced, or may be hidden by a larger one."""
     hold: Cause | None = None
     """Why the proposed scale-in may not remove pods yet."""
     at_risk: Mapping[str, bool] = field(default_factory=dict)

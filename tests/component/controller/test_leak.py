@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.core.decide import decide
 from agentscaler.core.model.leak import Leak
-from agentscaler.core.model.observation import Health
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
@@ -152,3 +152,21 @@ async def test_the_pod_that_is_kept_is_removed_without_metrics_after_a_restart(
     await stage.until(lambda: len(stage.pods()) == 1, "the removal")
     assert stage.now >= leak.kept_until
     assert stage.pods()[0]["metadata"]["name"] != kept
+
+
+async def test_each_pod_is_followed_while_a_large_one_could_hide_a_leak(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def memory(*_: object) -> dict[str, float]:
+        return {"large": 850.0 * MEBIBYTE, "small": 300.0 * MEBIBYTE}
+
+    def followed() -> list[str]:
+        record = from_json(max(stage.records.of(stage.namespace, "one"), key=lambda each: each["now"]))
+        return [pod.name for pod in record.decision.state.climb.pods or ()]
+
+    monkeypatch.setattr(stage.agents, "memory_by_pod", memory, raising=False)
+    stage.agents.values[SignalName.MEMORY_MAX_BYTES] = 850.0 * MEBIBYTE
+    tuning = {"replicas": {"min": 2, "max": 5}, "workers": {"mode": "Off"}}
+    stage.apply(tuning=tuning, replaceLeakingPods=True, signals={"windowSeconds": 60})
+    await stage.until(lambda: stage.status().get("readyReplicas") == 2, "two ready pods")
+    await stage.until(lambda: followed() == ["large", "small"], "the memory of each pod")

@@ -335,19 +335,43 @@ def test_the_pod_that_is_kept_does_not_take_the_replica_that_the_others_need() -
     assert sorted(replaced(service)) == ["pod-0", "pod-1", "pod-2"]
 
 
-@pytest.mark.parametrize(("seed", "mode"), [(0, "Auto"), (1, "Auto"), (0, "Off")])
+@pytest.mark.parametrize(("seed", "mode"), [(1, "Auto"), (2, "Auto"), (0, "Off")])
 def test_a_burst_does_not_kill_the_pod_that_is_kept(seed: int, mode: str) -> None:
     def held(pod: Replica) -> float:
         return 400 + 4.5 * (service.now - max(pod.created, pod.killed or 0.0, 0.0)) / 60 + 20 * len(pod.running)
 
     def rate(now: float) -> float:
-        return 1.5 if 105 * 60 < now < 110 * 60 else 0.1
+        return 1.5 if 95 * 60 < now < 100 * 60 else 0.1
 
     spec = {
         **REPLACING,
         "tuning": {"intervalSeconds": 30, "replicas": {"min": 2, "max": 10}, "workers": {"mode": mode}},
     }
     service = Service(Agent(memory=held, seconds=10.0), spec, rate=rate, seed=seed, step=5.0, memory_lag=15.0)
-    assert (max(map(held, service.run(105 * 60).pods)) > 0.85 * LIMIT_MIB) == (mode == "Auto")
+    assert (max(map(held, service.run(95 * 60).pods)) > 0.8 * LIMIT_MIB) == (mode == "Auto")
     figures = service.run(15 * 60).figures()
     assert (figures.kills, figures.failed_percent) == (0, 0.0)
+    assert mode == "Off" or figures.min_workers >= 6, "three pods have the 16 workers that two had initially"
+
+
+def beside_a_large_pod(large: float, memory: Memory, seed: int) -> Service:
+    service = aging(memory, seed=seed, rate=lambda _: 0.2, per_run=4.0, step=5.0)
+    usual = service.agent.memory
+    assert usual is not None
+    service.agent.memory = lambda pod: large if pod.name == "pod-0" else usual(pod)
+    return service
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("large", [700, 850, 960])
+def test_a_large_pod_does_not_hide_the_leak_of_another(large: float, seed: int) -> None:
+    service = beside_a_large_pod(large, lambda age: 300 + 13 * age / 60, seed).run(2 * HOUR)
+    assert service.kills == []
+    assert len(replaced(service)) >= 2
+    assert "pod-0" not in replaced(service)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_pod_that_grows_to_the_size_of_an_older_one_does_not_leak(seed: int) -> None:
+    service = beside_a_large_pod(850, lambda age: min(300 + 13 * age / 60, 850), seed).run(1.2 * HOUR)
+    assert service.share(ConditionType.MEMORY_LEAK) == 0

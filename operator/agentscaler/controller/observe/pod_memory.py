@@ -1,4 +1,4 @@
-"""Reads the memory of each pod, which only the replacement of a leaking pod needs."""
+"""Reads the memory of each pod, which only an object with `replaceLeakingPods` needs."""
 
 from __future__ import annotations
 
@@ -16,11 +16,15 @@ from agentscaler.status.facts import Inputs
 
 
 async def with_pod_memory(inputs: Inputs, request: SignalRequest, api: KubeApi, collector: Collector) -> Inputs:
-    """Add the pods and their memory while a replacement is near or in progress. Otherwise nothing is read."""
+    """Add the pods and their memory while a replacement is near or in progress, or while a pod could hide a leak."""
     policy, workload = inputs.policy, inputs.live.workload
     lookback = pod_memory_lookback(policy, inputs.previous_state) if policy is not None else None
     if lookback is None or workload is None or inputs.blocker is not None:
         return inputs
+    if not lookback:  # This can last for months, so it takes one query and no request to the API server.
+        held = await collector.memory_by_pod(request, inputs.now)
+        seen = (PodMemory(name, ready=False, terminating=False, held_bytes=each) for name, each in sorted(held.items()))
+        return replace(inputs, pod_memory=tuple(seen))
     try:
         pods = await pods_of(api, workload)
     except KubeError:

@@ -1,7 +1,8 @@
 """A memory leak: the largest pod's memory climbs toward its limit at a steady pace, and its load does not explain it.
 
 The evidence is a distance in memory, not a length of time, so the same rule finds a leak of minutes and one of weeks.
-It needs only signals that every pass reads anyway. Growth that is not a leak fails one of the checks:
+It needs only signals that every pass reads anyway. If pods may be replaced, it is also applied to each pod that a
+larger one hides. Growth that is not a leak fails one of the checks:
 
 - a fixed heap, or a model that is loaded late, rises in one step;
 - a cache that warms up slows down, and the size of a cache that the agent reports is subtracted;
@@ -19,7 +20,7 @@ from agentscaler.core.estimators.capacity import DEFAULT_WORKERS
 from agentscaler.core.estimators.fit import min_cache_bytes
 from agentscaler.core.estimators.footprint import GROWN_FACTOR, cache_bytes, moved_bytes_per_run
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.leak import Climb, Floor, Leak
+from agentscaler.core.model.leak import NO_CLIMB, Climb, Floor, Leak, PodClimb
 from agentscaler.core.model.observation import RATE_SECONDS, Health, SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.values import replace
@@ -65,13 +66,33 @@ def watch_climb(ctx: DecisionContext) -> Climb:
         runs = ctx.value(SignalName.IN_FLIGHT)
     if not limit or held is None or runs is None:
         return climb
-    window = climb.window
+    steps, window = _advance(ctx, climb, held, runs)
+    is_large = bool(steps) and steps[-1].held_bytes >= SUSPECT_SHARE * _room_bytes(ctx)
+    may_hide = is_large and ctx.policy.replaces_leaking_pods and ctx.target.replicas > 1
+    return Climb(steps, window, _watch_pods(ctx, runs) if may_hide else None)
+
+
+def _watch_pods(ctx: DecisionContext, runs: float) -> tuple[PodClimb, ...]:
+    before, cache = {each.name: each for each in ctx.state.climb.pods or ()}, cache_bytes(ctx) or 0.0
+    found = tuple(
+        PodClimb(pod.name, *_advance(ctx, before.get(pod.name, NO_CLIMB), max(pod.held_bytes - cache, 0.0), runs))
+        for pod in ctx.target.pod_memory or ()
+        if pod.held_bytes is not None
+    )
+    return found or tuple(before.values())  # A failed query erases nothing.
+
+
+def _advance(
+    ctx: DecisionContext, climb: Climb | PodClimb, held: float, runs: float
+) -> tuple[tuple[Floor, ...], Floor]:
+    """Return the steps and the window after one more sample."""
+    window, limit = climb.window, ctx.target.memory_limit_bytes or 0
     if window is None:
-        return Climb(climb.steps, Floor(ctx.now, held, runs, held))
+        return climb.steps, Floor(ctx.now, held, runs, held)
     if ctx.now - window.at < ctx.policy.window_seconds:
         mean = window.runs + (runs - window.runs) / (window.samples + 1)
         low, high = min(window.held_bytes, held), max(window.peak_bytes, held)
-        return Climb(climb.steps, Floor(window.at, low, mean, high, window.samples + 1))
+        return climb.steps, Floor(window.at, low, mean, high, window.samples + 1)
     step = STEP_SHARE * limit
     steps = tuple(each for each in climb.steps if each.held_bytes <= window.held_bytes + step / 2)
     if steps and (erased := climb.steps[len(steps) :]):
@@ -79,15 +100,16 @@ def watch_climb(ctx: DecisionContext) -> Climb:
         steps = (*steps[:-1], dataclasses.replace(steps[-1], fall_bytes=fall))
     if window.held_bytes <= limit and (not steps or window.held_bytes >= steps[-1].held_bytes + step):
         steps = (*steps, window)
-    return Climb(steps, Floor(ctx.now, held, runs, held))
+    return steps, Floor(ctx.now, held, runs, held)
 
 
 def learn_leak(ctx: DecisionContext) -> Leak | None:
     """Return the leak that the climb shows, or the known one until it is disproved. New pods would leak as well."""
     leak, window, room = ctx.state.leak, ctx.state.climb.window, _room_bytes(ctx)
-    if window is None or window.at != ctx.now or room <= 0:  # only a complete window brings new evidence
+    hidden = None if leak else _hidden(ctx, room)
+    if hidden is None and (window is None or window.at != ctx.now or room <= 0):  # Evidence comes in whole windows.
         return _with_urgency(ctx, leak) if leak is not None and leak.image == ctx.target.image else None
-    leak = _measured(ctx, room) or leak
+    leak = hidden or _measured(ctx, room) or leak
     if leak is None or _is_disproved(ctx, leak, room):
         return None
     steps = ctx.state.climb.steps
@@ -118,8 +140,9 @@ def seconds_to_keep(ctx: DecisionContext, leak: Leak, pod_bytes: float) -> float
     """Return how long a kept pod with this floor still has room for the runs that a burst would give it."""
     workers = ctx.policy.workers.initial or DEFAULT_WORKERS
     # `fit_of_kept_pod` can lower the workers only in mode Auto.
-    runs = workers / 2 if ctx.policy.workers.mode is Mode.AUTO else ctx.live.workers or workers
-    most = WITNESS_SHARE * _room_bytes(ctx) - max(leak.swing_bytes, runs * _run_bytes(ctx))
+    runs = _least_workers(ctx) if ctx.policy.workers.mode is Mode.AUTO else ctx.live.workers or workers
+    room = _room_bytes(ctx)
+    most = min(WITNESS_SHARE * room - leak.swing_bytes, (1.0 - STEP_SHARE) * room - runs * _run_bytes(ctx))
     return (most - pod_bytes + (cache_bytes(ctx) or 0.0)) / leak.bytes_per_second - _round_seconds(ctx)
 
 
@@ -135,8 +158,8 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
     """Return the most runs that fit into a pod that is kept beyond `REPLACE_SHARE`; None without one, or if unknown.
 
     The memory line describes the average pod of the past, which has far more room. The size of a run is a rough
-    estimate, so the result limits only bursts: it leaves half of the initial workers, the usual concurrency, and enough
-    for the load without the replica that a replacement needs.
+    estimate, so the result limits only bursts: it leaves `_least_workers`, the usual concurrency, and enough for the
+    load without the replica that a replacement needs.
     """
     climb, room, work = ctx.state.climb, _room_bytes(ctx), ctx.work
     if not ctx.policy.replaces_leaking_pods or ctx.state.leak is None or not climb.steps or climb.window is None:
@@ -146,7 +169,7 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
         return None
     free = (1.0 - STEP_SHARE) * room - last.peak_bytes  # Memory may have grown by a step since.
     share = GROWN_FACTOR * work.lasting / max(ctx.policy.replicas.max - 1, 1)
-    least = max((ctx.policy.workers.initial or DEFAULT_WORKERS) / 2, last.runs, share)
+    least = max(_least_workers(ctx), last.runs, share)
     return max(ceil(least), int(last.runs + free / (GROWN_FACTOR * run)))
 
 
@@ -157,6 +180,12 @@ def plateau_bytes(ctx: DecisionContext) -> float:
         return 0.0
     # Memory can stop just below the next step. Without a margin, the noise of one run would count as new growth.
     return steps[-1].held_bytes + PLATEAU_STEPS * STEP_SHARE * (ctx.target.memory_limit_bytes or 0)
+
+
+def _least_workers(ctx: DecisionContext) -> int:
+    """Return the workers with which the kept pod and the others have as many as the others would have initially."""
+    others = max(ctx.target.replicas - 1, 1)
+    return ceil((ctx.policy.workers.initial or DEFAULT_WORKERS) * others / (others + 1))
 
 
 def _run_bytes(ctx: DecisionContext) -> float:
@@ -188,15 +217,41 @@ def _room_bytes(ctx: DecisionContext) -> float:
 def _measured(ctx: DecisionContext, room: float) -> Leak | None:
     """Return the leak that the climb shows, if its last step is new."""
     steps, window_seconds = ctx.state.climb.steps, ctx.policy.window_seconds
-    if not steps or ctx.target.rolling_out:
+    if not _is_suspect(ctx, steps, room) or ctx.now - steps[-1].at > 2 * window_seconds + ctx.policy.interval_seconds:
         return None
+    return _steady(ctx, steps, room) or _resumed(ctx, steps)
+
+
+def _hidden(ctx: DecisionContext, room: float) -> Leak | None:
+    """Return the leak of a pod whose climb a large pod has hidden.
+
+    The large pod shows where memory may level off, so a climb counts only once it has passed that pod or has no room.
+    """
+    pods, step, climbing = ctx.state.climb.pods or (), STEP_SHARE * room, {}
+    for pod in pods:
+        leak = _steady(ctx, pod.steps, room) if _is_suspect(ctx, pod.steps, room) else None
+        if leak and ctx.now - pod.steps[-1].at <= 2 * (step / leak.bytes_per_second + ctx.policy.window_seconds):
+            climbing[pod.name] = leak
+    level = max((pod.window.peak_bytes for pod in pods if pod.name not in climbing), default=0.0)
+    if level < SUSPECT_SHARE * room:
+        return None
+    least = min(level + step, PEAK_SHARE * room)
+    return next((climbing[pod.name] for pod in pods if pod.name in climbing and pod.window.peak_bytes >= least), None)
+
+
+def _is_suspect(ctx: DecisionContext, steps: tuple[Floor, ...], room: float) -> bool:
+    if not steps or ctx.target.rolling_out or room <= 0:
+        return False
     last = steps[-1]
     is_high = last.held_bytes >= SUSPECT_SHARE * room or last.peak_bytes >= SUSPECT_PEAK_SHARE * room
-    is_usual = last.held_bytes <= ctx.state.usage.plateau_bytes
-    if not is_high or is_usual or ctx.now - last.at > 2 * window_seconds + ctx.policy.interval_seconds:
-        return None
+    return is_high and last.held_bytes > ctx.state.usage.plateau_bytes
+
+
+def _steady(ctx: DecisionContext, steps: tuple[Floor, ...], room: float) -> Leak | None:
+    """Return the leak that the last of these steps show."""
+    last = steps[-1]
     below = last.held_bytes - max(min(RISE_SHARE * room, room - last.held_bytes), MIN_RISE_SHARE * room)
-    before = last.at - MIN_WINDOWS * window_seconds
+    before = last.at - MIN_WINDOWS * ctx.policy.window_seconds
     # A short climb leaves out what came before the leak, such as the pod's startup. A long one has less noise.
     for start, first in reversed(list(enumerate(steps))):
         is_long = first.held_bytes <= below and first.at <= before
@@ -205,7 +260,7 @@ def _measured(ctx: DecisionContext, room: float) -> Leak | None:
             pace = (last.held_bytes - first.held_bytes) / seconds
             known = ctx.state.leak or Leak(pace, seconds, ctx.now)
             return replace(known, bytes_per_second=pace, seconds=seconds, seen_at=ctx.now, image=ctx.target.image)
-    return _resumed(ctx, steps)
+    return None
 
 
 def _resumed(ctx: DecisionContext, steps: tuple[Floor, ...]) -> Leak | None:
@@ -253,10 +308,13 @@ def _is_disproved(ctx: DecisionContext, leak: Leak, room: float) -> bool:
 
 
 def _is_flat(ctx: DecisionContext, leak: Leak) -> bool:
-    steps = ctx.state.climb.steps
+    climb = ctx.state.climb
+    # A large pod that does not grow says nothing about a leak that has been proven in another.
+    pods = climb.pods if climb.pods and leak.is_proven else ()
+    risen_at = [steps[-1].at for steps in (climb.steps, *(pod.steps for pod in pods)) if steps]
     # A kept pod gives its verdict before the successors are due, which would be replaced for nothing.
     seconds = lookback_seconds(leak) if leak.kept_pod else leak.seconds
-    return bool(steps) and min(ctx.now - steps[-1].at, _quiet_seconds(ctx, leak)) > seconds
+    return bool(risen_at) and min(ctx.now - max(risen_at), _quiet_seconds(ctx, leak)) > seconds
 
 
 def _quiet_seconds(ctx: DecisionContext, leak: Leak) -> float:

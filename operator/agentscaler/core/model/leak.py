@@ -22,6 +22,15 @@ class Floor:
 
 
 @dataclass(frozen=True, slots=True)
+class PodClimb:
+    """How one pod has reached its current memory."""
+
+    name: str
+    steps: tuple[Floor, ...]
+    window: Floor
+
+
+@dataclass(frozen=True, slots=True)
 class Climb:
     """How the largest pod has reached its current memory."""
 
@@ -29,6 +38,8 @@ class Climb:
     """Rising floors that memory has stayed above since. They are spaced by memory, so they cover any length of time."""
     window: Floor | None = None
     """The window in progress."""
+    pods: tuple[PodClimb, ...] | None = None
+    """The same for each pod, while the largest one is large enough to hide the leak of another; else None."""
 
 
 NO_CLIMB = Climb()
@@ -78,6 +89,7 @@ class PodMemory:
 
     name: str
     ready: bool
+    """False also if only the memory was read."""
     terminating: bool
     held_bytes: float | None = None
     earlier_bytes: float | None = None

@@ -124,7 +124,7 @@ class Target:
     standby: Standby | None = None
     """None for a service that does not sleep."""
     pod_memory: tuple[PodMemory, ...] | None = None
-    """All pods, including terminating ones. They are read only while a leaking pod may have to be replaced."""
+    """All pods, including terminating ones. They are read only while a leak is near its deadline or may be hidden."""
     cpu_request_cores: float | None = None
     memory_request_bytes: int | None = None
     """The requests in the pod template. They are only compared with the recommended size."""

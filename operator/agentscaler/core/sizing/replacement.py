@@ -40,10 +40,15 @@ class _Turn(NamedTuple):
 
 
 def pod_memory_lookback(policy: Policy, state: ControllerState) -> float | None:
-    """Return the age of `PodMemory.earlier_bytes` if the next decision needs `Target.pod_memory`, else None."""
+    """Return the age of `PodMemory.earlier_bytes` if the next decision needs `Target.pod_memory`, else None.
+
+    With 0, it needs only the current memory of each pod.
+    """
     leak = state.leak
-    if not policy.replaces_leaking_pods or leak is None or not (leak.is_urgent or leak.kept_pod or state.replacement):
+    if not policy.replaces_leaking_pods:
         return None
+    if leak is None or not (leak.is_urgent or leak.kept_pod or state.replacement):
+        return None if state.climb.pods is None else 0.0
     return lookback_seconds(leak)
 
 
