@@ -84,6 +84,8 @@ class Inputs:
     """The labels of the agent's pods that the standby gets; None while that is unknown."""
     is_wake_hopeless: bool = False
     """Whether there is no reason left to wait for a pod of the template that worked before sleep."""
+    has_head_start: bool = False
+    """Whether a request can still wait for the pod of a new template before the old version has to start."""
     followed_backends: tuple[str, ...] = ()
     """The lists of pods that the standby's pods have read, as far as they have reported one."""
     inspection: Inspection = _NOT_INSPECTED

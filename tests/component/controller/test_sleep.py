@@ -118,6 +118,30 @@ async def test_the_old_version_of_an_adopted_deployment_starts_for_a_request_or_
     await service.until(lambda: service.serving() and startups() == ["0"], "only the fixed version")
 
 
+async def test_a_request_does_not_start_the_old_version_while_the_new_one_starts_as_usual(stage):
+    service = await Sleeper(stage, adopted=True).sleep()
+    stage.merge(f"{service.path}/status", {"status": {"memory": {"core": {"startup": {"seconds": 1500.0}}}}})
+    service.restart()
+    deploy_broken(service, 2)
+    service.gates.request = "POST /run"
+    await service.until(lambda: stage.deployment()["status"].get("updatedReplicas"), "a pod of the new version")
+    await stage.tick(4)
+    assert old_replicas(stage) == 0
+    stage.now += HOLD_SECONDS - 2 * 1500  # The rest of the hold is for the old version.
+    await stage.tick(2)
+    assert old_replicas(stage) == 1
+
+
+async def test_an_adopted_deployment_that_would_lose_its_old_version_stays_awake(stage):
+    service = await Sleeper(stage, adopted=True).sleep()
+    stage.merge(service.deployment_path, {"spec": {"revisionHistoryLimit": 0}})
+    await service.until(lambda: service.serving() and not service.pods(standby=True), "a pod instead of the standby")
+    await service.idle()
+    assert "Set its revisionHistoryLimit to 1" in stage.condition("Sleeping")["message"]
+    stage.merge(service.deployment_path, RECREATE)
+    await service.sleep()
+
+
 async def test_a_broken_template_that_replaces_all_pods_at_once_is_tried_and_reported(stage):
     service = await Sleeper(stage, adopted=True).sleep()
     stage.merge(service.deployment_path, RECREATE)

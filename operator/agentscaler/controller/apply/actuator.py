@@ -97,7 +97,8 @@ class Actuator:
             outcome = replace(outcome, writes=(*outcome.writes, "standby"))
         if facts is not None and wanted is not None:
             # Kubernetes divides a scale-out among the versions that have pods, so the old one has to start first.
-            if 0 < facts.replicas < wanted and await last_version.start_if_due(self._api, inputs, progress):
+            is_burst = 0 < facts.replicas < wanted
+            if is_burst and await last_version.start_if_due(self._api, inputs, progress, is_burst=True):
                 return replace(outcome, scale_to=None, missed=True, writes=(*outcome.writes, "standby"))
             written = await self._scaler.scale(inputs, facts, wanted, progress)
             if isinstance(written, Problem):

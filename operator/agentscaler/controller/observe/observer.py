@@ -191,6 +191,7 @@ class Observer:
             standby=standby,
             standby_labels=labels,
             is_wake_hopeless=wake.is_hopeless(inputs),
+            has_head_start=wake.has_head_start(inputs),
             followed_backends=followed,
         )
 
@@ -253,7 +254,8 @@ class Observer:
             return Fit(None, sentence(str(neighbors)))
         if neighbors is None:
             return Fit(None)
-        return fit(inputs.record.name, workload, neighbors, shares_queue=inputs.shares_queue)
+        record = inputs.record
+        return fit(record.name, workload, neighbors, shares_queue=inputs.shares_queue, is_adopted=record.adopts)
 
     async def _pods_of(self, workload: Workload) -> tuple[tuple[PodFacts, ...], Problem | None]:
         try:

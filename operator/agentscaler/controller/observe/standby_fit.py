@@ -19,6 +19,10 @@ from agentscaler.sidecar.args import ADMIN_PORT
 from agentscaler.sidecar.container import ADMIN_PORT_NAME
 
 NO_GATE: Final = "The pods have no gate, so the standby cannot hand requests over. Add the gate to the pod template."
+_NO_HISTORY: Final = (
+    "A broken rollout during sleep would leave no working version, because the Deployment keeps no old ReplicaSet. Set "
+    "its revisionHistoryLimit to 1 or more."
+)
 _EXCLUDE: Final = f"Add {{key: {LABEL}, operator: DoesNotExist}} to the matchExpressions of its selector."
 _FOR_SCRAPES: Final = re.compile("metrics|prometheus|telemetry")
 
@@ -32,7 +36,7 @@ class Fit(NamedTuple):
     """Why no standby may run, with the remedy."""
 
 
-def fit(name: str, workload: Workload, neighbors: Neighbors, *, shares_queue: bool) -> Fit:
+def fit(name: str, workload: Workload, neighbors: Neighbors, *, shares_queue: bool, is_adopted: bool = False) -> Fit:
     """Return how the standby of the AgentDeployment `name` fits."""
     labels = dict(workload.template.labels)
     services = [x for x in neighbors.services if not x.is_generated and x.selector.items() <= labels.items()]
@@ -49,7 +53,13 @@ def fit(name: str, workload: Workload, neighbors: Neighbors, *, shares_queue: bo
             if spare and selector.matches({**labels, LABEL: name}):
                 labels.pop(spare[0], None)
     counted = (why for selector, why in counting if selector.matches({**labels, LABEL: name}))
-    return Fit(labels, next(_port_clashes(workload, services), "") or next(counted, ""))
+    clash = next(_port_clashes(workload, services), "") or next(counted, "")
+    return Fit(labels, clash or (_NO_HISTORY if is_adopted and _loses_last_version(workload) else ""))
+
+
+def _loses_last_version(workload: Workload) -> bool:
+    """Without a surge, an awake service would not keep its old pod either."""
+    return not workload.keeps_history and workload.max_surge not in {"0", "0%"}
 
 
 def lacks_labels(workload: Workload, standby: StandbyFacts | None) -> bool:

@@ -14,6 +14,8 @@ from agentscaler.status.facts import Inputs
 
 _CROWDED: Final = re.compile("Insufficient (cpu|memory)|Too many pods|anti-affinity|topology spread")
 """The scheduler's reasons that another pod can cause. A missing node pool or accelerator is not among them."""
+_HEAD_START_UPS: Final = 2.0
+"""The time that a pod gets to start, in multiples of the usual startup time."""
 
 
 def has_new_template(inputs: Inputs, progress: WriteProgress) -> bool:
@@ -59,13 +61,26 @@ def is_hopeless(inputs: Inputs) -> bool:
     return bool(wake_failure(inputs)) and (not may_be_blocked(inputs) or _is_overdue(inputs))
 
 
+def has_head_start(inputs: Inputs) -> bool:
+    """Return whether a new template's pod may still be starting as usual, and a hold leaves time for another start."""
+    starts = _HEAD_START_UPS * inputs.previous_state.startup.seconds
+    return 0 <= inputs.now - _scaled_at(inputs) < min(starts, _hold_seconds(inputs) - starts)
+
+
 def _has_failed(inputs: Inputs, pod: PodFacts) -> bool:
     # A pod without a node may be waiting for the node autoscaler.
     return not pod.ready and (bool(pod.stuck and pod.stuck.container) or _is_overdue(inputs, pod.created_at))
 
 
 def _is_overdue(inputs: Inputs, created_at: float = 0.0) -> bool:
-    gate, state = inputs.gate, inputs.previous_state
-    hold_seconds = (gate and gate.sleep and gate.sleep.max_hold_seconds) or STANDBY_HOLD_SECONDS
-    since = max([created_at, *(change.at for change in state.changes[-1:])])
-    return inputs.now - since > max(overdue_after_seconds(state.startup), hold_seconds)
+    allowed = max(overdue_after_seconds(inputs.previous_state.startup), _hold_seconds(inputs))
+    return inputs.now - max(created_at, _scaled_at(inputs)) > allowed
+
+
+def _scaled_at(inputs: Inputs) -> float:
+    return next((change.at for change in reversed(inputs.previous_state.changes)), 0.0)
+
+
+def _hold_seconds(inputs: Inputs) -> int:
+    gate = inputs.gate
+    return (gate and gate.sleep and gate.sleep.max_hold_seconds) or STANDBY_HOLD_SECONDS

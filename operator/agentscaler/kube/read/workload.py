@@ -127,6 +127,8 @@ class Workload:
     """The revision label of the current pods in a rollout. Empty for a Deployment, whose ReplicaSets show it."""
     max_surge: str = "25%"
     """Extra pods that a rollout may create, as a number or a percentage of `replicas`."""
+    keeps_history: bool = True
+    """Whether a ReplicaSet without pods outlasts a change of the template."""
     failure: str = ""
     """Why it cannot create pods (quota, admission), or `ProgressDeadlineExceeded`; else empty."""
 

@@ -148,6 +148,7 @@ def _deployment(workload: Workload, body: Body) -> Workload:
         paused=bool(spec.get("paused")),
         rolling_out=not spec.get("paused") and (workload.rolling_out or workload.updated < workload.status_replicas),
         max_surge="0" if strategy.get("type") == "Recreate" else _max_surge(strategy.get("rollingUpdate")),
+        keeps_history=spec.get("revisionHistoryLimit") != 0,
         slept_with=(metadata.get("labels") or {}).get(ASLEEP, ""),
         gate_port_name=next(names, ""),
         affinity_selectors=tuple(_affinity_selectors(pod)),
