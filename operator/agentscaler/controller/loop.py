@@ -97,7 +97,7 @@ class Loop:
     ) -> None:
         self._scheduler = Scheduler(store, owns, self._forget, tick_seconds)
         self._observer = Observer(api, targets, collector, telemetry, partial(self._hurry, is_report=True))
-        self._actuator = Actuator(api, gate_image)
+        self._actuator = Actuator(api, gate_image, self._observer.dismiss_standby)
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
         self._tick_seconds = tick_seconds

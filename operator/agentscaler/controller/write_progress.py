@@ -101,6 +101,8 @@ class WriteProgress:
     """When that list last changed."""
     old_pod_seen_at: float = 0.0
     """When a failing wake last had a terminating pod of the agent beside it."""
+    other_pod_seen_at: float = 0.0
+    """When a terminating standby last had a pod beside it that could still release its quota."""
     last_version_started_for: str = ""
     """Fingerprint of the untested template beside which the version from before sleep was started."""
     transient_problem: Problem | None = None

@@ -26,6 +26,7 @@ from agentscaler.gate.defaults import (
     RUN_PATHS,
     SERVICE_VARIABLE,
     STANDBY_HOLD_SECONDS,
+    UID_VARIABLE,
 )
 from agentscaler.gate.drain import begin
 from agentscaler.gate.transport.address import Address
@@ -105,6 +106,7 @@ def _stand_by(parsed: Namespace, listen: Address, admin: Address) -> None:
         parsed.drain_seconds,
         None if parsed.memory_limit is None else parsed.memory_limit * 2**20,
         pods=_address(PODS_VARIABLE, pods) if (pods := os.environ.get(PODS_VARIABLE)) else None,
+        uid=os.environ.get(UID_VARIABLE, ""),
     )
     try:
         asyncio.run(

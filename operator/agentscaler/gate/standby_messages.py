@@ -1,7 +1,7 @@
 """The messages between the operator, a standby and the gates. Pure.
 
 Invariant: a standby learns where to send requests only from an annotation of its own pod, which the kubelet writes to a
-file, and from DNS. Its admin port only reports, so a client that can reach it cannot redirect the requests of others.
+file, and from DNS. Its admin port takes no address, so a client that can reach it cannot redirect requests.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ REPORT_PATH: Final = "/wake"
 """Returns the `Report`. With the parameter `seen`, it waits until the report differs from that text."""
 REPORT_SECONDS: Final = 50.0
 """The longest such wait."""
+DISMISS_PATH, UID_HEADER = "/dismiss", "Agentscaler-Pod-Uid"
+"""A POST with the pod's uid in that header tells a terminating standby that it blocks the pod for which it waits."""
 CHECK_METHOD, CHECK_PATH, CHECK_HEADER = "OPTIONS", "/.agentscaler/standby", "Agentscaler-Gate"
 """The request with which a standby checks that it reaches a gate, and the header of the gate's own response."""
 IDLE_METRIC: Final = "agent_idle_seconds"

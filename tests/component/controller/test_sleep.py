@@ -190,6 +190,25 @@ async def test_a_standby_that_takes_the_quota_of_the_first_pod_is_stopped(stage)
     assert (service.serving(), service.pods(standby=True)) == (["agent:1"], [])
 
 
+@pytest.mark.parametrize("most_pods", [1, 2])
+async def test_an_evicted_standby_is_dismissed_only_if_no_other_pod_can_make_room(stage, most_pods):
+    service = await Sleeper(stage).sleep()
+    (pod,) = service.pods(standby=True)
+    path = PODS.path(stage.namespace, pod["metadata"]["name"])
+    stage.merge(path, {"metadata": {"finalizers": ["example.com/draining"]}})
+    service.limit_pods(most_pods)
+    service.delete_pod(pod)
+    if most_pods == 1:
+        assert await service.until(lambda: service.gates.dismissed, "the dismissal") == {pod["metadata"]["uid"]}
+    else:
+        wait_until(lambda: service.pods(standby=True), WAIT_TIMEOUT_SECONDS, "the successor")
+        service.gates.request = "POST /run"
+        await service.until(lambda: not service.replicas("one-standby"), "the stop of the successor")
+        assert not service.gates.dismissed
+    stage.merge(path, {"metadata": {"finalizers": None}})
+    await service.until(service.serving, "a pod")
+
+
 @pytest.mark.parametrize("is_parsed", [True, False])
 async def test_a_standby_that_takes_the_quota_is_stopped_despite_a_spec_error(stage, is_parsed):
     service = await Sleeper(stage, adopted=True).sleep()

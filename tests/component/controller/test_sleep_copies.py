@@ -27,8 +27,7 @@ def is_excepted(failure, actions, *, adopted):
     if failure == NO_GOOD_POD:
         # Kubernetes starts the new template of an adopted Deployment first, and its pod takes the only free quota.
         return adopted and "broken_rollout" in actions and "quota" in actions
-    # The pod can only start once the standby has gone, and the request that it held goes with it. An evicted standby
-    # gets no updates from the kubelet, so it goes only when its first hold ends.
+    # The pod can only start once the standby has gone, and the request that it held goes with it.
     return failure == NO_QUOTA and "quota" in actions
 
 

@@ -10,7 +10,9 @@ from io import BytesIO
 import pytest
 from aiohttp import ClientTimeout
 
-from agentscaler.gate.standby_messages import CHECK_HEADER, CHECK_METHOD, CHECK_PATH, Report
+from agentscaler.controller.observe import gate_client
+from agentscaler.gate.standby_messages import CHECK_HEADER, CHECK_METHOD, CHECK_PATH, DISMISS_PATH, UID_HEADER, Report
+from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.peers_stage import MCP, READY, eventually, stage  # noqa: F401 - a fixture
 from tests.support.gate.stage import until
 from tests.support.gate.standby_stage import Standby, asleep, pod, standby  # noqa: F401 - fixtures
@@ -264,6 +266,31 @@ async def test_a_standby_that_is_stopped_after_a_failed_wake_does_not_wait(with_
     standby.process.signal(signal.SIGTERM)
     await eventually(lambda: standby.process.returncode == 0)
     assert (await run)[0] == 503
+
+
+async def test_an_evicted_standby_stops_waiting_if_the_operator_dismisses_it(with_dns, monkeypatch):
+    standby, _ = with_dns
+
+    async def dismissal(uid):
+        async with standby.client.post(f"{standby.admin_url}{DISMISS_PATH}", headers={UID_HEADER: uid}) as response:
+            return response.status
+
+    run = asyncio.create_task(standby.request("/who", data="x"))
+    await standby.reports(lambda report: report.runs)
+    assert await dismissal("pod-uid") == 409
+    standby.process.signal(signal.SIGTERM)
+    assert [await dismissal(uid) for uid in ("", "other", "é")] == [403] * 3
+    assert (await standby.request("/metrics", "GET"))[0] == 200
+
+    monkeypatch.setattr(gate_client, "ADMIN_PORT", int(standby.admin_url.rpartition(":")[2]))
+    operator = gate_client.GateClient(lambda _: None)
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while not run.done():  # The signal may arrive after the first attempt.
+            await operator.dismiss("127.0.0.1", "pod-uid")
+            await asyncio.wait([run], timeout=0.2)
+    await operator.close()
+    assert (await run)[0] == 503
+    await eventually(lambda: standby.process.returncode == 0)
 
 
 async def test_the_check_of_another_standby_wakes_nothing(standby):

@@ -36,12 +36,16 @@ class Gates:
 
     def __init__(self):
         self.request, self.runs, self.idle = "", 1, 0.0
+        self.dismissed = set()
 
     def follow(self, _uid, addresses):
         return {each: Poll(Report(self.request, self.runs if self.request else 0)) for each in addresses}
 
     async def idle_seconds(self, _addresses):
         return self.idle
+
+    async def dismiss(self, _address, pod_uid):
+        self.dismissed.add(pod_uid)
 
     async def close(self):
         pass

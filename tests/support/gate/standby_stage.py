@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.gate.defaults import PODS_VARIABLE
+from agentscaler.gate.defaults import PODS_VARIABLE, UID_VARIABLE
 from agentscaler.gate.standby_messages import Backends, Report
 from agentscaler.gate.transport.address import Address
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
@@ -27,7 +27,7 @@ class Standby:
         self.url, self.admin_url = f"http://127.0.0.1:{self.listen_port}", f"http://127.0.0.1:{admin}"
         argv = [sys.executable, "-m", "agentscaler", "gate", f"--standby={self.file}", "--drain-seconds=0.5"]
         argv += [f"--listen=127.0.0.1:{self.listen_port}", f"--admin=127.0.0.1:{admin}", *options]
-        env = {PODS_VARIABLE: f"localhost:{pods.listen_port}"} if pods else {}
+        env = {PODS_VARIABLE: f"localhost:{pods.listen_port}", UID_VARIABLE: "pod-uid"} if pods else {}
         self.process = ForkedProcess(argv, log=directory / "gate.log", cwd=ROOT, env=env)
 
     def name(self, *ready, starting=(), workers=None, has_failed=False):

@@ -23,7 +23,7 @@ from agentscaler.controller.apply.peer_health import track_peers
 from agentscaler.controller.apply.peer_service import PeerService
 from agentscaler.controller.apply.scale import Scaler
 from agentscaler.controller.apply.settings_delivery import SettingsDelivery, unchecked
-from agentscaler.controller.apply.standby import StandbyWriter
+from agentscaler.controller.apply.standby import Dismiss, StandbyWriter
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
 from agentscaler.controller.apply.workers_variable import restart_for_workers
 from agentscaler.controller.write_progress import WriteProgress
@@ -39,7 +39,7 @@ from agentscaler.status.facts import Event, Inputs, Outcome
 class Actuator:
     """The apply stage. Its methods update `progress` in place, and never raise a `KubeError`."""
 
-    def __init__(self, api: KubeApi, gate_image: str = "") -> None:
+    def __init__(self, api: KubeApi, gate_image: str, dismiss: Dismiss) -> None:
         self._api = api
         self._delivery = SettingsDelivery(api)
         self._hints = HintDelivery(api)
@@ -47,7 +47,7 @@ class Actuator:
         self._deployment_writer = DeploymentWriter(api, gate_image)
         self._peer_service = PeerService(api)
         self._scaler = Scaler(api)
-        self._standby = StandbyWriter(api, gate_image)
+        self._standby = StandbyWriter(api, gate_image, dismiss)
         self._protector = Protector(api)
         self._gate_image = gate_image
 

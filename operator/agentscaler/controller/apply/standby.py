@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -28,6 +29,9 @@ NOTICE_SECONDS: Final = 2 * _REFRESH_SECONDS
 _RELEASE_SECONDS: Final = 30.0
 """How long a ReplicaSet may take to try again after a pod has released its quota."""
 
+Dismiss = Callable[[str, str], Awaitable[None]]
+"""Tells the terminating standby with this IP address and pod uid to stop waiting."""
+
 
 class _CannotStartError(Exception):
     """The message names the cause and the remedy."""
@@ -36,8 +40,9 @@ class _CannotStartError(Exception):
 class StandbyWriter:
     """The only writer of standbys. Its problems keep a service awake, and block nothing else."""
 
-    def __init__(self, api: KubeApi, gate_image: str) -> None:
+    def __init__(self, api: KubeApi, gate_image: str, dismiss: Dismiss) -> None:
         self._api = api
+        self._dismiss = dismiss
         self._gate_image = gate_image
 
     async def write(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> bool:
@@ -45,6 +50,7 @@ class StandbyWriter:
         facts, workload = inputs.live.standby, inputs.live.workload
         if facts is None or workload is None:
             return False
+        await self._dismiss_if_in_the_way(inputs, facts, progress)
         written = False
         try:
             written = await self._name_pods(inputs, facts, _backends(inputs, workload, outcome), progress)
@@ -60,6 +66,17 @@ class StandbyWriter:
                 progress.standby_problem = f"The operator cannot write the standby. {sentence(str(error))}"
                 progress.standby_failed_at = inputs.now
         return written
+
+    async def _dismiss_if_in_the_way(self, inputs: Inputs, facts: StandbyFacts, progress: WriteProgress) -> None:
+        """End the holds of an evicted standby that alone blocks the first pod. Its annotation no longer reaches it."""
+        if not facts.terminating:
+            return
+        # If the end of another pod makes enough room, the evicted standby can still hand its requests over.
+        if facts.pods or facts.terminating[1:] or any(pod.terminating for pod in inputs.live.pods):
+            progress.other_pod_seen_at = inputs.now
+        pod, is_alone = facts.terminating[0], not 0 <= inputs.now - progress.other_pod_seen_at < _RELEASE_SECONDS
+        if is_alone and pod.address and inputs.standby is not None and inputs.standby.may_block_pod:
+            await self._dismiss(pod.address, pod.uid)
 
     async def _take_over(self, inputs: Inputs, facts: StandbyFacts, progress: WriteProgress) -> bool:
         """Become the owner of a restored standby. If that is refused, the standby is managed all the same."""

@@ -1,4 +1,4 @@
-"""The operator's requests to pods: a long poll to each standby, and the idle time of a gate. Both only read."""
+"""The operator's requests to pods: a long poll to each standby, its dismissal, and the idle time of a gate."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final
 
 from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar, TCPConnector
 
-from agentscaler.gate.standby_messages import IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, Report
+from agentscaler.gate.standby_messages import DISMISS_PATH, IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, UID_HEADER, Report
 from agentscaler.gate.transport.address import Address
 from agentscaler.sidecar.args import ADMIN_PORT
 
@@ -66,6 +66,13 @@ class GateClient:
         bodies = await asyncio.gather(*(self._get(each, "/metrics", {}, 0.0) for each in addresses))
         found = [float(match[1]) for body in bodies if (match := _IDLE.search(body))]
         return min(found, default=None) if len(found) == len(addresses) else None
+
+    async def dismiss(self, address: str, pod_uid: str) -> None:
+        """Tell the terminating standby at this IP address to stop waiting for a pod. A failure is ignored."""
+        url, timeout = f"http://{Address(address, ADMIN_PORT)}{DISMISS_PATH}", ClientTimeout(total=_REQUEST_SECONDS)
+        with suppress(ClientError, OSError):
+            sent = self._open().post(url, headers={UID_HEADER: pod_uid}, timeout=timeout, allow_redirects=False)
+            (await sent).close()
 
     async def close(self) -> None:
         """End all polls."""

@@ -195,6 +195,10 @@ class Observer:
             followed_backends=followed,
         )
 
+    async def dismiss_standby(self, address: str, pod_uid: str) -> None:
+        """Send a dismissal for the apply stage, which has no client for pods."""
+        await self._gate_client.dismiss(address, pod_uid)
+
     async def inspect_memory(self, item: WorkItem, inputs: Inputs) -> Inputs:
         """Add the memory of each pod, if a due decision may have to replace a leaking one."""
         request = item.tracked.request

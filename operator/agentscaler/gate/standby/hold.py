@@ -37,13 +37,14 @@ class Hold:
         backends: The agent's pods, or None until the operator has named them.
         found: The ready pods that DNS has named.
         is_cut_off: Whether no ready pod could be reached.
+        is_dismissed: Whether the operator has reported that this terminating standby blocks the first pod.
         polled_at: The monotonic time at which the operator last asked for the report.
     """
 
     def __init__(self, max_requests: int) -> None:
         self.backends: Backends | None = None
         self.found: tuple[Address, ...] = ()
-        self.is_cut_off = self._has_waited = False
+        self.is_cut_off = self.is_dismissed = self._has_waited = False
         self.polled_at = time.monotonic()
         self._max_requests = max_requests
         self._requests = self._runs = 0
@@ -75,7 +76,7 @@ class Hold:
     def is_in_vain(self) -> bool:
         """Whether the operator has reported a failed wake, or a request has waited for a whole hold without a pod."""
         is_told = self.backends is not None and self.backends.has_failed
-        return is_told or (self._has_expired and not self._usable())
+        return is_told or ((self._has_expired or self.is_dismissed) and not self._usable())
 
     @property
     def is_unattended(self) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 import signal
 import time
 from contextlib import AsyncExitStack, suppress
@@ -59,6 +60,8 @@ class Options:
     """The identity of the service, or empty if it is unknown."""
     pods: Address | None = None
     """The name of the ready pods in DNS, and the port of their gates."""
+    uid: str = ""
+    """The uid of its pod, or empty if it is unknown."""
 
 
 async def serve(options: Options) -> None:
@@ -87,7 +90,7 @@ async def serve(options: Options) -> None:
         checked = asyncio.create_task(_check_path_to_pods(client, hold))
         stack.callback(checked.cancel)
         listener = await stack.enter_async_context(Port(proxy.handle, options.listen, budgets[0], INBOUND))
-        admin = _Admin(hold, checked, draining)
+        admin = _Admin(hold, checked, terminating, draining, options.uid)
         await stack.enter_async_context(Port(admin.handle, options.admin, budgets[1], ADMIN))
         log.info("The standby is listening on %s.", options.listen)
         log.info("This pod is not the agent. To leave it out, select pods with '!agentscaler.dev/standby'.")
@@ -162,12 +165,16 @@ async def _reaches(client: ClientSession, pod: Address) -> bool:
 class _Admin:
     hold: Hold
     checked: asyncio.Task[None]
+    terminating: asyncio.Event
     draining: asyncio.Event
+    uid: str
     polls: LongPolls = field(default_factory=LongPolls)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         if request.path == standby_messages.REPORT_PATH:
             return await self.polls.serve(request, partial(self._report, request.query.get("seen")))
+        if (request.method, request.path) == ("POST", standby_messages.DISMISS_PATH):
+            return self._dismiss(request)
         if request.path != "/readyz":
             return web.Response(
                 status=404, text=f"Not found. The paths are /readyz and {standby_messages.REPORT_PATH}.\n"
@@ -176,6 +183,16 @@ class _Admin:
             return web.Response(status=503, text="draining\n")
         if not self.checked.done():
             return web.Response(status=503, text="The standby has not reached a pod of the service yet.\n")
+        return web.Response(text="ok\n")
+
+    def _dismiss(self, request: web.BaseRequest) -> web.Response:
+        named = request.headers.get(standby_messages.UID_HEADER, "")
+        if not self.uid or not named.isascii() or not secrets.compare_digest(named, self.uid):
+            return web.Response(status=403, text=f"The header {standby_messages.UID_HEADER} must name this pod.\n")
+        if not self.terminating.is_set():
+            return web.Response(status=409, text="This pod is not terminating.\n")
+        self.hold.is_dismissed = True
+        self.hold.refresh()
         return web.Response(text="ok\n")
 
     async def _report(self, seen: str | None) -> web.Response:

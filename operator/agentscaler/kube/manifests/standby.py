@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
-from agentscaler.gate.defaults import PODS_VARIABLE, STANDBY_HOLD_SECONDS
+from agentscaler.gate.defaults import PODS_VARIABLE, STANDBY_HOLD_SECONDS, UID_VARIABLE
 from agentscaler.kube.manifests.owned_objects import STANDBY_LABEL, TEMPLATE_HASH, Body, labels_of, owner_of
 from agentscaler.kube.manifests.standby_placement import placement
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -119,6 +119,7 @@ def _container(pod: Body, gate: Gate, image: str, record: AgentDeploymentRecord)
         "args": args.render_standby(f"{_DIRECTORY}/backends", sorted(set(_probe_paths(pod["containers"])))),
         "env": [
             {"name": PODS_VARIABLE, "value": f"{service_name(record.name, 'ready')}:{args.listen_port}"},
+            {"name": UID_VARIABLE, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.uid"}}},
             *identity_of(sidecar),
         ],
         "ports": [_without_host(each) for each in declared if each["containerPort"] == args.listen_port],
