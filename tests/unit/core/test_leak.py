@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from itertools import groupby
 from math import exp, inf
 from typing import Any
@@ -15,8 +16,10 @@ from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.leak import Leak, PodMemory
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.target import Target
 from agentscaler.core.sizing.replacement import retirement_of
 from agentscaler.stored import stored_memory
+from tests.support.core import closed_loop
 from tests.support.core.closed_loop import HOUR, MIB, Agent, Replica, Service
 from tests.support.core.leaking import BASE_MIB, LIFETIME_SECONDS, LIMIT_MIB, REPLACING, aging, leak
 from tests.support.effort import seeds
@@ -255,6 +258,13 @@ def test_as_many_pods_are_replaced_as_the_nodes_have_room_for() -> None:
     before = len(replaced(service))
     assert len(replaced(until(service, lambda decision: decision.leaving_pod))) == before + 1
     assert all(pod.ready < inf for pod in service.run(5).pods if not pod.terminating)
+
+
+def test_condition_says_that_a_quota_refuses_the_replacement(monkeypatch: pytest.MonkeyPatch) -> None:
+    service = begun()
+    assert "The operator replaces pods" in message(service.last)
+    monkeypatch.setattr(closed_loop, "Target", partial(Target, cannot_create_pods=True))
+    assert "while new pods do not start" in message(service.run(20).last)
 
 
 def test_condition_says_that_the_replacement_does_not_start() -> None:
