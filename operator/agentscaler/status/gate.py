@@ -34,7 +34,7 @@ _ABNORMAL: Final = (
         Reason.NO_CALLS,
         "Runs complete, but no model provider call passes through the gate's egress proxy. The agent's client library "
         "probably ignores the base URL in its environment. Pass that URL to the client in code, or remove "
-        "gate.providers.",
+        "gate.providers. If envFrom or the image sets HTTP_PROXY, add 127.0.0.1 to NO_PROXY there.",
     ),
     Condition(
         _BACKGROUND,
