@@ -80,7 +80,7 @@ async def _start_gates(stack: AsyncExitStack, session: ClientSession, arm: Arm) 
     listens = [Address(_HOST, free_port()) for _ in range(1 if limited else fairness.PODS)]
     for listen in listens:
         egress, directory = Address(_HOST, free_port()), Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        work = partial(_calls, session, f"http://{egress}/main/v1/completions")
+        work = partial(_calls, session, f"http://{egress}/main/v1/chat/completions")
         options = Options(await _listen(stack, work if limited else _sleeps), listen, Address(_HOST, free_port()))
         options = replace(options, settings_dir=directory, memory_limit_bytes=2**32)
         if limited:

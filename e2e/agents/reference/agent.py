@@ -64,7 +64,8 @@ class Agent:
         return Block(job.result_bytes)
 
     async def _call_provider(self, seconds: float) -> None:
-        async with self._session.post("complete", json={"seconds": seconds}, raise_for_status=True) as response:
+        call = {"inputs": "", "seconds": seconds}  # the gate repeats only a call that has a prompt
+        async with self._session.post("complete", json=call, raise_for_status=True) as response:
             await response.read()
 
 

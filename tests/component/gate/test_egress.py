@@ -148,7 +148,7 @@ async def test_calls_wait_while_a_provider_is_unavailable(
     """The client gets one successful response, whether the provider refuses calls or connections."""
 
     async def call() -> tuple[int, bytes]:
-        async with http_client.post(f"{gate.egress_url}/openai/v1/chat", data=b"question") as response:
+        async with http_client.post(f"{gate.egress_url}/openai/v1/chat/completions", data=b"question") as response:
             return response.status, await response.read()
 
     provider.answers += [status(503), status(529)]
@@ -245,7 +245,8 @@ async def test_aborted_uploads_release_their_buffers(
         writer.close()
         assert await reader.read() == b""
     provider.answers.append(status(503))
-    async with http_client.post(f"{gate.egress_url}/openai/v1/chat", data=BytesIO(bytes(7_000_000))) as response:
+    url = f"{gate.egress_url}/openai/v1/chat/completions"
+    async with http_client.post(url, data=BytesIO(bytes(7_000_000))) as response:
         assert response.status == 200  # the body fit into the buffer, so it was retried
 
 
@@ -446,7 +447,8 @@ async def test_runs_survive_an_outage(gate: EgressGate, provider: Provider, http
         runs = [asyncio.create_task(http_client.post(f"{gate.url}/waits")) for _ in range(3)]
         await metric(http_client, gate, "agent_inflight_requests", 3)
         provider.answers += [status(503)] * 50
-        calls = [asyncio.create_task(http_client.post(f"{gate.egress_url}/openai/v1/chat")) for _ in range(3)]
+        url = f"{gate.egress_url}/openai/v1/chat/completions"
+        calls = [asyncio.create_task(http_client.post(url)) for _ in range(3)]
         await metric(http_client, gate, 'agent_provider_breaker_state{provider="openai"}', 2)
         later = asyncio.create_task(http_client.post(f"{gate.url}/plain"))
         provider.answers.clear()

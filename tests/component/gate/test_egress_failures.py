@@ -18,6 +18,7 @@ __all__ = ["stage"]  # fixtures
 pytestmark = [pytest.mark.xdist_group("egress"), pytest.mark.sends_requests]
 
 OVERLOADED = b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}\n\n'
+PROMPT = {"model": "a", "input": "?"}
 CHUNK = b'data: {"choices":[{"index":0,"delta":{"content":"hi"}}]}\n\ndata: [DONE]\n\n'
 
 
@@ -68,7 +69,7 @@ async def test_call_is_retried_if_linkerd_reached_no_server(
 async def test_a_call_that_creates_something_is_sent_once(stage: Stage, code: int) -> None:
     stage.provider.answers = [status(code)] * 10
     url = f"{stage.gate.egress_url}/openai/v1/responses"
-    async with stage.session.post(url, json={"model": "job", "background": True}) as response:
+    async with stage.session.post(url, json={"model": "job", "input": "", "background": True}) as response:
         assert (response.status, await stage.call("batch", path="batches")) == (code, code)
     assert stage.sent() == {"job": 1, "batch": 1}
 
@@ -100,14 +101,16 @@ async def test_a_stream_is_not_withheld_while_the_model_reasons(stage: Stage) ->
         return response
 
     stage.provider.answers = [reasons]
-    async with asyncio.timeout(4.9), stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses"):
+    async with asyncio.timeout(4.9), stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses", json=PROMPT):
         stage.provider.go_on.set()  # withheld headers would have taken 5 s
 
 
 async def test_only_the_top_level_of_a_call_can_start_a_job(stage: Stage) -> None:
     async def send(**members: object) -> int:
         stage.provider.answers = [status(503), well]
-        async with stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses", json=members) as response:
+        async with stage.session.post(
+            f"{stage.gate.egress_url}/openai/v1/responses", json=PROMPT | members
+        ) as response:
             return response.status
 
     nested = [{"text": '"}]', "input": {"background": True, "conversation": {"id": "conv_1"}}}]
@@ -119,7 +122,7 @@ async def test_only_the_top_level_of_a_call_can_start_a_job(stage: Stage) -> Non
 async def test_a_call_whose_remote_tools_may_have_acted_is_not_repeated(stage: Stage) -> None:
     async def send(path: str, **members: object) -> int:
         stage.provider.answers = [status(529), well]
-        async with stage.session.post(f"{stage.gate.egress_url}/{path}", json=members) as response:
+        async with stage.session.post(f"{stage.gate.egress_url}/{path}", json=PROMPT | members) as response:
             return response.status
 
     assert await send("openai/v1/responses", tools=[{"type": "function", "name": "mcp"}], input='"type":"mcp"') == 200
@@ -225,7 +228,7 @@ async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage
         return response
 
     stage.provider.answers = [late]
-    async with stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses") as response:
+    async with stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses", json=PROMPT) as response:
         stage.provider.go_on.set()
         assert await response.read() == OVERLOADED
     await metric(stage.session, stage.gate, 'agent_provider_calls_total{outcome="5xx",provider="openai"}', 1)

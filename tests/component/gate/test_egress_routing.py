@@ -102,7 +102,7 @@ async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stag
 
     async def call() -> int:
         async with stage.session.post(
-            f"{stage.gate.egress_url}/openai/v1/responses", data=BytesIO(content)
+            f"{stage.gate.egress_url}/openai/v1/chat/completions", data=BytesIO(content)
         ) as response:
             return response.status
 
@@ -125,7 +125,9 @@ async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stag
 async def test_a_large_call_waits_for_space_while_all_buffered_calls_are_between_attempts(stage: Stage) -> None:
     def call(model: str) -> asyncio.Task[ClientResponse]:
         content = BytesIO(json.dumps({"model": model}).ljust(MAX_BODY_BYTES).encode())
-        return asyncio.create_task(stage.session.post(f"{stage.gate.egress_url}/openai/v1/responses", data=content))
+        return asyncio.create_task(
+            stage.session.post(f"{stage.gate.egress_url}/openai/v1/chat/completions", data=content)
+        )
 
     stage.provider.answers = [status(503, Retry_After="25")] * 10
     calls = [call(f"model-{number}") for number in range(ALL_BODIES_BYTES // MAX_BODY_BYTES)]
@@ -153,7 +155,7 @@ async def test_a_slow_upload_does_not_make_a_refusal_look_like_finished_work(sta
     listener = socket.create_server(("127.0.0.1", stage.provider.port))
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
     await web.SockSite(runner, listener).start()
-    url = f"{stage.gate.egress_url}/openai/v1/responses"
+    url = f"{stage.gate.egress_url}/openai/v1/chat/completions"
     try:
         async with stage.session.post(url, data=BytesIO(bytes(MAX_BODY_BYTES))) as response:
             assert response.status == 200

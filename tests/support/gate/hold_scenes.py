@@ -144,6 +144,7 @@ async def stateful(stage):
     await stage.start(outage(stage, math.inf))
     await asyncio.gather(
         stage.call("path", path="agents/a1/messages"),
+        stage.call("unknown", path="tickets/7/messages"),
         stage.call("field", conversation_id="c1"),
         stage.call("container", path="responses", tools=[{"type": "code_interpreter", "container": "c1"}]),
         stage.call("stateless", path="responses", tools=[{"type": "code_interpreter", "container": {"type": "auto"}}]),

@@ -47,7 +47,7 @@ def test_a_hold_does_not_save_a_run_whose_client_has_sent_it_again(seen):
 def test_a_call_that_changes_stored_state_is_sent_once(seen):
     received = dict(seen["stateful"])
     assert received.pop("stateless") > 1
-    assert received == {"path": 1, "field": 1, "container": 1}
+    assert received == {"path": 1, "unknown": 1, "field": 1, "container": 1}
 
 
 def test_held_calls_do_not_wait_for_the_answer_to_a_long_probe(seen):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import math
 import random
-import re
 import time
 import zlib
 from collections.abc import Collection, Hashable, Iterator
@@ -19,11 +18,12 @@ from cachetools import LRUCache, TTLCache
 from agentscaler.gate.egress.body import Body
 from agentscaler.gate.egress.call_timeout import CallTimeout
 from agentscaler.gate.egress.rate_limit import CURRENT_SECONDS, OVERLOAD_SHARE, STUCK_SECONDS, RateLimits
+from agentscaler.gate.egress.repeatable import is_repeatable
 from agentscaler.gate.egress.retry_budget import FREE_RETRIES, MAX_PROBE_SECONDS, RetryBudget, Turn
 from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import BreakerState, Provider, Runtime
 from agentscaler_runtime.routes import MAX_ROUTES, CallHistory, Route
-from agentscaler_runtime.target import Operation, Target, top_level_field
+from agentscaler_runtime.target import Operation, Target
 from agentscaler_runtime.upstream import client_retries
 
 EMBEDDINGS: Final = "/embeddings"
@@ -41,17 +41,6 @@ _SPACING_SECONDS: Final = 4.0
 """Delay of a client's first retry after a 502 or 504, which only the client may repeat. Later ones wait twice that."""
 _POLL_SECONDS: Final = 0.25
 _ANSWER_DECAY: Final = 0.9
-_STATELESS: Final = re.compile(
-    r"(/(moderations|rerank|count_tokens|input_tokens|tokenize|interactions|images/\w+|audio/(speech|trans\w+))"
-    r"|:(countTokens|predict))/?$"
-)
-"""Calls other than generation and embedding that only compute an answer."""
-_STATEFUL_PATH: Final = re.compile(r"./(agents|assistants|chats|conversations|sessions)/[^/]+/")
-_STATEFUL_FIELD: Final = re.compile(
-    rb'"background"\s*:\s*true|"(conversation|(conversation|chat|thread)_id)"\s*:\s*["{]'
-)
-_REMOTE_TOOL: Final = re.compile(rb'"type"\s*:\s*"mcp(_server)?"|"mcp_servers"\s*:\s*\[\s*\{|"container"\s*:\s*"')
-"""An MCP server or a kept container. The provider may have acted on it before the model's next turn fails."""
 
 
 @dataclass(slots=True)
@@ -165,7 +154,7 @@ class Hold:
         self.request, self._route = request, provider.route(target)
         self.health = holds.health(self._route)
         self.applies = self.health.holds
-        self.is_repeatable = self.applies and _creates_nothing(request, target, body)
+        self.is_repeatable = self.applies and is_repeatable(request.method, request.path, target.model, body.content)
         self.history = CallHistory(
             counted=retries > 0, release_at=timeout.release_at, counts_rate_limits=False, is_paced=True
         )
@@ -348,12 +337,3 @@ class Hold:
 
     def _identity(self) -> Hashable:
         return id(self._kind), len(self.body.content), zlib.crc32(self.body.content)
-
-
-def _creates_nothing(request: web.BaseRequest, target: Target, body: Body) -> bool:
-    if request.method in ("GET", "HEAD"):
-        return True
-    computes = target.operation is not Operation.OTHER or (request.method == "POST" and _STATELESS.search(request.path))
-    if not computes or _STATEFUL_PATH.search(request.path):
-        return False
-    return not (top_level_field(_STATEFUL_FIELD, body.content) or _REMOTE_TOOL.search(body.content))
