@@ -5,6 +5,7 @@ import json
 import logging
 import math
 import random
+import socket
 import tempfile
 import time
 from collections import Counter
@@ -30,7 +31,8 @@ class Stage:
     def now(self):
         return time.monotonic() - self._began
 
-    async def start(self, answer, workers=64, **options):
+    async def start(self, answer, workers=64, work=None, **options):
+        """Without `answer`, the provider drops connection attempts. `work` replaces the call of a run."""
         from agentscaler.gate.serve import Options, serve  # noqa: PLC0415 (modules bind the clock when imported)
         from agentscaler.gate.transport.address import Address  # noqa: PLC0415
 
@@ -42,19 +44,25 @@ class Stage:
 
         async def agent(request):
             prompt = await request.text()
-            status = await self.call(prompt, retries=2)
+            status = await (work(prompt) if work else self.call(prompt, retries=2))
             (self.finished if status == 200 else self.failed).append(prompt)
             return web.Response(status=200 if status == 200 else 502)
 
         self._listen, admin, self._egress = (Address(HOST, free_port()) for _ in range(3))
         directory = Path(self._stack.enter_context(tempfile.TemporaryDirectory()))
-        options |= {"providers": {"main": await self._serve(provider)}, "egress_listen": self._egress}
+        url = await self._serve(provider) if answer else self._full_backlog()
+        options |= {"providers": {"main": url}, "egress_listen": self._egress}
         options = Options(await self._serve(agent), self._listen, admin, directory, workers, **options)
         self._stack.callback(asyncio.create_task(serve(options)).cancel)
         session = ClientSession(connector=TCPConnector(force_close=True), timeout=ClientTimeout())
         self._session = await self._stack.enter_async_context(session)
         await asyncio.sleep(2)
         self._began = time.monotonic()
+
+    def _full_backlog(self):
+        address = self._stack.enter_context(socket.create_server((HOST, 0), backlog=0)).getsockname()
+        self._stack.enter_context(socket.create_connection(address))
+        return URL(f"http://{HOST}:{address[1]}")
 
     async def _serve(self, handler):
         """Start a server that ignores disconnects."""
@@ -123,6 +131,35 @@ async def hang_with_header(stage):
         calls = (stage.call("", timeout_seconds=20, headers={"X-Agentscaler-Max-Hold": "0"}) for _ in range(count))
         results = await asyncio.gather(*calls)
     return results
+
+
+async def dropped(stage):
+    await stage.start(None, never_hold=frozenset({"main/embeddings"}))
+    held = stage.call("", headers={"X-Agentscaler-Max-Hold": "0"})
+    return await asyncio.gather(stage.timed(stage.call("", path="embeddings")), stage.timed(held))
+
+
+async def falls_back(stage, answer, errors):
+    """Return the failed runs of 60, and the duration of the last. The agent handles only these errors."""
+
+    async def work(prompt):
+        return await asyncio.sleep(1, 200) if await stage.call(prompt, timeout_seconds=20) in errors else 502
+
+    await stage.start(answer, work=work, never_hold=frozenset({"main"}))
+    seconds = await asyncio.gather(*(stage.run(str(each), each) for each in range(60)))
+    return len(stage.failed), min(seconds[-3:])
+
+
+async def catches_timeouts(stage):
+    return await falls_back(stage, outage(stage, 0, call_seconds=50), ["timeout"])
+
+
+async def catches_connect_timeouts(stage):
+    return await falls_back(stage, None, ["timeout"])
+
+
+async def catches_both(stage):
+    return await falls_back(stage, outage(stage, 0, call_seconds=50), ["timeout", "connection error"])
 
 
 def outage(stage, seconds, call_seconds=1):
@@ -237,6 +274,6 @@ async def play(scene):
 if __name__ == "__main__":
     logging.disable(logging.WARNING)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, bad_prompt, short_hold)
-    scenes += (tight_limit, late)
+    scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -7,6 +7,7 @@ from itertools import pairwise
 
 import pytest
 
+from agentscaler.gate.egress.early_failure import SUSPENDED_SECONDS, EarlyFailures
 from agentscaler.gate.egress.rate_limit import BLOCKED_SECONDS, PROMPT_SECONDS, RateLimits
 from agentscaler.gate.egress.retry_budget import FREE_RETRIES, MAX_TOKENS, RetryBudget, Turn
 from agentscaler.gate.provider_wait import (
@@ -136,6 +137,19 @@ def test_the_newest_call_probes_and_the_end_of_an_outage_releases_all():
     for each in turns:
         assert budget.grants(each, 50)
         budget.waiting.remove(each)
+
+
+def test_early_failures_pause_only_if_many_runs_fail_with_them():
+    failures = EarlyFailures()
+    failures.run_failed(0)
+    for now in range(1, 101):
+        failures.call_failed(now, is_retry=False)
+        if now % 20 == 0:
+            failures.run_failed(now)
+    assert failures.are_allowed(100)
+    for _ in range(2):
+        failures.run_failed(100)
+    assert (failures.are_allowed(101), failures.are_allowed(100 + SUSPENDED_SECONDS)) == (False, True)
 
 
 @dataclass

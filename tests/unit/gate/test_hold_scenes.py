@@ -40,6 +40,21 @@ def test_an_open_breaker_sends_a_call_that_limits_its_own_hold(seen):
     assert seen["hang_with_header"] == ["timeout"] * 3
 
 
+def test_only_a_call_that_is_not_held_gets_the_connect_timeout_of_its_sdk(seen):
+    not_held, (status, seconds) = seen["dropped"]
+    assert not_held == ["connection error", pytest.approx(5)]
+    assert (status, seconds >= 10) == (502, True)
+
+
+@pytest.mark.parametrize("scene", ["catches_timeouts", "catches_connect_timeouts"])
+def test_an_agent_that_fails_on_a_connection_error_gets_its_timeouts_again(seen, scene):
+    assert seen[scene] == [1, pytest.approx(21)]
+
+
+def test_an_agent_that_handles_a_connection_error_keeps_failing_fast(seen):
+    assert seen["catches_both"] == [0, pytest.approx(1)]
+
+
 def test_a_hold_does_not_save_a_run_whose_client_has_sent_it_again(seen):
     assert seen["client_leaves"] == ["sent again"]
 

@@ -17,6 +17,8 @@ MAX_HOLD_HEADER: Final = "X-Agentscaler-Max-Hold"
 """The request header with which a client limits the hold time, in seconds."""
 _TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout", "x-server-timeout")
 """Headers in which SDKs state their timeout: OpenAI's and Anthropic's for Python, their other SDKs, and Google's."""
+CONNECT_SECONDS, SDK_CONNECT_SECONDS, SDK_READ_SECONDS = 10.0, 5.0, 600.0
+"""The gate's connect timeout, and the default timeouts of the SDKs for Python. No SDK states its connect timeout."""
 _NEARLY: Final = 0.95
 
 
@@ -29,6 +31,7 @@ class CallTimeout:
             monotonic clock, and may be infinite.
         asks_for_hold: Whether the client has stated how long the call may be held.
         is_capped: Whether the user has, and the client has not.
+        connect_seconds: How long the client would wait for a connection by default.
         sdk_may_retry: Whether this is an SDK's first attempt, and the client has not stated it.
 
     Raises:
@@ -38,6 +41,7 @@ class CallTimeout:
     def __init__(self, headers: Mapping[str, str], max_hold_seconds: float | None = None) -> None:
         self._heard_at = time.monotonic()
         self.seconds = next((seconds for name in _TIMEOUT_HEADERS if (seconds := _seconds(headers.get(name)))), None)
+        self.connect_seconds = SDK_CONNECT_SECONDS if _TIMEOUT_HEADERS[0] in headers else CONNECT_SECONDS
         # Leave the other half of the timeout for the provider's response.
         half = self.seconds / 2 if self.seconds else math.inf
         self.asks_for_hold = MAX_HOLD_HEADER in headers

@@ -16,7 +16,8 @@ from aiohttp import web
 from cachetools import LRUCache, TTLCache
 
 from agentscaler.gate.egress.body import Body
-from agentscaler.gate.egress.call_timeout import CallTimeout
+from agentscaler.gate.egress.call_timeout import SDK_READ_SECONDS, CallTimeout
+from agentscaler.gate.egress.early_failure import EarlyFailures
 from agentscaler.gate.egress.rate_limit import CURRENT_SECONDS, OVERLOAD_SHARE, STUCK_SECONDS, RateLimits
 from agentscaler.gate.egress.repeatable import is_repeatable
 from agentscaler.gate.egress.retry_budget import FREE_RETRIES, MAX_PROBE_SECONDS, RetryBudget, Turn
@@ -32,7 +33,7 @@ MAX_OVERTAKEN: Final = 6
 """A request that fails this often while other calls succeed has a fault of its own."""
 REFUSAL_SECONDS: Final = 2.0
 """A server error that comes later after the upload may have followed the work."""
-HANG_SECONDS: Final = 5.0
+HANG_SECONDS: Final = 4.5
 """While failures take this long, an open breaker answers the calls that are not held."""
 SHORT_TIMEOUT_SECONDS: Final = 15.0
 """A client that waits no longer than this gets its timeout, which no quick answer can imitate."""
@@ -85,7 +86,8 @@ class Holds:
 
     def __init__(self, runtime: Runtime, work: Work, never: Collection[str] = ()) -> None:
         self.runtime, self.work, self._never = runtime, work, never
-        self.limits = RateLimits()
+        self.limits, self.early_failures = RateLimits(), EarlyFailures()
+        work.on_server_error = self.early_failures.run_failed
         self.waiting: set[Hold] = set()
         self.returned: TTLCache[Hashable, list[tuple[int, float]]] = TTLCache(2_000, 60)
         """The number of failures, and the time of the first, of each call whose client has just got a 429. Several
@@ -264,6 +266,12 @@ class Hold:
         self._remember()
         return False
 
+    def keeps_connecting(self) -> bool:
+        """Return whether a call that is not held outlasts a connect timeout, so that its client times out itself."""
+        # An SDK's option `timeout` also replaces its connect timeout.
+        is_chosen = (self.timeout.seconds or math.inf) < SDK_READ_SECONDS
+        return not self.applies and is_chosen and not self._fails_early()
+
     @property
     def _is_probe(self) -> bool:
         return self._was_open or (self._turn.failures > 0 and self._status != 429)
@@ -300,8 +308,15 @@ class Hold:
         has_429 = self._is_throttled and self._failed_at < math.inf
         hang_seconds = self.health.hang_seconds
         would_hang = is_open and SHORT_TIMEOUT_SECONDS < (self.timeout.seconds or hang_seconds) <= hang_seconds
-        has_fallback = self.timeout.is_capped or (not self.applies and self._retries <= FREE_RETRIES)
-        return not (has_429 or (would_hang and has_fallback))
+        if self.applies:
+            return not (has_429 or (would_hang and self.timeout.is_capped))
+        return not (would_hang and self._retries <= FREE_RETRIES and self._fails_early())
+
+    def _fails_early(self) -> bool:
+        now, failures = time.monotonic(), self._holds.early_failures
+        if is_allowed := failures.are_allowed(now):
+            failures.call_failed(now, is_retry=self._retries > 0)
+        return is_allowed
 
     @property
     def _is_throttled(self) -> bool:

@@ -16,6 +16,7 @@ from aiohttp import (
     ClientResponse,
     ClientSession,
     ClientSSLError,
+    ClientTimeout,
     ConnectionTimeoutError,
     web,
 )
@@ -139,6 +140,10 @@ class ProviderCall:
             allow_redirects=False,
             proxy=to.upstream.proxy,
             ssl=to.upstream.tls,
+            # A fallback must not wait longer than without a gate, however many addresses the provider has.
+            timeout=to.session.timeout
+            if self._hold.applies
+            else ClientTimeout(connect=self._client_timeout.connect_seconds),
         ) as provider_response:
             start = ResponseStart(provider_response.status, provider_response.headers)
             # The stream of a session may send nothing until its client has seen the headers.
@@ -210,6 +215,8 @@ class ProviderCall:
             self._has_warned = True
             log.warning("Provider %s did not respond: %s", name, reason(error))
         if not recipient.begun and self._hold.failed(None if _never_connected(error) else 502):
+            return None
+        if isinstance(error, ConnectionTimeoutError) and self._hold.keeps_connecting():
             return None
         return self._error(502, f"Provider {name} did not respond.", 1, is_silent=True)
 

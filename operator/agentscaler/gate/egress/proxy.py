@@ -14,7 +14,7 @@ from yarl import URL
 from agentscaler.gate.egress.body import ALL_BODIES_BYTES, Body, BufferPool
 from agentscaler.gate.egress.cache.request import Scope, cache_key
 from agentscaler.gate.egress.cache.response_cache import CachedCall, ResponseCache
-from agentscaler.gate.egress.call_timeout import CallTimeout
+from agentscaler.gate.egress.call_timeout import CONNECT_SECONDS, CallTimeout
 from agentscaler.gate.egress.follow_up import FollowUps
 from agentscaler.gate.egress.hold import EMBEDDINGS, Hold, Holds
 from agentscaler.gate.egress.metrics import EgressMetrics
@@ -33,7 +33,6 @@ PROVIDERS: Final = {
 }
 _KEPT_SECONDS: Final = 4.0
 """Maximum idle time of a reused connection. uvicorn, which often serves self-hosted models, closes it after 5 s."""
-_CONNECT_SECONDS: Final = 10.0
 _SPACE_POLL_SECONDS: Final = 0.25
 
 
@@ -122,7 +121,7 @@ class EgressProxy:
         return self._pool.used_bytes + (0 if self._cache is None else self._cache.in_transit_bytes)
 
     async def __aenter__(self) -> Self:
-        self._session = session(kept_seconds=_KEPT_SECONDS, connect_seconds=_CONNECT_SECONDS)
+        self._session = session(kept_seconds=_KEPT_SECONDS, connect_seconds=CONNECT_SECONDS)
         return self
 
     async def __aexit__(self, *_: object) -> None:

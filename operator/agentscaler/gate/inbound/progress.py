@@ -179,7 +179,7 @@ class Progress:
 
     def ended(self) -> None:
         """Release what the request holds, however it ended."""
-        self._work.run_ended(self, failed=self.abandoned or not 0 < self._status < 400)
+        self._work.run_ended(self, failed=self.abandoned or not 0 < self._status < 400, status=self._status)
         if self._posts_to is not None and self._status != 202:
             for each in self._messages:
                 self._posts_to.refused(each)

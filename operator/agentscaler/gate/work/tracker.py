@@ -63,6 +63,8 @@ class Work:
         self.call_refused_at = -math.inf
         """When the egress proxy last responded to a provider call with 429 or 503."""
         self.ended_runs = 0
+        self.on_server_error: Callable[[float], None] = lambda _: None
+        """Takes the time at which the agent has answered a run with a server error."""
         self._running = running
         self._open: dict[OpenRequest, float] = {}
         self._assumed: dict[Hashable, float] = {}
@@ -124,13 +126,15 @@ class Work:
         self._runs[run] = self.clock()
         self.background.run_started(run)
 
-    def run_ended(self, run: object, *, failed: bool) -> None:
+    def run_ended(self, run: object, *, failed: bool, status: int = 0) -> None:
         """Record the end of a request, which need not have started."""
         if self._runs.pop(run, None) is not None:
             self.ended_runs += 1
             self.background.run_ended(run)
             if failed:
                 self._failed_at = self.clock()
+            if status >= 500:
+                self.on_server_error(self.clock())
 
     def only_new_runs_since(self, at: float) -> bool:
         """Return whether all work of the agent began after a time, and no run has failed since then."""
