@@ -54,6 +54,9 @@ class Providers(Protocol):
     def worked_at(self) -> float:
         """Return when any target whose calls are held was last sent a call that succeeded."""
 
+    def useful_wait_seconds(self) -> float:
+        """Return for how long a run can wait and still finish before its client leaves."""
+
 
 class _Wait:
     """The recent moments at which one cause has held back the queue.
@@ -132,12 +135,14 @@ class ProviderWait:
         limiter, now = self._runtime.limiter, self._clock()
         while self._starts and self._starts[0] < now - RATE_LIMIT_SECONDS:
             self._starts.popleft()
-        if not limiter.waiting or (cause := self._cause()) is None:
+        if self._providers is None or not limiter.waiting or (cause := self._cause()) is None:
             return
         if routes := {each for each in limiter.waiting_routes() if each not in self._free}:
             self._held.inc(_TICK_SECONDS)
             until = latest = self._waits[cause].tick(now)
-            if cause is RejectReason.RATE_LIMIT:
+            if cause is RejectReason.BREAKER:  # a later start would act, and so would the client's next attempt
+                until = latest = max(until, now - self._providers.useful_wait_seconds())
+            else:
                 sooner = self._overload.tick(now)
                 until = max(until, sooner) if limiter.waiting > len(self._starts) else until
             limiter.refuse_waiting(cause, _RETRY_SECONDS, arrived_until=until, routes=routes, light_until=latest)

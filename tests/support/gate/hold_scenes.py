@@ -26,6 +26,7 @@ class Stage:
 
     def __init__(self, stack):
         self._stack, self.received, self.finished, self.failed = stack, Counter(), [], []
+        self.responses = Counter()
 
     @property
     def now(self):
@@ -98,7 +99,8 @@ class Stage:
         await asyncio.sleep(after_seconds)
         with suppress(TimeoutError):
             async with asyncio.timeout(patience_seconds):
-                (await self._session.post(f"http://{self._listen}/run", data=prompt)).close()
+                async with self._session.post(f"http://{self._listen}/run", data=prompt) as response:
+                    self.responses[prompt] = response.status
         return self.now - after_seconds
 
 
@@ -175,6 +177,31 @@ async def client_leaves(stage):
     await stage.run("sent again", after_seconds=5)
     await asyncio.sleep(30)
     return stage.finished
+
+
+async def recovers_unnoticed(stage):
+    """The provider recovers between the last attempt of a held call and the timeout of its run's client."""
+    await stage.start(outage(stage, 19.9))
+    await stage.run("left", patience_seconds=20)
+    await asyncio.sleep(10)
+    return stage.finished
+
+
+async def clients_retry(stage):
+    """Clients send a run again if it fails or takes 15 s. Return the runs that acted, with repetitions."""
+
+    async def send(number):
+        await stage.run(str(number), number / 2, patience_seconds=15)
+        while stage.responses[str(number)] != 200:
+            await stage.run(str(number), 1, patience_seconds=15)
+
+    async def answer(*_):
+        return 503 if 3 < stage.now < 35 else await asyncio.sleep(2, 200)
+
+    await stage.start(answer)
+    await asyncio.gather(*map(send, range(40)))
+    await asyncio.sleep(10)
+    return sorted(map(int, stage.finished))
 
 
 async def stateful(stage):
@@ -275,5 +302,6 @@ if __name__ == "__main__":
     logging.disable(logging.WARNING)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, bad_prompt, short_hold)
     scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
+    scenes += (recovers_unnoticed, clients_retry)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -19,6 +19,7 @@ from agentscaler.gate.provider_wait import (
     SCOUT_SECONDS,
     ProviderWait,
 )
+from agentscaler.gate.work.patience import Patience
 from agentscaler_runtime import CircuitOpenError, RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission
 from agentscaler_runtime.target import Operation, Target
@@ -152,6 +153,19 @@ def test_early_failures_pause_only_if_many_runs_fail_with_them():
     assert (failures.are_allowed(101), failures.are_allowed(100 + SUSPENDED_SECONDS)) == (False, True)
 
 
+def test_only_a_timeout_that_all_clients_share_is_learned():
+    def learned(*waits, longest=0, now=0):
+        patience = Patience()
+        for each in waits:
+            patience.client_left(0, each)
+        patience.client_waits(longest)
+        return patience.seconds(now)
+
+    assert learned(4, 30.1, 30, 30.2, longest=30.3) == 30
+    assert {learned(30, 30), learned(30, 12, 30), learned(30, 30, 30, longest=31)} == {math.inf}
+    assert learned(30, 30, 30, now=61) == math.inf
+
+
 @dataclass
 class Providers:
     down: bool = False
@@ -168,6 +182,9 @@ class Providers:
         return self.served
 
     worked_at = served_at
+
+    def useful_wait_seconds(self):
+        return math.inf
 
 
 @pytest.fixture

@@ -59,6 +59,14 @@ def test_a_hold_does_not_save_a_run_whose_client_has_sent_it_again(seen):
     assert seen["client_leaves"] == ["sent again"]
 
 
+def test_the_end_of_a_hold_does_not_save_a_run_whose_client_has_left(seen):
+    assert seen["recovers_unnoticed"] == []
+
+
+def test_no_run_acts_twice_if_an_outage_ends_as_its_client_gives_up(seen):
+    assert seen["clients_retry"] == list(range(40))
+
+
 def test_a_call_that_changes_stored_state_is_sent_once(seen):
     received = dict(seen["stateful"])
     assert received.pop("stateless") > 1

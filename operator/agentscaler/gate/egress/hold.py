@@ -20,7 +20,7 @@ from agentscaler.gate.egress.call_timeout import SDK_READ_SECONDS, CallTimeout
 from agentscaler.gate.egress.early_failure import EarlyFailures
 from agentscaler.gate.egress.rate_limit import CURRENT_SECONDS, OVERLOAD_SHARE, STUCK_SECONDS, RateLimits
 from agentscaler.gate.egress.repeatable import is_repeatable
-from agentscaler.gate.egress.retry_budget import FREE_RETRIES, MAX_PROBE_SECONDS, RetryBudget, Turn
+from agentscaler.gate.egress.retry_budget import BLIP_SECONDS, FREE_RETRIES, MAX_PROBE_SECONDS, RetryBudget, Turn
 from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import BreakerState, Provider, Runtime
 from agentscaler_runtime.routes import MAX_ROUTES, CallHistory, Route
@@ -69,10 +69,17 @@ class _Health:
 
 @dataclass(slots=True)
 class _Call:
-    """What an SDK's attempts of one call share. Once its hold is spent, they are sent as without a gate."""
+    """What an SDK's attempts of one call share.
+
+    Attributes:
+        is_spent: Whether its hold is over. Further attempts are sent as without a gate.
+        is_futile: Whether only the hold could save its run, whose client leaves and may send the run again.
+    """
 
     arrived_at: float
     is_spent: bool = False
+    is_futile: bool = False
+    held_seconds: float = 0.0
 
 
 class Holds:
@@ -129,6 +136,10 @@ class Holds:
         """Return when any target whose calls are held was last sent a call that succeeded."""
         return max((each.route.worked_at for each in self._targets.values() if each.holds), default=-math.inf)
 
+    def useful_wait_seconds(self) -> float:
+        """Return for how long a run can wait and still finish before its client leaves."""
+        return self.work.useful_wait_seconds()
+
 
 class Hold:
     """Decides when each attempt of one request is sent.
@@ -138,6 +149,7 @@ class Hold:
         is_repeatable: Whether the call may be held and creates nothing, so that it can be sent twice.
         history: What the circuit breaker knows about the call.
         health: The state of its target.
+        call: What it shares with the SDK's other attempts.
         has_waited: Whether the request has been held.
     """
 
@@ -162,15 +174,17 @@ class Hold:
         )
         self.has_waited, self._retries = False, retries
         self._kind = holds.limits.kind(provider.name, target, request.headers, body.content)
-        self._call = (holds.calls.get((self._identity(), retries)) if retries else None) or _Call(now)
-        spacing = _SPACING_SECONDS * min(retries, 2) if self.applies and self._route.last_status in (502, 504) else 0
-        self._turn = Turn(now, now + min(spacing, self._left_seconds_of_outage()) if spacing else now)
+        self.call = (holds.calls.get((self._identity(), retries)) if retries else None) or _Call(now)
+        if self.call.is_futile:  # the run that is sent again has the same prompt
+            holds.calls.pop((self._identity(), retries), None)
         alike = holds.returned.get(self._identity()) if holds.returned else None
         earlier = alike.pop(0) if alike else None
         self._throttled, self._throttled_since = earlier or (0, now)
         self._earlier_seconds = -math.inf if timeout.asks_for_hold else earlier and now - self._throttled_since
         # The client's retry after a 429 needs the budget too, because refused calls may count against the limit.
         self._status: int | None = 429 if earlier else None
+        spacing = _SPACING_SECONDS * min(retries, 2) if self.applies and self._route.last_status in (502, 504) else 0
+        self._turn = Turn(now, now + min(spacing, self._left_seconds_of_outage()) if spacing else now)
         self._turn.failures = 1 if earlier else 0
         self._sent_at, self._failed_at, self._overtaken, self._was_open = now, math.inf, 0, False
 
@@ -195,9 +209,10 @@ class Hold:
             with self._route.in_use():
                 while (is_sent := self._decide()) is None:
                     due_seconds = self._turn.due_at - time.monotonic()
-                    await asyncio.sleep(due_seconds if 0 < due_seconds < _POLL_SECONDS else _POLL_SECONDS)
+                    await asyncio.sleep(seconds := due_seconds if 0 < due_seconds < _POLL_SECONDS else _POLL_SECONDS)
                     self.has_waited = True
-                    self._call.is_spent |= self.timeout.left_seconds <= 0
+                    self.call.held_seconds += seconds
+                    self.call.is_spent |= self.timeout.left_seconds <= 0
         finally:
             budget.waiting.remove(self._turn)
             self._holds.waiting.remove(self)
@@ -256,13 +271,13 @@ class Hold:
         pause = max(delay_seconds, min(turn.failures / 2, 1 if status == 429 else 2))
         turn.due_at = now + pause * random.uniform(1, 1.5)  # noqa: S311 (calls that failed together must not return together)
         if status != 429 and turn.failures > FREE_RETRIES and self._route.worked_at > self.history.failed_at:
-            self._call.is_spent |= self._holds.runtime.limiter.waiting > 0  # its worker could serve a run that works
+            self.call.is_spent |= self._holds.runtime.limiter.waiting > 0  # its worker could serve a run that works
         if self._is_safe(status, now) and self._overtaken < MAX_OVERTAKEN:
             if pause <= (left_seconds := self._left_seconds()):
                 turn.due_at = min(turn.due_at, now + max(pause, left_seconds - _POLL_SECONDS))
                 return True
-            self._call.is_spent |= turn.failures > 1 and self.timeout.left_seconds < pause
-        self._call.is_spent &= not delay_seconds  # the provider expects the client's retry to succeed
+            self.call.is_spent |= turn.failures > 1 and self.timeout.left_seconds < pause
+        self.call.is_spent &= not delay_seconds  # the provider expects the client's retry to succeed
         self._remember()
         return False
 
@@ -293,6 +308,10 @@ class Hold:
     def _decide(self) -> bool | None:
         """Return whether the call is sent now or not at all, or None if it waits."""
         now, budget, is_open = time.monotonic(), self.health.budget, self._holds.is_open(self._route)
+        if self.applies and (is_open or self.call.held_seconds > BLIP_SECONDS) and self._lacks_client:
+            self.call.is_futile = True
+        if self.call.is_futile and self._retries <= FREE_RETRIES:
+            return False
         if not self._turn.failures and self._route.worked_at > self._turn.arrived_at:
             return True  # a later call has succeeded, so there is no outage to wait for
         # Pods share a limit. With the budget alone, one that has few successes would fall further behind.
@@ -323,9 +342,13 @@ class Hold:
         return self._status == 429 and self.health.budget.is_throttled
 
     @property
+    def _lacks_client(self) -> bool:
+        work, at = self._holds.work, self.call.arrived_at
+        return work.is_orphaned(at) or (self._status != 429 and work.is_overdue(at))
+
+    @property
     def _is_over(self) -> bool:
-        # A client that has left may send its run again. If the hold saved this one, the work would be done twice.
-        return self._call.is_spent or self._holds.work.is_orphaned(self._call.arrived_at)
+        return self.call.is_spent or self._lacks_client
 
     def _left_seconds(self) -> float:
         if self._is_over or not self._is_throttled:
@@ -345,7 +368,7 @@ class Hold:
 
     def _remember(self) -> None:
         if self.applies:
-            self._holds.calls[self._identity(), self._retries + 1] = self._call
+            self._holds.calls[self._identity(), self._retries + 1] = self.call
         if self._status == 429 and self.is_repeatable:
             alike = self._holds.returned.get(self._identity(), [])
             self._holds.returned[self._identity()] = [*alike, (self._throttled, self._throttled_since)]

@@ -173,7 +173,8 @@ class Progress:
         if not self._status or self._awaits_result or _LANGGRAPH_RUN.search(self._path):
             self.abandoned = True
             if not self._ends_with_client:
-                self._work.run_abandoned(self._work.clock() - self._sent_at, has_responded=bool(self._status))
+                seconds = self._work.clock() - self._sent_at
+                self._work.run_abandoned(seconds, has_responded=bool(self._status), run=self)
         else:
             self.completed()  # many clients close a stream at its last event
 

@@ -7,7 +7,7 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import contextmanager
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 
 from aiohttp import web
 from prometheus_client import CollectorRegistry, Counter, Gauge
@@ -15,6 +15,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge
 from agentscaler.gate.protocols.polling import PollingSessions
 from agentscaler.gate.transport.http import REFUSAL_STATUSES
 from agentscaler.gate.work.background import BackgroundRuns
+from agentscaler.gate.work.patience import Patience
 from agentscaler_runtime.socket_activity import MessageActivity
 
 UNSEEN_SECONDS: Final = 60.0
@@ -26,6 +27,7 @@ _BACKGROUND_AGENT_SECONDS: Final = 600.0
 _MAX_ASSUMED: Final = 1_000
 _RECENT_RUNS: Final = 100
 _RUN_TIME_MARGIN: Final = 1.5
+_TOGETHER_SECONDS: Final = 0.1
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -70,6 +72,7 @@ class Work:
         self._assumed: dict[Hashable, float] = {}
         self._run_seconds: deque[float] = deque(maxlen=_RECENT_RUNS)
         self._abandoned: deque[tuple[float, float]] = deque(maxlen=_RECENT_RUNS)
+        self._patience = Patience()
         self._runs: dict[object, float] = {}
         """The runs that have reached the agent, with the time. The oldest is first."""
         self._calls = 0
@@ -146,6 +149,27 @@ class Work:
         oldest = next(iter(self._runs.values()), math.inf)
         return at < oldest and any(began <= at <= left for began, left in self._abandoned)
 
+    def is_overdue(self, at: float) -> bool:
+        """Return whether the runs that were open at a time can no longer finish before their clients leave.
+
+        The run that started last has the most time left. Of several that left the queue together, the oldest decides,
+        because their calls cannot be told apart.
+        """
+        if (useful_seconds := self.useful_wait_seconds()) == math.inf:
+            return False
+        since = max((began for began in self._runs.values() if began <= at), default=at) - _TOGETHER_SECONDS
+        return any(
+            since < began <= at and self._waited_seconds(run) > useful_seconds for run, began in self._runs.items()
+        )
+
+    def useful_wait_seconds(self) -> float:
+        """Return for how long a run can wait and still finish before its client leaves. Infinity if that is unknown."""
+        self._patience.client_waits(self._waited_seconds(next(iter(self._runs), None)))
+        if (seconds := self._patience.seconds(self.clock())) == math.inf:
+            return seconds
+        runs = sorted(self._run_seconds) or [math.inf]
+        return max(seconds / 2, seconds - _RUN_TIME_MARGIN * runs[len(runs) // 2])
+
     def oldest_run_seconds(self) -> float:
         """Return the age of the oldest open run, or 0 if there is none."""
         now = self.clock()
@@ -180,7 +204,7 @@ class Work:
         """Record how long the agent took for a run."""
         self._run_seconds.append(seconds)
 
-    def run_abandoned(self, seconds: float, *, has_responded: bool = False) -> None:
+    def run_abandoned(self, seconds: float, *, has_responded: bool = False, run: object = None) -> None:
         """Record that a client left after the agent had worked on its run for some time.
 
         Many servers continue after a disconnect, and nothing shows when they finish. Recent runs give an estimate.
@@ -190,6 +214,7 @@ class Work:
         self._background_at = now = self.clock()
         if not has_responded:  # otherwise the client may resume the run, instead of sending it again
             self._abandoned.append((now - seconds, now))
+            self._patience.client_left(now, self._waited_seconds(run))
 
     def counting_calls(self, handler: Handler) -> Handler:
         """Wrap the handler of the egress proxy, so that provider calls outside of runs count as work."""
@@ -218,6 +243,11 @@ class Work:
             self._call_ended_at = self.clock()
             if outside:
                 self._background_at = self._call_ended_at
+
+    def _waited_seconds(self, run: object) -> float:
+        """Return the time since a request arrived, including its time in the queue."""
+        now = self.clock()
+        return now - self._open.get(cast("OpenRequest", run), now)
 
     def _background_calls(self, now: float) -> int:
         """Count the calls that no run explains. A pause between calls counts only after signs of background work."""
