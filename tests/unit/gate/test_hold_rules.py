@@ -75,6 +75,15 @@ def test_retries_need_the_budget_once_a_limit_has_refused_everything_for_a_while
     assert not kind.refills(6)
 
 
+@pytest.mark.parametrize(("block_seconds", "refills"), [(2.3, True), (8, False)])
+def test_a_short_run_of_refusals_does_not_leave_a_pod_behind_the_others(block_seconds, refills):
+    kind = RateLimits().kind(*CHAT)
+    for now in (0, block_seconds):
+        kind.throttled(now, failures=0)
+    kind.succeeded(10, failures=1)
+    assert kind.refills(10) == refills
+
+
 def test_a_limit_is_worth_a_retry_only_after_it_has_passed():
     kind = RateLimits().kind(*CHAT)
     kind.succeeded(0, failures=0)

@@ -21,6 +21,8 @@ STUCK_SECONDS, OVERLOAD_SHARE = 1.5, 0.25
 """A limit is an overload if it has held a call for this long, and refuses this share of new calls. Less happens by
 chance, or to a prompt that is too large."""
 _SMOOTHING, _BLOCK_SECONDS, _DISTRUST_SECONDS = 0.1, 2.0, 60.0
+_DISTRUST_FACTOR: Final = 10.0
+"""Each further second of a block costs this much trust. Short ones happen by chance if other pods take the quota."""
 CURRENT_SECONDS, _KNOWN_SECONDS = 15.0, 600.0
 _MAX_KINDS: Final = 256
 _TENANT_OR_TIER: Final = re.compile(rb'"(?:user|user_id|safety_identifier|service_tier)"\s*:\s*"([^"]{0,256})')
@@ -35,6 +37,7 @@ class Kind:
         refused_share: The moving average of the first attempts that were throttled.
         refused_since: The first 429 since the last success.
         blocked_at: When calls last got nothing but 429 for a while.
+        distrusted_until: Until when the limit is suspected of counting refused calls.
         has_resumed: Whether any call has succeeded after a 429.
     """
 
@@ -46,6 +49,7 @@ class Kind:
     refused_share: float = 0.0
     refused_since: float = math.inf
     blocked_at: float = -math.inf
+    distrusted_until: float = -math.inf
     has_resumed: bool = False
 
     def recovers(self, now: float) -> bool:
@@ -54,7 +58,7 @@ class Kind:
 
     def refills(self, now: float) -> bool:
         """Return whether the limit keeps admitting calls. One that counts refusals admits none for a while."""
-        return self.recovers(now) and now - self.blocked_at > _DISTRUST_SECONDS
+        return self.recovers(now) and now > self.distrusted_until
 
     def is_worth_a_retry(self, now: float) -> bool:
         """Return whether the limit has been seen to pass. A futile retry may take the quota of another run."""
@@ -72,8 +76,9 @@ class Kind:
     def throttled(self, now: float, failures: int) -> None:
         """Record a 429 for a call that was throttled this often before."""
         self.throttled_at, self.refused_since = now, min(self.refused_since, now)
-        if now - self.refused_since >= _BLOCK_SECONDS:
-            self.blocked_at = now
+        if (seconds := now - self.refused_since - _BLOCK_SECONDS) >= 0:
+            until = now + min(_DISTRUST_FACTOR * seconds, _DISTRUST_SECONDS)
+            self.blocked_at, self.distrusted_until = now, max(self.distrusted_until, until)
         if not failures:
             self.refused_share += _SMOOTHING * (1 - self.refused_share)
 
