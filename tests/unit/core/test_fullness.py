@@ -306,13 +306,9 @@ def test_a_pod_admits_a_burst_of_four_times_its_proven_concurrency(proven, most,
     assert hold(world, 4, runs=10, queue_depth=5).settings.workers == workers
 
 
-@pytest.mark.parametrize(
-    ("horizon", "proven", "told", "trial"),
-    [(60, 16.0, None, 26), (300, 16.0, None, 40), (300, 4.0, None, 20), (300, 4.0, 8, 14)],
-)
-def test_the_scout_takes_a_larger_step_if_runs_are_long_but_not_from_a_told_capacity(horizon, proven, told, trial):
+@pytest.mark.parametrize(("horizon", "proven", "trial"), [(60, 16.0, 26), (300, 16.0, 40), (300, 4.0, 14)])
+def test_the_scout_takes_a_larger_step_from_a_proven_concurrency_if_runs_are_long(horizon, proven, trial):
     world = loop(proven=proven, horizon_seconds=horizon)
-    world.policy = replace(world.policy, workers=replace(world.policy.workers, initial=told))
     assert hold(world, 1, runs=8, service_time=horizon / 3).trial_runs == trial
 
 

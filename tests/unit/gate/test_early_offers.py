@@ -288,7 +288,7 @@ def test_all_gates_choose_the_same_scout_and_it_changes_only_between_terms() -> 
     chosen: set[str | None] = set()
     for term in range(100):
         in_term = set()
-        for wall_clock.now in (180 * term, 180 * term + 179):
+        for wall_clock.now in (60 * term, 60 * term + 59):
             in_term |= {scout.current() for scout in scouts}
         assert len(in_term) == 1
         chosen |= in_term

@@ -9,7 +9,6 @@ from __future__ import annotations
 from math import ceil, sqrt
 
 from agentscaler.core.estimators.capacity import (
-    DEFAULT_WORKERS,
     EXTRA_RUNS,
     STEP,
     Source,
@@ -27,7 +26,7 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.sizing.proposal import replicas_for
 
 LONG_STEP, LONG_HORIZON_SECONDS = 2.5, 160
-"""From this horizon on, the scout tries this multiple of a proven or untested concurrency. Each step takes long."""
+"""From this horizon on, the scout tries this multiple of a proven concurrency, because each step takes so long."""
 SEPARATE_STEP = 1.3
 """Without a shared queue, the missing pod may make the others fuller by this factor."""
 GROWTH, MIN_ADDED = 2, 4
@@ -45,8 +44,8 @@ def trial_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     tested = {Source.CURVE} if is_doubted else {Source.CURVE, Source.PROBES}
     direct = (each.runs for each in ceilings(capacity) if each.source not in tested)
     step = ceil(STEP * trusted) if capacity.ceiling else _next_step(trusted)
-    is_sound = (capacity.proven_concurrency >= trusted or _is_untested(ctx)) and not capacity.ceiling and not is_doubted
-    if is_sound and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
+    is_proven = capacity.proven_concurrency >= trusted and not capacity.ceiling and not is_doubted
+    if is_proven and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
         step = ceil(LONG_STEP * trusted)
     fits = fit_with_outlier(ctx)  # the scout needs the reserve for a large run like any other pod
     runs = min(step, workers or 0, ctx.policy.workers.usual_max, step if fits is None else fits, *direct)
@@ -72,12 +71,6 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
         need = max(replicas_for(load + spare, trusted), min(replicas_for(load + 2 * spare, trusted), current))
     forecast = replicas_for(ctx.state.work[-1].lasting, _next_step(trusted))
     return min(max(need, forecast), max(GROWTH * ready, ready + MIN_ADDED, current))
-
-
-def _is_untested(ctx: DecisionContext) -> bool:
-    """Return whether the default assumption holds, and neither the user nor any evidence has spoken against it."""
-    found = known(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers)
-    return found == (DEFAULT_WORKERS, Source.ASSUMED) and not any(ceilings(ctx.state.capacity))
 
 
 def _may_try(ctx: DecisionContext) -> bool:

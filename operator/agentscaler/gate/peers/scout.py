@@ -15,9 +15,6 @@ from typing import Final
 from agentscaler.gate.peers.members import Members
 from agentscaler.gate.peers.protocol import digest
 
-TERM_HORIZONS: Final = 3
-"""How long one pod stays the scout. Its concurrency has to last for whole runs, or their durations say little about it.
-The role moves on so that a slow pod does not look like a ceiling."""
 PAUSE_SECONDS: Final = 5.0
 """How long a gate leaves the scout alone after a bad experience."""
 
@@ -27,7 +24,7 @@ class Scout:
 
     Args:
         members: The group.
-        horizon_seconds: Returns the horizon of the cohorts.
+        term_seconds: Returns how long one pod stays the scout.
         accepting: Returns whether this gate's own pod is ready and not draining.
         clock: A monotonic clock, in seconds.
         wall_clock: The Unix time, which the gates have in common.
@@ -36,13 +33,13 @@ class Scout:
     def __init__(
         self,
         members: Members,
-        horizon_seconds: Callable[[], float],
+        term_seconds: Callable[[], float],
         accepting: Callable[[], bool],
         clock: Callable[[], float] = time.monotonic,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self._members = members
-        self._horizon_seconds = horizon_seconds
+        self._term_seconds = term_seconds
         self._accepting = accepting
         self._clock = clock
         self._wall_clock = wall_clock
@@ -57,7 +54,7 @@ class Scout:
         self._absent_until = {gate: until for gate, until in self._absent_until.items() if now < until}
         gates = [each.id for each in members.ready() if each.conditional_offers and not each.leaving]
         gates += [members.own_id] if self._accepting() else []
-        term = math.floor(self._wall_clock() / (TERM_HORIZONS * self._horizon_seconds()))
+        term = math.floor(self._wall_clock() / self._term_seconds())
         present = (gate for gate in gates if gate not in self._absent_until)
         return min(present, key=lambda gate: _rank(gate, term), default=None)
 

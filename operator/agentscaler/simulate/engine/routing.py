@@ -13,8 +13,6 @@ from agentscaler.simulate.engine.state import State
 
 NO_POD, REJECT = -1, -2
 """Results of `route` that are not pods: the run has to wait, or a circuit breaker rejects it."""
-TERM_HORIZONS = 3.0
-"""As in the gate, a pod stays the scout for this many horizons."""
 
 
 @inlined
@@ -58,8 +56,8 @@ def _random_ready(s: State, uniform: float) -> int:
 
 @inlined
 def _scout(s: State, t: float) -> int:
-    """Return the ready pod that tries a higher concurrency. It is drawn again for each term."""
-    turn, scout, highest = 1 + int(t / (TERM_HORIZONS * s.world[c.HORIZON])), NO_POD, -1.0
+    """Return the ready pod that tries a higher concurrency. It is drawn again in each horizon."""
+    turn, scout, highest = 1 + int(t / s.world[c.HORIZON]), NO_POD, -1.0
     for j in range(s.ints[c.LIVE]):
         p = s.live[j]
         if s.pod_ints[p, c.STATUS] == c.READY and pod_draw(s, p, turn) > highest:
