@@ -52,9 +52,8 @@ async def test_failing_scale_in_is_reported_after_a_minute_without_flapping(monk
     api, store = Api(body(template=None, scaleTargetRef=reference)), Store()
     store.put(api.stored)
     collector = Mock(pods_in_flight=AsyncMock(return_value={}))
-    loop = Loop(
-        store=store, targets=Mock(namespaces=()), collector=collector, api=api, records=Records(), telemetry=Telemetry()
-    )
+    targets = Mock(namespaces=(), rival=Mock(return_value=None))
+    loop = Loop(store=store, targets=targets, collector=collector, api=api, records=Records(), telemetry=Telemetry())
     tracked = TrackedObject(*store.snapshot())
     for tick in range(20):
         (record,) = store.snapshot()
