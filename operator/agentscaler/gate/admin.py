@@ -7,12 +7,10 @@ import logging
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from aiohttp import web
 
-from agentscaler.gate import retirement
 from agentscaler.gate.long_polls import LongPolls
 from agentscaler.gate.transport.agent import Agent
 from agentscaler.gate.transport.port import Port
@@ -52,13 +50,11 @@ class Admin:
     hook also runs when a liveness probe restarts only the agent, so `/drained` also responds if no drain starts.
     """
 
-    def __init__(self, runtime: Runtime, work: Work, inbound: Inbound | None, settings_dir: Path | None) -> None:
+    def __init__(self, runtime: Runtime, work: Work, inbound: Inbound | None) -> None:
         self._runtime = runtime
         self._work = work
         self._inbound = inbound
         self._polls = LongPolls()
-        self._settings_dir = settings_dir
-        self._is_retired = False
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Route a request by its path."""
@@ -68,7 +64,6 @@ class Admin:
             case "/livez":
                 return web.Response(text="ok\n")
             case "/readyz":
-                await self._follow_retirement()
                 return self._ready()
             case "/drain" | "/resume":
                 return await self._drain(request, begins=request.path == "/drain")
@@ -86,27 +81,13 @@ class Admin:
             return web.Response(status=405, headers={"Allow": "POST"}, text="Use POST to start or cancel a drain.\n")
         if any(name in request.headers for name in _OF_BROWSER_OR_PROXY):
             return web.Response(status=403, text="A browser or a proxy cannot start or cancel a drain.\n")
-        self._is_retired = False
-        await self._set_draining(begins=begins)
-        return web.Response(text="draining\n" if begins else "serving\n")
-
-    async def _follow_retirement(self) -> None:
-        """Drain while the operator's deadline for this pod has passed. The readiness probe is the timer."""
-        if self._settings_dir is None or not (self._runtime.ready or self._is_retired):
-            return  # Any other drain is not for this method to cancel.
-        if (is_due := retirement.is_due(self._settings_dir)) != self._is_retired:
-            if is_due:
-                log.warning("This pod leaks memory and the operator has not removed it in time, so it stops serving.")
-            self._is_retired = is_due
-            await self._set_draining(begins=is_due)
-
-    async def _set_draining(self, *, begins: bool) -> None:
         if begins:
             self._runtime.drain()
         else:
             self._runtime.resume()
             if self._inbound is not None:
                 await self._inbound.listener.open()
+        return web.Response(text="draining\n" if begins else "serving\n")
 
     def _ready(self) -> web.Response:
         if not self._runtime.ready:

@@ -127,8 +127,7 @@ async def serve(options: Options) -> None:
         if options.egress_listen is not None:
             await gate.start_egress(options.egress_listen)
         # The admin port opens last, because the agent's container starts as soon as it does.
-        admin = Admin(runtime, work, inbound, options.settings_dir)
-        await stack.enter_async_context(Port(admin.handle, options.admin, admin_budget, ADMIN))
+        await stack.enter_async_context(Port(Admin(runtime, work, inbound).handle, options.admin, admin_budget, ADMIN))
         if inbound is not None:
             log.info("Listening on %s and forwarding to %s.", options.listen, options.agent)
         await terminating.wait()

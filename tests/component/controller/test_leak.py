@@ -11,7 +11,6 @@ from agentscaler.core.model.leak import Leak
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.gate import retirement
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.signals.collector import Collector
@@ -153,43 +152,6 @@ async def test_the_pod_that_is_kept_is_removed_without_metrics_after_a_restart(
     await stage.until(lambda: len(stage.pods()) == 1, "the removal")
     assert stage.now >= leak.kept_until
     assert stage.pods()[0]["metadata"]["name"] != kept
-
-
-@pytest.mark.parametrize("end", ["option removed", "dry run", "scaled by hand"])
-async def test_the_gate_of_a_kept_pod_gets_its_deadline(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch, end: str
-) -> None:
-    async def no_memory(*_: object) -> dict[str, float]:
-        return {}
-
-    def deadline() -> tuple[str, int] | None:
-        return retirement.decode(stage.config_map()["data"].get(retirement.FILE, ""))
-
-    def costs() -> dict[str, str | None]:
-        return {x["metadata"]["name"]: x["metadata"].get("annotations", {}).get(DELETION_COST) for x in stage.pods()}
-
-    monkeypatch.setattr(stage.agents, "memory_by_pod", no_memory, raising=False)
-    stage.apply(gate={"port": 8000}, tuning={"replicas": {"min": 2, "max": 2}}, replaceLeakingPods=True)
-    await stage.until(lambda: stage.status().get("readyReplicas") == 2, "two ready pods")
-    kept, other = costs()
-    leak = Leak(1.0, 10**6, stage.now, "agent:1", kept_pod=kept, kept_until=stage.now + 10**5)
-    path, memory = AGENT_DEPLOYMENTS.path(stage.namespace, "one"), stored_memory.encode(ControllerState(leak=leak))
-    stage.merge(f"{path}/status", {"status": {"memory": {"core": memory}}})
-    stage.merge(path, {"spec": {"paused": True, "tuning": {"replicas": {"min": 1}}}})
-    stage.start()
-    assert await stage.until(deadline, "the deadline") == (kept, pytest.approx(leak.kept_until + 60, abs=1))
-    version = stage.config_map()["metadata"]["resourceVersion"]
-    await stage.tick(4)
-    assert stage.config_map()["metadata"]["resourceVersion"] == version
-    if end != "scaled by hand":
-        dry_run = {"tuning": {"replicas": {"mode": "Recommend"}}}
-        stage.merge(path, {"spec": dry_run if end == "dry run" else {"replaceLeakingPods": False}})
-        await stage.until(lambda: deadline() is None, "the removal of the deadline")
-        assert costs() == {kept: None, other: None}
-    else:
-        assert costs() == {kept: "-1", other: None}
-        stage.merge(DEPLOYMENTS.path(stage.namespace, "one", "scale"), {"spec": {"replicas": 1}})
-        wait_until(lambda: list(costs()) == [other], WAIT_TIMEOUT_SECONDS, "the removal of the kept pod")
 
 
 async def test_each_pod_is_followed_while_a_large_one_could_hide_a_leak(

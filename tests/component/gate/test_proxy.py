@@ -26,7 +26,6 @@ from aiohttp import (
 )
 from yarl import URL
 
-from agentscaler.gate import retirement
 from agentscaler.gate.command import build_parser
 from agentscaler.gate.serve import Options, serve
 from agentscaler.gate.transport.address import Address
@@ -377,21 +376,6 @@ async def test_terminating_gate_rejects_queued_runs_if_the_agent_has_exited(
         for run in runs:
             async with await run as response:
                 assert (response.status, "Retry-After" in response.headers) == (503, True)
-
-
-async def test_gate_drains_once_the_deadline_of_its_pod_has_passed(gate: Gate, http_client: ClientSession) -> None:
-    file, own = gate.directory / retirement.FILE, socket.gethostname()
-
-    async def status_with(text: str) -> int:
-        file.write_text(text)
-        async with http_client.get(f"{gate.admin_url}/readyz") as response:
-            return response.status
-
-    past, future = retirement.encode(own, 1), retirement.encode(own, 2**40)
-    texts = (future, retirement.encode("other", 1), f"{own} soon", past, past, future, past)
-    assert [await status_with(text) for text in texts] == [200, 200, 200, 503, 503, 200, 503]
-    (await http_client.post(f"{gate.admin_url}/drain")).close()
-    assert await status_with("") == 503, "the pod terminates"
 
 
 async def test_runs_wait_while_the_agent_is_restarted(gate: Gate, server: Server, http_client: ClientSession) -> None:

@@ -14,10 +14,8 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.decision import Decision
-from agentscaler.core.model.leak import Leak, PodMemory
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.target import Target
-from agentscaler.core.sizing.replacement import retirement_of
 from agentscaler.stored import stored_memory
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import HOUR, MIB, Agent, Replica, Service
@@ -341,31 +339,15 @@ def test_the_pod_that_is_kept_goes_in_time_although_no_replacement_could_start(
     assert (service.kills, replaced(service)) == ([], ["pod-0"])
 
 
-@pytest.mark.parametrize("absence", ["down", "paused"])
-@pytest.mark.parametrize("grows_with", ["age", "runs"])
-def test_the_pod_that_is_kept_loses_no_run_without_the_operator(absence: str, grows_with: str) -> None:
+def test_the_pod_that_is_kept_outlasts_a_short_pause_at_its_deadline() -> None:
     service = aging(lambda age: 300 + 13 * age / 60, pods=1, rate=lambda _: 0.6, per_run=1.0, step=5.0)
-    if grows_with == "runs":
-        service.agent.memory = lambda pod: 300 + 0.4 * pod.served + len(pod.running)
     until(service.run(60), lambda decision: decision.state.leak and decision.state.leak.kept_pod).run(60)
     policy = service.policy
-    service.is_operator_down = absence == "down"
     service.policy = replace(policy, paused_scale_in=True, paused_scale_out=True)
-    service.run(1500 if grows_with == "age" else 2200)
-    assert {run.outcome for run in service.ended} == {"ok"}
-    assert bool(service.kills) == (grows_with == "age")
-    assert [pod.ready <= service.now for pod in service.pods] == [False, True]
-    service.is_operator_down, service.policy = False, policy
-    assert replaced(service.run(120))[0] == "pod-0"
-    assert {run.outcome for run in service.run(HOUR / 2).ended} == {"ok"}
-
-
-def test_a_pod_that_the_minimum_needs_does_not_retire() -> None:
-    kept, pod = Leak(1.0, 1.0, 0.0, kept_pod="old", kept_until=100.0), PodMemory("old", ready=True, terminating=False)
-    one, two = (aging(leak, pods=least).policy for least in (1, 2))
-    assert retirement_of(one, kept, (pod, replace(pod, name="new"))) == ("old", 160.0)
-    assert retirement_of(one, kept, (pod, replace(pod, name="new", ready=False))) is None
-    assert retirement_of(two, kept, (pod, replace(pod, name="new"))) is None
+    until(service, lambda decision: decision.state.leak.kept_until + 120 <= decision.state.decided_at)
+    assert replaced(service) == []
+    service.policy = policy
+    assert (replaced(service.run(120)), service.kills) == (["pod-0"], [])
 
 
 def test_the_pod_that_is_kept_does_not_take_the_replica_that_the_others_need() -> None:

@@ -14,7 +14,7 @@
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.controller.apply import kept_pod, last_version, sleep_label
+from agentscaler.controller.apply import last_version, sleep_label
 from agentscaler.controller.apply.calls_per_pod import calls_of_a_pod
 from agentscaler.controller.apply.deployment_writer import DeploymentWriter
 from agentscaler.controller.apply.disruption_protection import Protector
@@ -122,13 +122,13 @@ class Actuator:
         return replace(outcome, writes=(*outcome.writes, "standby")) if written else outcome
 
     async def refresh(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
-        """Make running pods read changed settings and hints, and the deadline of a kept pod."""
+        """Make running pods read changed settings and hints."""
         if inputs.decision is None or outcome.is_unapplied(inputs):
             return outcome
         outcome = await self._refresh_volumes(inputs, outcome, progress)
-        written = outcome.problem is None and await self._hints.write(inputs, outcome.delivered, progress)
-        written |= await kept_pod.write(self._api, inputs, progress)
-        return replace(outcome, writes=(*outcome.writes, "hints")) if written else outcome
+        if outcome.problem is None and await self._hints.write(inputs, outcome.delivered, progress):
+            return replace(outcome, writes=(*outcome.writes, "hints"))
+        return outcome
 
     async def protect(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Update the disruption marks. They also expire while the object is blocked."""

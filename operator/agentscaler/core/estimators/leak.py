@@ -309,8 +309,6 @@ def _is_disproved(ctx: DecisionContext, leak: Leak, room: float) -> bool:
 
 def _is_flat(ctx: DecisionContext, leak: Leak) -> bool:
     climb = ctx.state.climb
-    if leak.kept_pod and ctx.now >= leak.kept_until:
-        return False  # Its gate has retired it, and a pod without runs may not grow.
     # A large pod that does not grow says nothing about a leak that has been proven in another.
     pods = climb.pods if climb.pods and leak.is_proven else ()
     risen_at = [steps[-1].at for steps in (climb.steps, *(pod.steps for pod in pods)) if steps]

@@ -5,13 +5,11 @@ pod drains as in any scale-in. The capacity never falls below what it was, so th
 because of the load do not apply. The user's bounds, pauses and modes do.
 
 Memory that levels off looks like a leak until it does. So the first old pod stays for a while after its successor is
-ready. Its removal is then a plain scale-in, which needs no node, no room below the maximum, and no metrics. If
-the operator is down or paused by then, the pod's gate drains it.
+ready. Its removal is then a plain scale-in, which needs no node, no room below the maximum, and no metrics.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from math import ceil
 from typing import NamedTuple
 
@@ -31,8 +29,6 @@ MIN_OWN_GROWTH = 0.3
 """A pod is replaced only if its own memory has grown by this share of what the leak predicts."""
 RECOVERED_SHARE = 0.7
 """A replacement is canceled if the pod's memory falls to this share, for example because its container restarted."""
-RETIREMENT_DELAY_SECONDS = 60.0
-"""How long after its deadline a kept pod drains by itself. The deadline allows more than that for a replacement."""
 _RULE = "replace-leaking-pod"
 
 
@@ -54,15 +50,6 @@ def pod_memory_lookback(policy: Policy, state: ControllerState) -> float | None:
     if leak is None or not (leak.is_urgent or leak.kept_pod or state.replacement):
         return None if state.climb.pods is None else 0.0
     return lookback_seconds(leak)
-
-
-def retirement_of(policy: Policy, leak: Leak | None, pods: Sequence[PodMemory]) -> tuple[str, float] | None:
-    """Return the kept pod and when its gate is to drain it. A pod that the minimum needs has no such deadline."""
-    if leak is None or not leak.kept_pod:
-        return None
-    others = sum(pod.ready and not pod.terminating and pod.name != leak.kept_pod for pod in pods)
-    is_extra = others >= max(policy.replicas.min, 1)
-    return (leak.kept_pod, leak.kept_until + RETIREMENT_DELAY_SECONDS) if is_extra else None
 
 
 def obstacle(ctx: DecisionContext) -> str:
@@ -93,13 +80,13 @@ def replace_leaking_pod(ctx: DecisionContext, proposal: Proposal) -> tuple[Decis
     leak, old = ctx.state.leak, ctx.state.replacement
     if leak is None and old is None:
         return ctx, proposal
-    leak = leak and _watch_kept_pod(ctx, leak)
     # A rollout replaces every pod anyway, and a count that the user has just requested comes first.
     if leak is None or obstacle(ctx) or ctx.target.old_ready_replicas or ctx.current != ctx.live:
-        return replace(ctx, state=replace(ctx.state, leak=leak, replacement=None)), proposal
+        return replace(ctx, state=replace(ctx.state, replacement=None)), proposal
+    leak = _watch_kept_pod(ctx, leak)
     turn = _remove_kept_pod(ctx, leak, proposal)
     if turn is not None:
-        is_proven = ctx.now >= leak.kept_until and not ctx.is_load_unknown and not ctx.target.remembered
+        is_proven = ctx.now >= leak.kept_until and _is_known(ctx)
         leak = replace(leak, seen_at=ctx.now, is_proven=is_proven, kept_pod="", kept_until=0.0)
     else:
         proposal = _hold_successor(ctx, leak, proposal)
@@ -184,34 +171,26 @@ def _keep_instead(ctx: DecisionContext, leak: Leak, turn: _Turn, proposal: Propo
 
 
 def _watch_kept_pod(ctx: DecisionContext, leak: Leak) -> Leak:
-    """Update the deadline of the kept pod, or forget a pod that has gone or that the operator will not remove."""
-    policy = ctx.policy
-    is_managed = policy.replicas.mode is Mode.AUTO and not (policy.state_in_memory or ctx.target.conflict)
-    will_remove = policy.replaces_leaking_pods and is_managed
-    if not leak.kept_pod or (will_remove and ctx.target.pod_memory is None):
+    """Update the deadline of the kept pod, or forget a pod that has gone."""
+    if not leak.kept_pod or ctx.target.pod_memory is None:
         return leak
-    pod = _kept_pod(ctx, leak)
-    if pod is None or not will_remove:
+    pod = next((each for each in ctx.target.pod_memory if each.name == leak.kept_pod and not each.terminating), None)
+    if pod is None:
         return replace(leak, kept_pod="", kept_until=0.0)
-    if pod.held_bytes is None or not pod.ready:  # A pod that has retired has less memory only because it has no runs.
+    if pod.held_bytes is None:
         return leak
     return replace(leak, kept_until=ctx.now + seconds_to_keep(ctx, leak, pod.held_bytes))
 
 
-def _kept_pod(ctx: DecisionContext, leak: Leak) -> PodMemory | None:
-    return next((pod for pod in ctx.target.pod_memory or () if pod.name == leak.kept_pod and not pod.terminating), None)
-
-
 def _remove_kept_pod(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> _Turn | None:
     """Drain the kept pod whatever the load, at its deadline or if it takes the replica that other replacements need."""
-    target, bounds, kept = ctx.target, ctx.policy.replicas, _kept_pod(ctx, leak)
-    ready = target.ready_replicas + (kept is not None and not kept.ready)  # It may have retired.
+    target, ready, bounds = ctx.target, ctx.target.ready_replicas, ctx.policy.replicas
     # With one other pod, that pod is its young successor.
     is_in_the_way = ctx.state.replacement is None and target.replicas >= bounds.max > max(proposal.needed or 0, 2)
     is_due = leak.kept_pod and (ctx.now >= leak.kept_until or is_in_the_way)
     # Kubernetes removes the pods that are not ready first. So those that do start are waited for.
     is_settled = ready == target.replicas or (ready < target.replicas and is_blocked(ctx))
-    if not is_due or not is_settled or kept is None or ready <= max(bounds.min, 1):
+    if not is_due or not is_settled or target.pod_memory is None or ready <= max(bounds.min, 1):
         return None
     replacement = Replacement(leak.kept_pod, 0.0, ready - 1)
     why = f"{_leak_of(replacement)} and the other pods are ready, so it is drained"
