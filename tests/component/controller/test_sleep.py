@@ -307,6 +307,15 @@ async def test_the_standby_stays_if_the_quota_refuses_only_further_pods(stage):
     assert (len(service.pods()), service.replicas("one-standby")) == (1, 1)
     assert service.condition("Sleeping") != FAILED
 
+    # The kubelet tries again, and stopping the standby would not help.
+    waiting = {"name": "agent", "image": "agent:1", "ready": False, "state": {"waiting": {"reason": "ErrImagePull"}}}
+    path = PODS.path(stage.namespace, service.pods()[0]["metadata"]["name"], "status")
+    stage.merge(path, {"status": {"containerStatuses": [waiting]}})
+    await service.until(lambda: service.condition("Sleeping") == FAILED, "the failure")
+    await stage.tick(4)
+    assert service.replicas("one-standby") == 1
+    assert "ImagePullBackOff" in stage.condition("Sleeping")["message"]
+
 
 async def test_the_standby_stays_while_the_node_pool_of_the_agent_is_empty(stage):
     service = await Sleeper(stage, adopted=True).sleep()

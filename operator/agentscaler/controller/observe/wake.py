@@ -10,6 +10,7 @@ from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.gate.defaults import STANDBY_HOLD_SECONDS
 from agentscaler.kube.client.errors import sentence
 from agentscaler.kube.read.live_state import PodFacts
+from agentscaler.kube.read.workload import Workload
 from agentscaler.status.facts import Inputs
 
 _CROWDED: Final = re.compile("Insufficient (cpu|memory)|Too many pods|anti-affinity|topology spread")
@@ -39,7 +40,7 @@ def wake_failure(inputs: Inputs) -> str:
     pods = [pod for pod in inputs.live.pods if not pod.terminating]
     if not all(_has_failed(inputs, pod) for pod in pods):  # One pod is enough, whatever becomes of the others.
         return ""
-    if workload.failure:
+    if workload.failure and (_needs_pod(inputs, workload) or not workload.lacks_common_quota):
         return f"The service does not wake. {sentence(workload.failure)}"
     if not pods:
         return ""
@@ -53,7 +54,8 @@ def may_be_blocked(inputs: Inputs) -> bool:
     if workload is None or not wake_failure(inputs):
         return False
     unplaced = (pod.stuck for pod in inputs.live.pods if pod.stuck and not pod.stuck.container and not pod.terminating)
-    return workload.lacks_common_quota or any(_CROWDED.search(each.detail) for each in unplaced)
+    lacks_quota = workload.lacks_common_quota and _needs_pod(inputs, workload)
+    return lacks_quota or any(_CROWDED.search(each.detail) for each in unplaced)
 
 
 def is_hopeless(inputs: Inputs) -> bool:
@@ -65,6 +67,11 @@ def has_head_start(inputs: Inputs) -> bool:
     """Return whether a new template's pod may still be starting as usual, and a hold leaves time for another start."""
     starts = _HEAD_START_UPS * inputs.previous_state.startup.seconds
     return 0 <= inputs.now - _scaled_at(inputs) < min(starts, _hold_seconds(inputs) - starts)
+
+
+def _needs_pod(inputs: Inputs, workload: Workload) -> bool:
+    """Return whether a further pod could help: there is none, or it could be of another version."""
+    return all(pod.terminating for pod in inputs.live.pods) or workload.slept_with != workload.template.fingerprint
 
 
 def _has_failed(inputs: Inputs, pod: PodFacts) -> bool:
