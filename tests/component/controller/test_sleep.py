@@ -378,3 +378,16 @@ async def test_a_client_that_keeps_undoing_sleep_is_a_conflict(stage):
     await service.idle()
     assert (service.condition("Conflict"), service.replicas()) == (("True", "ForeignWriter"), 1)
     assert "gitops keeps writing" in stage.condition("Conflict")["message"]
+
+
+async def test_a_client_that_keeps_scaling_to_zero_is_a_conflict(stage):
+    service = await Sleeper(stage, adopted=True).sleep()
+    assert service.condition("Conflict")[0] == "False"
+    service.gates.request = "POST /run"
+    await service.until(lambda: service.serving() and not service.label(), "a pod")
+    for is_conflict in ("False", "True"):
+        stage.merge(f"{service.deployment_path}/scale", {"spec": {"replicas": 0}}, manager="downscaler")
+        await service.until(service.replicas, "a wake")
+        await stage.tick(2)
+        assert service.condition("Conflict")[0] == is_conflict
+    assert "set spec.replicas of the AgentDeployment to 0" in stage.condition("Conflict")["message"]

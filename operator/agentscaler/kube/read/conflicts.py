@@ -20,6 +20,8 @@ BACKOFF_SECONDS = 15.0
 """Scale-out backoff after the second foreign write. It doubles with each further one."""
 MAX_COUNTED_WRITES = 7
 """The most foreign writes that count, which caps the backoff at eight minutes."""
+_UNNAMED = "A client"
+"""The writer of a zero. The API server records no manager for a zero that is written through `/scale`."""
 _KEDA = "autoscaling.keda.sh"
 
 
@@ -91,6 +93,7 @@ class ForeignWriters:
         # Otherwise nothing was written since, or the cache is older than our own last write.
         if facts.generation > known.generation:
             foreign = sorted(set(facts.scale_writers) - OUR_MANAGERS)
+            foreign = foreign or ([] if facts.replicas else [_UNNAMED])
             if foreign and facts.replicas != known.replicas and (idle_seconds or (facts.replicas and known.replicas)):
                 writers = (*known.writers, " and ".join(foreign))[-MAX_COUNTED_WRITES:]
                 known = replace(known, writers=writers, written_at=now)
@@ -100,12 +103,13 @@ class ForeignWriters:
             return None
         backoff = BACKOFF_SECONDS * 2 ** (len(known.writers) - 2)
         names = sorted(set(known.writers))
+        to_stop = " To stop the service, set spec.replicas of the AgentDeployment to 0." if _UNNAMED in names else ""
         return ConflictFacts(
             Reason.FOREIGN_WRITER,
             f"{' and '.join(names)} {'keeps' if len(names) == 1 else 'keep'} writing spec.replicas of {facts.ref.kind} "
             f"{facts.namespace}/{facts.name}. Until it has stopped for {window_seconds / 60:.0f} minutes, the "
             "operator does not scale in, and scales out only after a backoff. Remove replicas from the manifest that "
-            "it applies, or set tuning.replicas.mode to Off.",
+            f"it applies, or set tuning.replicas.mode to Off.{to_stop}",
             may_grow=now - known.written_at >= backoff,
         )
 
