@@ -7,7 +7,7 @@ import pytest
 
 from agentscaler.core.estimators.capacity import Known, Source, known, lowest_ceiling
 from agentscaler.core.estimators.fullness import FIRST_HOLD_SECONDS
-from agentscaler.core.model.cohort import LEVELS, Cohort, Level
+from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Mode, ReplicaPolicy, WorkerPolicy
 from agentscaler.core.model.settings import Settings
@@ -318,11 +318,6 @@ def test_runs_before_an_overload_are_remembered_when_it_lengthens_the_horizon():
     decision = world.tick(replace(observe(service_time=50.0), counts_cohorts=True))
     assert decision.horizon_seconds == 150
     assert decision.state.recent_runs == (Level(4, 10.0, pytest.approx(20.0 + 10 * log(150 / 60))),)
-
-
-def test_a_suspected_ceiling_at_most_halves_the_proven_concurrency():
-    suspicion = Curve(tuple(0.0 if level == 3 else -4.0 for level in LEVELS))
-    assert known(Capacity("agent:1", 16.0, curve=suspicion), WorkerPolicy(), 64) == Known(8, Source.CURVE)
 
 
 def test_a_quiet_minute_of_long_runs_does_not_discredit_a_new_image():

@@ -111,8 +111,7 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
         Known(capacity.ceiling or 0, Source.CURVE),
     )
     upper = [Known(each.runs, each.source) for each in ceilings(capacity)]
-    if not capacity.ceiling:  # a suspicion can come from one odd cohort, so it at most halves what is proven
-        upper += [Known(max(each, proven // 2), Source.CURVE) for each in suspected_ceilings(capacity)]
+    upper += [] if capacity.ceiling else [Known(each, Source.CURVE) for each in suspected_ceilings(capacity)]
     found = min([*upper, max(lower, key=lambda each: each.runs)], key=lambda each: each.runs)
     bounded = max(min(found.runs, policy.usual_max if policy.mode is Mode.AUTO else found.runs), policy.min, 1)
     is_default = found.runs >= bounded and policy.usual_max < policy.max

@@ -15,8 +15,8 @@ from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.observation import NOISE_SIGMAS
 from agentscaler.core.model.state import Curve
 
-KEEP = 0.95
-"""The weight that earlier runs keep with each new cohort. With less, a gradual overload becomes the usual speed."""
+KEEP = 0.8
+"""The weight that earlier runs keep with each new cohort."""
 ONE_RUN = 0.3
 """The most that one run adds to a score, so that a few lucky runs prove nothing."""
 CHANGE, MIN_LOG_SPEED = 0.15, 0.3
