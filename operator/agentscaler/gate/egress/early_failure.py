@@ -6,7 +6,8 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-SUSPENDED_SECONDS: Final = 600.0
+SUSPENDED_SECONDS: Final = 86_400.0
+"""Each new attempt would cost a run, and the agent's code does not change while its pod runs."""
 _REACTION_SECONDS: Final = 1.0
 _RUN_COST, _MAX_CREDIT = 10, 20
 """One run in ten may fail for another reason."""
