@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import yaml
@@ -12,12 +13,13 @@ from agentscaler.cli.cluster import CliError, Cluster
 from agentscaler.cli.common_options import fail
 from agentscaler.inject.gate_patch import gate_patch, left_unpatched
 from agentscaler.inject.workloads import short_grace_warning
-from agentscaler.kube.client.errors import KubeError
-from agentscaler.kube.client.paths import DEPLOYMENTS
+from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound
+from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
 from agentscaler.kube.watch.store import project
 from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.sidecar.container import GateError, check_version
 from agentscaler.sidecar.egress import assumed_url_warning, assumed_variables
+from agentscaler.sidecar.env_from import needed_config_maps, unread_warning
 from agentscaler.sidecar.running import args_of
 
 
@@ -54,10 +56,15 @@ def _patch(target: str, namespace: str | None) -> str:
         try:
             check_version(cluster.raw("/version"))
             deployment = cluster.raw(DEPLOYMENTS.path(place, name))
-            patch = gate_patch(record, deployment, image)
+            needed, config_maps = needed_config_maps(deployment["spec"]["template"], record.spec.gate), {}
+            for each in needed:
+                with suppress(NotFound, Forbidden):
+                    config_maps[each] = cluster.raw(CONFIG_MAPS.path(place, each)).get("data") or {}
+            patch = gate_patch(record, deployment, image, config_maps)
         except (KubeError, GateError) as error:
             raise CliError(str(error)) from error
-    for warning in filter(None, (*patch_warnings(deployment), left_unpatched(record, deployment))):
+    unread = unread_warning(needed, config_maps)
+    for warning in filter(None, (*patch_warnings(deployment), left_unpatched(record, deployment), unread)):
         print(f"Warning: {warning}", file=sys.stderr)
     if variables := assumed_variables(args_of(patch["spec"]["template"]["spec"])):
         print(f"Warning: {assumed_url_warning(variables)}", file=sys.stderr)

@@ -10,6 +10,7 @@ from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.sidecar.args import OPTIONS
 from agentscaler.sidecar.container import GateError, queues_readiness_probe, update_gate
+from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps
 from agentscaler.sidecar.running import args_of, container_fields, difference, sidecar_of, wanted_args
 
 _BY_NAME: Final = frozenset({"containers", "initContainers", "volumes"})
@@ -17,13 +18,16 @@ _BY_NAME: Final = frozenset({"containers", "initContainers", "volumes"})
 _REMOVE_GATE: Final = "first remove the gate by applying your own manifest again or by running `kubectl rollout undo`"
 
 
-def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> Body:
+def gate_patch(
+    record: AgentDeploymentRecord, deployment: Body, image: str, config_maps: ConfigMaps = NO_CONFIG_MAPS
+) -> Body:
     """Return a strategic merge patch for `kubectl patch`.
 
     Args:
         record: The AgentDeployment that adopts the Deployment and specifies a gate.
         deployment: The live Deployment.
         image: The gate image to use unless the spec names one.
+        config_maps: Those of `needed_config_maps` that could be read.
 
     Raises:
         GateError: The Deployment cannot have a gate, or already has one that is up to date.
@@ -42,7 +46,7 @@ def gate_patch(record: AgentDeploymentRecord, deployment: Body, image: str) -> B
     agent = next((each for each in after["containers"] if each["name"] == wanted), None)
     if agent is None:
         raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
-    equip(after, agent, record, image)
+    equip(after, agent, record, image, config_maps)
     return {"spec": {"template": {"spec": _changes(before, after)}}}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -23,6 +24,7 @@ from agentscaler.manifest_objects import WORKLOADS, Body, at, name_of, namespace
 from agentscaler.policy.choices import workers_variable
 from agentscaler.sidecar.container import GateError
 from agentscaler.sidecar.egress import assumed_url_warning, assumed_variables
+from agentscaler.sidecar.env_from import needed_config_maps, unread_warning
 from agentscaler.sidecar.running import args_of, sidecar_of
 
 DEFAULT_IMAGE: Final = f"agentscaler.dev/operator:{__version__}"
@@ -65,6 +67,9 @@ def inject(text: str, options: Options) -> tuple[Stream, list[str]]:
     """
     stream = Stream(text, _KINDS)
     objects = stream.objects()
+    if "envFrom" in text:
+        with suppress(InjectError):  # ConfigMaps are only read, so one that cannot be parsed rejects nothing.
+            objects += Stream(text, ("ConfigMap",)).objects()
     adopting = [*options.agent_deployments, *(each for each in objects if each["kind"] == KIND)]
     warnings: list[str] = []
     for name in options.names or _adopted_names(adopting):
@@ -210,7 +215,12 @@ def _equip(owner: Body, record: AgentDeploymentRecord, objects: Sequence[Body], 
     if not image:
         yield f"The gate's image is {DEFAULT_IMAGE}. If your cluster cannot pull it, pass the operator's with --image."
     was_named = gate.port in names_of(agent)
-    equip(pod, agent, replace(record, spec=record.spec.model_copy(update={"gate": gate})), image or DEFAULT_IMAGE)
+    beside = (each for each in objects if each["kind"] == "ConfigMap" and same_namespace(each, owner))
+    record = replace(record, spec=record.spec.model_copy(update={"gate": gate}))
+    config_maps = {name_of(each): each.get("data") or {} for each in beside}
+    equip(pod, agent, record, image or DEFAULT_IMAGE, config_maps)
+    if warning := unread_warning(needed_config_maps(owner["spec"]["template"], gate), config_maps):
+        yield warning
     yield from route_to_gate(owner, objects, was_named=was_named)
     if variables := assumed_variables(args_of(pod)):
         yield assumed_url_warning(variables)

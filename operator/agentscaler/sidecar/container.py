@@ -29,6 +29,7 @@ from agentscaler.gate.defaults import DRAIN_SECONDS
 from agentscaler.policy.gate_cache import memory_limit_bytes
 from agentscaler.sidecar.args import ADMIN, ADMIN_PORT, AGENT_PORT, DRAIN_COMMAND, EGRESS_PORT, LISTEN_PORT, GateArgs
 from agentscaler.sidecar.egress import Egress, EgressError, route_through_gate
+from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps
 from agentscaler.sidecar.identity import identity
 from agentscaler.sidecar.peers import service_name
 from agentscaler.sidecar.resources import default_resources
@@ -65,7 +66,16 @@ class GateError(ValueError):
     """The gate cannot be added to a pod. The message names the field and the fix."""
 
 
-def add_gate(pod: Body, agent: Body, gate: Gate, image: str, settings: Body, *, name: str = "") -> None:
+def add_gate(
+    pod: Body,
+    agent: Body,
+    gate: Gate,
+    image: str,
+    settings: Body,
+    *,
+    name: str = "",
+    config_maps: ConfigMaps = NO_CONFIG_MAPS,
+) -> None:
     """Add the gate to a pod spec, in place.
 
     Args:
@@ -75,13 +85,14 @@ def add_gate(pod: Body, agent: Body, gate: Gate, image: str, settings: Body, *, 
         image: The gate's image.
         settings: The mount of the ConfigMap with `tuning.json`. The pod must already have the volume.
         name: The name of the AgentDeployment.
+        config_maps: Those of `needed_config_maps` that could be read.
 
     Raises:
         GateError: The gate cannot be added to this pod.
     """
     port = _port(agent, gate)
     _check(pod, agent, port, gate)
-    egress = _egress(agent, gate)
+    egress = _egress(agent, gate, config_maps)
     _check_cache(gate)
     listen_port = LISTEN_PORT if port is None or gate.port_variable is None else port
     args = GateArgs.from_spec(gate, service_name(name) if gate.share_queue else "", listen_port)
@@ -161,11 +172,11 @@ def _add_drain(pod: Body, agent: Body, sidecar: Body, gate: Gate) -> None:
     agent["lifecycle"] = {**(agent.get("lifecycle") or {}), "preStop": hook}
 
 
-def _egress(agent: Body, gate: Gate) -> Egress:
+def _egress(agent: Body, gate: Gate, config_maps: ConfigMaps) -> Egress:
     if gate.providers is None:
         return Egress()
     try:
-        return route_through_gate(agent, gate.providers)
+        return route_through_gate(agent, gate.providers, config_maps)
     except EgressError as error:
         field = "providers" if gate.written_line is None else "line"
         raise GateError(f"spec.gate.{field}: {error}") from None

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from agentscaler.sidecar.args import EGRESS_PORT, NO_ARGS, GateArgs
+from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps, inherited
 
 Body = dict[str, Any]
 
@@ -40,6 +41,7 @@ _NO_PROXY: Final = ("NO_PROXY", "no_proxy")
 _LOCALHOST: Final = "127.0.0.1,localhost"
 _AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 """CA certificate settings, which the gate needs behind a TLS-inspecting proxy."""
+_NETWORK: Final = (*_PROXIES, *map(str.lower, _PROXIES), *_NO_PROXY, *_AUTHORITIES)
 _REFERENCE: Final = re.compile(r"\$\(([^()]+)\)")
 
 
@@ -56,12 +58,13 @@ class Egress:
     mounts: Sequence[Body] = ()
 
 
-def route_through_gate(agent: Body, providers: Sequence[str]) -> Egress:
+def route_through_gate(agent: Body, providers: Sequence[str], config_maps: ConfigMaps = NO_CONFIG_MAPS) -> Egress:
     """Route the agent's calls to these providers through the gate. Modifies the container in place.
 
     Args:
         agent: The agent container.
         providers: Keys of `PROVIDERS`, or names of variables that hold another provider's base URL.
+        config_maps: Those of its `envFrom` that could be read.
 
     Raises:
         EgressError: The base URL cannot be determined from the container spec.
@@ -86,14 +89,18 @@ def route_through_gate(agent: Body, providers: Sequence[str]) -> Egress:
         # A second variable with another URL serves another client. Redirecting it would change where its prompts go.
         same = [variable for variable in known.variables if not env.has(variable) or env.same(variable, own or "")]
         addresses |= dict.fromkeys(same, f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}")
-    proxies = {name for name in env.names if name.upper() in _PROXIES}
-    authorities = {name for name in _AUTHORITIES if env.has(name)}
+    others = inherited(agent, config_maps, _NETWORK)
+    seen = _Environment({"env": [*({"name": x.name, "value": x.value} for x in others.values()), *env.entries]})
+    proxies = {name for name in seen.names if name.upper() in _PROXIES}
+    authorities = {name for name in _AUTHORITIES if seen.has(name)}
+    mounts = [each for each in agent.get("volumeMounts") or () if any(seen.is_below(a, each) for a in authorities)]
+    needed |= {name for name in authorities if env.has(name) or any(seen.is_below(name, each) for each in mounts)}
     if proxies:
-        needed |= proxies | {name for name in _NO_PROXY if env.has(name)}
-    kept = env.with_references(needed | authorities)
-    mounts = [each for each in agent.get("volumeMounts") or () if any(env.is_below(a, each) for a in authorities)]
-    # A variable in env hides that of envFrom or of the image. So without a known proxy, only known lists are extended.
-    lists = _NO_PROXY if proxies else [name for name in _NO_PROXY if env.literal(name)]
+        needed |= proxies | {name for name in _NO_PROXY if seen.has(name)}
+    kept = [*(x.entry for x in others.values() if x.name in needed), *env.with_references(needed - others.keys())]
+    # A variable in env hides that of a Secret, of a webhook or of the image. So a list is added only if it is needed.
+    needs_lists = proxies - others.keys() or seen.may_proxy_localhost()
+    lists = _NO_PROXY if needs_lists else [name for name in _NO_PROXY if env.literal(name)]
     agent["env"] = env.changed(addresses, bypass_lists=lists)
     return Egress(GateArgs(egress_listen=f"127.0.0.1:{EGRESS_PORT}", providers=tuple(urls)), kept, mounts)
 
@@ -104,12 +111,12 @@ def calls_forward_proxy(container: Body) -> bool:
     A webhook can add or replace the variables when the pod is created, so the template does not show this.
     """
     env = _Environment(container)
-    if not any(env.has(name) for name in env.names if name.upper() in _PROXIES - {"HTTPS_PROXY"}):
+    if not env.has_plain_proxy():
         return False
     if not any((env.literal(name) or "").startswith(f"http://127.0.0.1:{EGRESS_PORT}/") for name in env.names):
         return False
     lists = [env.literal(name) for name in _NO_PROXY if env.has(name)] or [None if container.get("envFrom") else ""]
-    return any(each is not None and each != "*" and "127.0.0.1" not in each for each in lists)
+    return any(each is not None and not _exempts_localhost(each) for each in lists)
 
 
 def assumed_variables(args: GateArgs) -> tuple[str, ...]:
@@ -130,6 +137,10 @@ def assumed_url_warning(variables: Sequence[str]) -> str:
     )
 
 
+def _exempts_localhost(hosts: str) -> bool:
+    return hosts == "*" or "127.0.0.1" in hosts
+
+
 def _unknown(agent: Body, provider: Provider) -> str:
     variable = provider.variables[0]
     if not provider.public:
@@ -144,8 +155,8 @@ class _Environment:
     """The variables in a container's `env`."""
 
     def __init__(self, container: Body) -> None:
-        self._entries: list[Body] = list(container.get("env") or ())
-        self._by_name = {each["name"]: each for each in self._entries}
+        self.entries: list[Body] = list(container.get("env") or ())
+        self._by_name = {each["name"]: each for each in self.entries}
         self._has_env_from = bool(container.get("envFrom"))
 
     @property
@@ -156,6 +167,15 @@ class _Environment:
         """Return whether a variable is set and not empty. Clients treat an empty URL as unset."""
         entry = self._by_name.get(name, {})
         return bool(entry.get("value") or entry.get("valueFrom"))
+
+    def has_plain_proxy(self) -> bool:
+        """Return whether a forward proxy is set for plain HTTP, which the egress proxy serves."""
+        return any(self.has(name) for name in self.names if name.upper() in _PROXIES - {"HTTPS_PROXY"})
+
+    def may_proxy_localhost(self) -> bool:
+        """Return whether that proxy is set, and some list of exemptions is missing, unknown or lacks localhost."""
+        lists = [self.literal(name) or "" for name in _NO_PROXY if self.has(name)] or [""]
+        return self.has_plain_proxy() and not all(map(_exempts_localhost, lists))
 
     def literal(self, name: str) -> str | None:
         """Return a variable's value, or None if it comes from a source or from another variable."""
@@ -195,20 +215,20 @@ class _Environment:
             more = {name for name in more if name in self._by_name} - names
             names |= more
             pending += more
-        return [dict(each) for each in self._entries if each["name"] in names]
+        return [dict(each) for each in self.entries if each["name"] in names]
 
     def changed(self, values: Mapping[str, str], *, bypass_lists: Sequence[str]) -> list[Body]:
         """Return all variables with these values replaced. The order is kept for `$(VAR)` references."""
         new = {name: [{"name": name, "value": value}] for name, value in values.items()}
         new |= {name: list(self._no_proxy(name)) for name in bypass_lists}
-        updated = [part for each in self._entries for part in new.pop(each["name"], [each])]
+        updated = [part for each in self.entries for part in new.pop(each["name"], [each])]
         return [*updated, *(part for parts in new.values() for part in parts)]
 
     def _no_proxy(self, name: str) -> Iterator[Body]:
         """Add localhost to the hosts that bypass the proxy. Clients read either spelling of the name."""
         # Kubernetes leaves a reference to an unset variable as it is, and such an entry matches no host.
-        inherited = {"value": ",".join(f"$({each})" for each in _NO_PROXY) if self._has_env_from else ""}
-        own = next((self._by_name[each] for each in (name, name.swapcase()) if self.has(each)), inherited)
+        unknown = {"value": ",".join(f"$({each})" for each in _NO_PROXY) if self._has_env_from else ""}
+        own = next((self._by_name[each] for each in (name, name.swapcase()) if self.has(each)), unknown)
         if "valueFrom" in own:
             copy = f"AGENTSCALER_{name}"
             yield {"name": copy, "valueFrom": own["valueFrom"]}

@@ -100,3 +100,24 @@ async def test_upgrade_that_adds_variables_to_the_template_restarts_no_pods(
     assert not [asked for asked in stage.writes() if asked[1] == "deployments.apps"]
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"gate": {"drainSeconds": 7}}})
     await stage.until(lambda: added <= variables(), "the variables, with the user's next change")
+
+
+async def test_forward_proxy_from_a_config_map_serves_the_gate_and_is_bypassed_by_the_agent(stage: Stage) -> None:
+    data = {"HTTP_PROXY": "http://proxy", "NO_PROXY": ".svc"}
+    metadata = {"name": "proxy", "namespace": stage.namespace}
+    stage.cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
+    template = with_a_port()
+    template["spec"]["containers"][0] |= {
+        "env": [{"name": "OPENAI_BASE_URL", "value": "https://llm/v1"}],
+        "envFrom": [{"configMapRef": {"name": name, "optional": True}} for name in ("missing", "proxy")],
+    }
+    stage.apply(template=template, gate={"providers": ["openai"]})
+    await stage.settle()
+    pod = stage.deployment()["spec"]["template"]["spec"]
+    agent, gate = ({x["name"]: x for x in pod[each][0]["env"]} for each in ("containers", "initContainers"))
+    assert agent["no_proxy"]["value"] == "$(NO_PROXY),$(no_proxy),127.0.0.1,localhost"
+    assert gate["HTTP_PROXY"]["valueFrom"]["configMapKeyRef"] == {
+        "name": "proxy",
+        "key": "HTTP_PROXY",
+        "optional": True,
+    }

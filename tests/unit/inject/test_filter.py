@@ -194,3 +194,17 @@ def test_tabs_around_a_value_are_accepted_as_by_kubectl() -> None:
     assert injected(CHART.replace("kind: Deployment", "kind:\tDeployment\t")) == injected(CHART)
     result = run(CHART.replace("kind: Deployment", "kind: Deployment\nstatus:\n\treplicas: 1"), *WEB)
     assert (result.exit_code, "not valid YAML: line" in result.stderr) == (2, True)
+
+
+@pytest.mark.parametrize("namespace", ["mine", "other", "[unclosed"])
+def test_forward_proxy_is_read_from_a_config_map_in_the_input(namespace: str) -> None:
+    text = DEPLOYMENT.replace("  env:\n", "  envFrom: [{configMapRef: {name: proxy}}]\n          env:\n")
+    text = text.replace("  name: web\n", "  name: web\n  namespace: mine\n") + agent_deployment(
+        "gate: {providers: [openai]}"
+    )
+    proxy = f"---\nkind: ConfigMap\napiVersion: v1\nmetadata: {{name: proxy, namespace: {namespace}}}\n"
+    proxy += "data: {HTTP_PROXY: 'http://proxy'}\n"
+    result = run(text + proxy, "--deployment=web")
+    assert (result.exit_code, result.stdout.endswith(proxy)) == (0, True)
+    assert ("127.0.0.1,localhost" in result.stdout) is (namespace == "mine")
+    assert ("cannot see these ConfigMaps of envFrom: proxy." in result.stderr) is (namespace != "mine")

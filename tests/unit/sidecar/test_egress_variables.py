@@ -11,7 +11,9 @@ import httpx
 import pytest
 from requests.utils import should_bypass_proxies
 
+from agentscaler.api.gate import Gate
 from agentscaler.sidecar.egress import Egress, EgressError, assumed_variables, calls_forward_proxy, route_through_gate
+from agentscaler.sidecar.env_from import MAX_CONFIG_MAPS, needed_config_maps
 
 HERE = "http://127.0.0.1:15081"
 SECRET = {"valueFrom": {"secretKeyRef": {"name": "litellm", "key": "url"}}}
@@ -128,6 +130,90 @@ def test_list_from_env_from_is_extended_beside_a_proxy_in_env(spelling: str, mon
         for target, is_direct in ((HERE, True), ("http://internal", spelling != "UNRELATED"), ("http://other", False)):
             assert (client._transport_for_url(httpx.URL(target)) is client._transport) is is_direct
             assert should_bypass_proxies(target, None) is is_direct
+
+
+def started(container: dict[str, Any], config_maps: dict[str, dict[str, str]]) -> dict[str, str]:
+    """Return the variables that the kubelet gives to a container."""
+    found = {
+        source.get("prefix", "") + key: value
+        for source in container.get("envFrom", ())
+        for key, value in config_maps[source["configMapRef"]["name"]].items()
+    }
+    for each in container["env"]:
+        if source := each.get("valueFrom", {}).get("configMapKeyRef"):
+            found[each["name"]] = config_maps[source["name"]][source["key"]]
+        else:
+            found[each["name"]] = re.sub(r"\$\((\w+)\)", lambda name: found.get(name[1], name[0]), each["value"])
+    return found
+
+
+def with_config_maps(config_maps: dict[str, dict[str, str]], *env: dict[str, Any], prefix: str = "") -> dict[str, Any]:
+    sources = [{"prefix": prefix, "configMapRef": {"name": name}} for name in config_maps]
+    return {"name": "agent", "env": [{"name": "OPENAI_BASE_URL", "value": "https://llm/v1"}, *env], "envFrom": sources}
+
+
+@pytest.mark.parametrize(
+    ("prefix", "config_maps"),
+    [
+        ("", {"a": {"HTTP_PROXY": "http://proxy", "NO_PROXY": "internal"}}),
+        ("", {"a": {"all_proxy": "http://proxy"}, "b": {"no_proxy": "internal"}}),
+        ("", {"a": {"http_proxy": "http://proxy", "NO_PROXY": "127.0.0.1", "no_proxy": "internal"}}),
+        ("", {"a": {"HTTP_PROXY": "http://proxy", "NO_PROXY": "127.0.0.1"}, "b": {"NO_PROXY": "internal"}}),
+        ("http_", {"a": {"proxy": "http://proxy"}}),
+    ],
+)
+def test_calls_for_the_gate_bypass_a_proxy_from_a_config_map(
+    prefix: str, config_maps: dict[str, dict[str, str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def is_direct(url: str) -> bool:
+        monkeypatch.setattr(os, "environ", started(agent, config_maps))
+        with httpx.Client(verify=False) as client:
+            return client._transport_for_url(httpx.URL(url)) is client._transport
+
+    agent, others = with_config_maps(config_maps, prefix=prefix), ("http://internal", "http://other")
+    before = list(map(is_direct, others))
+    assert not is_direct(HERE)
+    route_through_gate(agent, ["openai"], config_maps)
+    assert is_direct(HERE)
+    assert list(map(is_direct, others)) == before
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        {"HTTPS_PROXY": "http://proxy"},
+        {"HTTP_PROXY": "http://proxy", "NO_PROXY": "*"},
+        {"HTTP_PROXY": "http://proxy", "https_proxy": "http://proxy", "no_proxy": ".svc,127.0.0.1"},
+    ],
+)
+def test_gate_gets_a_proxy_from_a_config_map_and_a_sufficient_list_stays(data: dict[str, str]) -> None:
+    config_maps = {"a": data | {"DATABASE": "private", "SSL_CERT_FILE": "/in/the/image.pem"}}
+    agent = with_config_maps(config_maps)
+    egress = route_through_gate(agent, ["openai"], config_maps)
+    assert started({"env": egress.env}, config_maps) == data | {"OPENAI_BASE_URL": "https://llm/v1"}
+    assert [each["name"] for each in agent["env"]] == ["OPENAI_BASE_URL", "OPENAI_API_BASE"]
+
+
+def test_env_hides_a_proxy_from_a_config_map() -> None:
+    config_maps = {"a": {"HTTP_PROXY": "http://proxy"}}
+    agent = with_config_maps(config_maps, {"name": "HTTP_PROXY", "value": ""})
+    egress = route_through_gate(agent, ["openai"], config_maps)
+    assert not started({"env": egress.env}, config_maps).get("HTTP_PROXY")
+
+
+def test_mounted_certificate_from_a_config_map_is_copied_to_the_gate() -> None:
+    config_maps, mounts = {"a": {"SSL_CERT_FILE": "/company/ca.pem"}}, [{"name": "ca", "mountPath": "/company"}]
+    egress = route_through_gate(with_config_maps(config_maps) | {"volumeMounts": mounts}, ["openai"], config_maps)
+    assert (started({"env": egress.env}, config_maps)["SSL_CERT_FILE"], egress.mounts) == ("/company/ca.pem", mounts)
+
+
+def test_only_a_bounded_number_of_valid_config_map_names_is_read() -> None:
+    names = ["../../other/configmaps/a", "..", "a?watch=1", "", 7, "a", "a", *(f"b{n}" for n in range(1000))]
+    sources = [None, {"configMapRef": "a"}, *({"configMapRef": {"name": name}} for name in names)]
+    template = {"spec": {"containers": ["agent", {"envFrom": {}}, {"envFrom": sources}]}}
+    needed = needed_config_maps(template, Gate.model_validate({"providers": ["openai"]}))
+    assert (needed[:2], len(needed)) == (["a", "b0"], MAX_CONFIG_MAPS)
+    assert needed_config_maps(template, Gate()) == []
 
 
 @pytest.mark.parametrize(

@@ -7,14 +7,24 @@ Fields that others added are kept. A rejected write stores nothing, so no separa
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
 
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, WriteProgress
 from agentscaler.kube.client.api import JSON, KubeApi
-from agentscaler.kube.client.errors import Conflict, Invalid, KubeError, NotFound, Problem, Refused, problem_of
-from agentscaler.kube.client.paths import DEPLOYMENTS
+from agentscaler.kube.client.errors import (
+    Conflict,
+    Forbidden,
+    Invalid,
+    KubeError,
+    NotFound,
+    Problem,
+    Refused,
+    problem_of,
+)
+from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
 from agentscaler.kube.manifests.foreign_fields import with_others
 from agentscaler.kube.manifests.owned_objects import (
     MANAGER,
@@ -30,6 +40,7 @@ from agentscaler.kube.manifests.ownership import controller_uid, may_manage
 from agentscaler.kube.read.target_problems import deployment_taken
 from agentscaler.kube.read.workload import Workload
 from agentscaler.sidecar.container import GateError, check_version
+from agentscaler.sidecar.env_from import ConfigMaps, needed_config_maps
 from agentscaler.status.facts import Delivered, Inputs
 
 RETRY_SECONDS = 60.0
@@ -99,6 +110,7 @@ class DeploymentWriter:
                     restart_generation=generation,
                     gate_image=self._gate_image,
                     workers=workers,
+                    config_maps=await self._config_maps(inputs),
                 )
                 return await self._create(inputs, body, progress, wanted)
             drifted = self._drifted(facts, progress, now)
@@ -118,6 +130,7 @@ class DeploymentWriter:
                 restarted_at=restarted_at,
                 gate_image=image,
                 workers=workers,
+                config_maps=await self._config_maps(inputs),
             )
             body["metadata"]["uid"] = facts.uid
             await self._write(body, progress, now, template=differs or drifted)
@@ -146,6 +159,14 @@ class DeploymentWriter:
             except KubeError:
                 return
         check_version(self._version)
+
+    async def _config_maps(self, inputs: Inputs) -> ConfigMaps:
+        """Read the ConfigMaps that can set a forward proxy. They are not watched, so an edit causes no rollout."""
+        record, found = inputs.record, {}
+        for name in needed_config_maps(record.spec_raw["template"], inputs.gate):
+            with suppress(NotFound, Forbidden):
+                found[name] = (await self._api.get(CONFIG_MAPS.path(record.namespace, name))).get("data") or {}
+        return found
 
     def _takes_gate_update(self, inputs: Inputs, facts: Workload, progress: WriteProgress) -> bool:
         """Return whether it is this Deployment's turn to get the operator's gate image, and if so, use up the turn."""

@@ -18,6 +18,7 @@ from agentscaler.api.template_shape import misshapen
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.workloads.reference import DEPLOYMENT, ROLLOUT, STATEFUL_SET, WorkloadRef
 from agentscaler.sidecar.container import GateError, add_gate
+from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps
 from agentscaler.sidecar.resources import with_platform
 from agentscaler.sidecar.running import sidecar_of
 
@@ -116,6 +117,7 @@ def deployment(
     restarted_at: int | None = None,
     gate_image: str = "",
     workers: int | None = None,
+    config_maps: ConfigMaps = NO_CONFIG_MAPS,
 ) -> Body:
     """Build the Deployment for `spec.template`.
 
@@ -126,6 +128,7 @@ def deployment(
         restarted_at: Unix seconds of the last such restart.
         gate_image: The gate image to use unless the spec names one.
         workers: The value of `tuning.workers.variable`, if that is set.
+        config_maps: Those of `needed_config_maps` that could be read.
 
     Raises:
         GateError: The pod cannot have the gate that is asked for, or a field that must be edited has the wrong type.
@@ -136,7 +139,7 @@ def deployment(
     if restarted_at is not None:
         annotations[RESTARTED_AT] = str(restarted_at)
     try:
-        template = _template(record, restart_generation, gate_image, workers)
+        template = _template(record, restart_generation, gate_image, workers, config_maps)
     except GateError:
         raise
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -231,7 +234,11 @@ def _inject_command(ref: WorkloadRef) -> str:
 
 
 def _template(
-    record: AgentDeploymentRecord, restart_generation: int | None, gate_image: str, workers: int | None
+    record: AgentDeploymentRecord,
+    restart_generation: int | None,
+    gate_image: str,
+    workers: int | None,
+    config_maps: ConfigMaps,
 ) -> Body:
     """Return the user's template with the operator's label, the settings volume and mount, and the gate."""
     template: Body = deepcopy(dict(record.spec_raw["template"]))
@@ -249,11 +256,13 @@ def _template(
                 # It comes first, so that the other variables can refer to it.
                 others = [each for each in container.get("env") or () if each.get("name") != variable["name"]]
                 container["env"] = [variable, *others]
-            equip(template["spec"], container, record, gate_image)
+            equip(template["spec"], container, record, gate_image, config_maps)
     return template
 
 
-def equip(pod: Body, agent: Body, record: AgentDeploymentRecord, gate_image: str) -> None:
+def equip(
+    pod: Body, agent: Body, record: AgentDeploymentRecord, gate_image: str, config_maps: ConfigMaps = NO_CONFIG_MAPS
+) -> None:
     """Add the settings volume and, if the spec has one, the gate to a pod spec, in place.
 
     Args:
@@ -261,6 +270,7 @@ def equip(pod: Body, agent: Body, record: AgentDeploymentRecord, gate_image: str
         agent: The agent's container in it.
         record: The AgentDeployment.
         gate_image: The gate image to use unless the spec names one.
+        config_maps: Those of `needed_config_maps` that could be read.
 
     Raises:
         GateError: The pod cannot have the gate.
@@ -269,7 +279,9 @@ def equip(pod: Body, agent: Body, record: AgentDeploymentRecord, gate_image: str
     gate = record.spec.gate if record.spec is not None else None
     if gate is not None:
         _add_volume(pod, settings_name(record))
-        add_gate(pod, agent, gate, gate.image or gate_image, dict(_SETTINGS_MOUNT), name=record.name)
+        add_gate(
+            pod, agent, gate, gate.image or gate_image, dict(_SETTINGS_MOUNT), name=record.name, config_maps=config_maps
+        )
         if gate.resources is None:
             sidecar = sidecar_of(pod)
             sidecar["resources"] = with_platform(sidecar["resources"], record.platform, cache=gate.cache is not None)

@@ -1,0 +1,83 @@
+"""The variables that a container takes from ConfigMaps through `envFrom`. Pure.
+
+The operator has no permission to read Secrets, so their variables stay unknown.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Any, Final
+
+from agentscaler.api.gate import Gate
+
+Body = dict[str, Any]
+ConfigMaps = Mapping[str, Mapping[str, Any]]
+"""The `data` of ConfigMaps, by their names."""
+NO_CONFIG_MAPS: Final[ConfigMaps] = MappingProxyType({})
+MAX_CONFIG_MAPS: Final = 32
+"""Each one costs a request, and a tenant chooses their number."""
+_NAME: Final = re.compile(r"[a-z0-9][-.a-z0-9]{0,252}")
+"""A name becomes part of an API path, so it must not lead to another object."""
+
+
+@dataclass(frozen=True, slots=True)
+class Inherited:
+    """One variable from a ConfigMap."""
+
+    name: str
+    value: str
+    config_map: str
+    key: str
+
+    @property
+    def entry(self) -> Body:
+        """The entry of `env` that gives another container the same variable, also after the ConfigMap has changed."""
+        source = {"name": self.config_map, "key": self.key, "optional": True}
+        return {"name": self.name, "valueFrom": {"configMapKeyRef": source}}
+
+
+def needed_config_maps(template: object, gate: Gate | None) -> list[str]:
+    """Return the ConfigMaps on which the gate of a pod template depends. The template may be misshapen."""
+    if gate is None or gate.providers is None:
+        return []
+    containers = _items(_field(template, "spec"), "containers")
+    return list(dict.fromkeys(name for each in containers for name, _ in _sources(each)))[:MAX_CONFIG_MAPS]
+
+
+def unread_warning(needed: Collection[str], config_maps: ConfigMaps) -> str:
+    """Return a warning about the needed ConfigMaps that a command has not seen, or an empty string."""
+    names = ", ".join(each for each in needed if each not in config_maps)
+    return names and (
+        f"The command cannot see these ConfigMaps of envFrom: {names}. If one sets HTTP_PROXY or HTTPS_PROXY, repeat "
+        "the proxy variables and NO_PROXY in the agent container's env. Otherwise provider calls can fail."
+    )
+
+
+def inherited(container: Body, config_maps: ConfigMaps, names: Collection[str]) -> dict[str, Inherited]:
+    """Return those of the named variables that ConfigMaps set. A later source wins, and `env` hides all of them."""
+    visible = sorted(set(names) - {each["name"] for each in container.get("env") or ()})
+    found = {
+        name: Inherited(name, str(config_maps[config_map][key] or ""), config_map, key)
+        for config_map, prefix in _sources(container)
+        for name in visible
+        if name.startswith(prefix) and (key := name.removeprefix(prefix)) in config_maps.get(config_map, ())
+    }
+    return {name: each for name, each in found.items() if each.value}
+
+
+def _sources(container: object) -> Iterator[tuple[str, str]]:
+    """Yield the name and the prefix of each ConfigMap in `envFrom`."""
+    for source in _items(container, "envFrom"):
+        if isinstance(name := _field(_field(source, "configMapRef"), "name"), str) and _NAME.fullmatch(name):
+            yield name, str(_field(source, "prefix") or "")
+
+
+def _field(body: object, name: str) -> object:
+    return body.get(name) if isinstance(body, Mapping) else None
+
+
+def _items(body: object, name: str) -> list[object]:
+    return found if isinstance(found := _field(body, name), list) else []
