@@ -396,3 +396,26 @@ def test_a_large_pod_does_not_hide_the_leak_of_another(large: float, seed: int) 
 def test_a_pod_that_grows_to_the_size_of_an_older_one_does_not_leak(seed: int) -> None:
     service = beside_a_large_pod(850, lambda age: min(300 + 13 * age / 60, 850), seed).run(1.2 * HOUR)
     assert service.share(ConditionType.MEMORY_LEAK) == 0
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(("per_run", "workers"), [(4, 8), (12, 6)])
+def test_workers_return_after_the_kept_pod_has_gone_although_another_pod_stays_large(
+    per_run: int, workers: int, seed: int
+) -> None:
+    def served(spec: dict[str, Any]) -> Service:
+        def held(pod: Replica) -> float:
+            age = service.now - max(pod.created, pod.killed or 0.0, 0.0)
+            return (830 if pod.name == "pod-0" else 300 + 13 * age / 60) + per_run * len(pod.running)
+
+        def rate(now: float) -> float:
+            return 6.0 if 3700 < now < 4100 else 0.3
+
+        spec = {**spec, "tuning": {"replicas": {"min": 2, "max": 5}}}
+        service = Service(Agent(memory=held, seconds=10.0), spec, rate=rate, seed=seed, step=5.0, memory_lag=15.0)
+        return service.run(4500)
+
+    replacing, plain = served(REPLACING), served({})
+    assert replacing.kills == []
+    assert replacing.figures(3900, 4100).min_workers >= workers
+    assert replacing.figures().failed_percent <= plain.figures().failed_percent + 1

@@ -23,7 +23,7 @@ from agentscaler.core.estimators.drain import (
     unstarted_replicas,
 )
 from agentscaler.core.estimators.fit import fit, is_memory_fixed
-from agentscaler.core.estimators.leak import fit_of_kept_pod
+from agentscaler.core.estimators.leak import fit_of_kept_pod, restorable_workers
 from agentscaler.core.estimators.objectives import budget_burns
 from agentscaler.core.estimators.routing import reached_replicas
 from agentscaler.core.estimators.startup import late_pod
@@ -265,7 +265,8 @@ def memory(ctx: DecisionContext) -> Iterator[Limit]:
         yield Limit(Cause.LEAST_WORKERS, min=minimum, knob=SettingName.WORKERS, reported=True)
     if excess := ctx.bytes_above_objective:
         if not is_memory_fixed(ctx):
-            yield Limit(Cause.MEMORY_PRESSURE, max=ctx.current.workers, knob=SettingName.WORKERS)
+            most = ctx.current.workers and max(ctx.current.workers, restorable_workers(ctx))
+            yield Limit(Cause.MEMORY_PRESSURE, max=most, knob=SettingName.WORKERS)
         if not ctx.policy.cache.in_sidecar and (held := ctx.value(SignalName.CACHE_BYTES)) is not None:
             yield Limit(Cause.MEMORY_PRESSURE, max=whole_size(max(int(held - excess), 0)), knob=SettingName.CACHE)
 

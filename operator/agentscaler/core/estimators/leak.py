@@ -17,7 +17,7 @@ from itertools import pairwise
 from math import ceil, inf
 
 from agentscaler.core.estimators.capacity import DEFAULT_WORKERS
-from agentscaler.core.estimators.fit import min_cache_bytes
+from agentscaler.core.estimators.fit import fit, min_cache_bytes
 from agentscaler.core.estimators.footprint import GROWN_FACTOR, cache_bytes, moved_bytes_per_run
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import NO_CLIMB, Climb, Floor, Leak, PodClimb
@@ -162,7 +162,7 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
     load without the replica that a replacement needs.
     """
     climb, room, work = ctx.state.climb, _room_bytes(ctx), ctx.work
-    if not ctx.policy.replaces_leaking_pods or ctx.state.leak is None or not climb.steps or climb.window is None:
+    if ctx.state.leak is None or not ctx.state.leak.kept_pod or not climb.steps or climb.window is None:
         return None
     last, run = climb.steps[-1], _run_bytes(ctx)
     if not run or work is None or min(last.held_bytes, climb.window.held_bytes) <= REPLACE_SHARE * room:
@@ -171,6 +171,22 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
     share = GROWN_FACTOR * work.lasting / max(ctx.policy.replicas.max - 1, 1)
     least = max(_least_workers(ctx), last.runs, share)
     return max(ceil(least), int(last.runs + free / (GROWN_FACTOR * run)))
+
+
+def restorable_workers(ctx: DecisionContext) -> int:
+    """Return how many of the initial workers even the largest pod has room for, or 0 if that is unknown.
+
+    A cut must end with its cause. But growth with age leaves so much noise in the memory line that its conservative
+    estimate allows no more workers for hours, and a pod that stays large keeps memory above the objective.
+    """
+    run, mean = max(_run_bytes(ctx), ctx.state.footprint.run_bytes or 0.0), ctx.value(SignalName.MEMORY_MEAN_BYTES)
+    if not ctx.policy.replaces_leaking_pods or (ctx.state.leak and ctx.state.leak.kept_pod):
+        return 0
+    if not run or mean is None or mean > (ctx.memory_budget_bytes or 0.0):
+        return 0
+    free = WITNESS_SHARE * (ctx.target.memory_limit_bytes or 0) - ctx.amount(SignalName.MEMORY_MAX_BYTES)
+    runs = min(max(free, 0.0) / run, fit(ctx) or 0)
+    return min(int(runs / GROWN_FACTOR), ctx.policy.workers.initial or DEFAULT_WORKERS)
 
 
 def plateau_bytes(ctx: DecisionContext) -> float:

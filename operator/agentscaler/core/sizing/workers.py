@@ -5,6 +5,7 @@ from __future__ import annotations
 from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.capacity import DEFAULT_WORKERS, ceiling, most_workers, trusted_runs, worker_cap
 from agentscaler.core.estimators.fit import fit, fit_with_outlier
+from agentscaler.core.estimators.leak import restorable_workers
 from agentscaler.core.estimators.objectives import budget_burns
 from agentscaler.core.estimators.proof import is_doubtful
 from agentscaler.core.model.context import DecisionContext
@@ -35,6 +36,7 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     current, fits = proposal.settings.workers, fit(ctx, conservative=True)
     if work is None or fits is None or current is None or ctx.target.worker_gate:  # which sees no run to learn from
         return proposal
+    fits = max(fits, restorable_workers(ctx))
     fits = min(fits, worker_cap(ctx) or fits)
     is_stuck = work.surge and ctx.current.replicas >= ctx.policy.replicas.max  # otherwise new pods are the answer
     most = policy.max if is_stuck and _has_room(ctx) else most_workers(ctx)
