@@ -144,7 +144,7 @@ class Reason(StrEnum):
     """On `Stalled` and `ScalingLimited`, and on decisions. Requested pods do not become ready, for example because they
     are unschedulable, cannot pull their image, crash or exceed a quota. The operator stops adding replicas. On
     `Reconciling`, only a few pods are affected and scaling continues. Find the cause with `kubectl describe` on the
-    pods and the Deployment."""
+    pods. If a quota or a policy refuses them, no pod exists, and the message quotes the refusal."""
     STABLE = "Stable"
     """On `Reconciling` (False). The Deployment has the desired replicas, template and settings."""
     PROGRESSING = "Progressing"
@@ -258,7 +258,8 @@ class Reason(StrEnum):
     `spec.gate`."""
     NOT_SCRAPED = "NotScraped"
     """On `MetricsAvailable` and `Ready` (False). Prometheus is not scraping the gate sidecars. Set
-    `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them."""
+    `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them. If one exists, check that its
+    selectors and relabel rules keep the namespace."""
     NO_GATE = "NoGate"
     """On `MetricsAvailable`, `Delivered` and `Ready` (False). `spec.gate` is set, but the adopted Deployment has no
     gate container. The operator never edits an adopted pod template. Pipe your manifests through

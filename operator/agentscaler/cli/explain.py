@@ -49,6 +49,8 @@ _NORMAL_IS_TRUE = {
     "QueueShared",
 }
 """Every other condition names a problem."""
+_SHOWN_FIRST = {"Stalled", "Bypassed"}
+"""With these conditions, the decision is misleading: it is not carried out, or it rests on a part of the load."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,9 +207,8 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
     parts: list[RenderableType] = [Text.assemble((e.name, "bold"), when)]
     if e.note:
         parts.append(only_status(e.note))
-    stalled = next((each for each in e.conditions if each["type"] == "Stalled" and each["status"] == "True"), None)
-    if stalled is not None:
-        parts.append(Text(f"Stalled ({stalled['reason']}): {stalled['message']}", style="yellow"))
+    urgent = (each for each in e.conditions if each["type"] in _SHOWN_FIRST and each["status"] == "True")
+    parts += [Text(f"{each['type']} ({each['reason']}): {each['message']}", style="yellow") for each in urgent]
     sections: dict[str, Sequence[RenderableType]] = {
         "Decision": _decision(e, moment),
         "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],

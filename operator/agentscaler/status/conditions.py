@@ -34,7 +34,9 @@ _UNOWNED = (
     "will not clean up after this AgentDeployment. Set rbac.takeOver=true in the Helm chart."
 )
 _NO_CONFLICT = Condition(ConditionType.CONFLICT, False, Reason.NO_CONFLICT, "No other controller scales the workload.")
-_NOT_STALLED = Condition(ConditionType.STALLED, False, Reason.PROGRESSING, "No user action is required.")
+_NOT_STALLED = Condition(
+    ConditionType.STALLED, False, Reason.PROGRESSING, "The service is not stalled. No user action is required."
+)
 _ABLE = Condition(ConditionType.ABLE_TO_SCALE, True, Reason.READY_TO_SCALE, "The workload can be scaled.")
 
 

@@ -145,6 +145,7 @@ async def test_bypassed_is_reported_and_removed_with_the_gate(stage: Stage) -> N
     stage.apply(template=with_a_port(), gate={}, tuning={"intervalSeconds": 5})
     await stage.until(lambda: stage.conditions().get("Bypassed") == "True", "Bypassed")
     assert "targetPort" in stage.condition("Bypassed")["message"]
+    await stage.until(lambda: "DirectConnections" in dict(stage.events()), "the event")
     stage.agents.values[SignalName.BYPASSING] = 0.0
     await stage.until(lambda: stage.conditions().get("Bypassed") == "False", "Bypassed=False")
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"gate": None}})

@@ -138,6 +138,13 @@ def test_explain_of_a_stalled_object_deduplicates_messages() -> None:
     assert "Same as Ready." in text
 
 
+@pytest.mark.parametrize("status", ["True", "False"])
+def test_explain_names_a_bypass_before_the_decision(status: str) -> None:
+    bypassed = {"type": "Bypassed", "status": status, "reason": "DirectConnections", "message": "Use the port's name."}
+    text = printed(explained(from_status({**EMPTY, "status": {"conditions": [bypassed]}}, missing=""), full=False))
+    assert ("Bypassed (DirectConnections): Use the port's name." in text.partition("Decision")[0]) is (status == "True")
+
+
 def test_explain_shows_the_binding_constraint_and_the_next_one() -> None:
     decision = a_decision(queued=0.0, replicas=6)
     first, second = decision.kept

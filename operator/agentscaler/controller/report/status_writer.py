@@ -22,6 +22,7 @@ from agentscaler.stored import stored_memory
 WARNING_STATUS = {
     ConditionType.STALLED: "True",
     ConditionType.CONFLICT: "True",
+    ConditionType.BYPASSED: "True",
     ConditionType.PROVIDER_URL_ASSUMED: "True",
     ConditionType.METRICS_AVAILABLE: "False",
     ConditionType.OBJECTIVE_UNREACHABLE: "True",

@@ -43,7 +43,10 @@ _REASONS: Final[Mapping[Health, tuple[Reason, str]]] = {
     ),
     Health.PARTIAL: (Reason.SIGNALS_PARTIAL, "The data for {} is incomplete. Check for pods whose scrapes fail."),
 }
-_TOO_SPARSE: Final = "Prometheus has samples of the pods, but returns no value for {}. Check the metric names."
+_TOO_SPARSE: Final = (
+    "Prometheus has samples of the pods, but returns no value for {}. A rate needs two scrapes. If this lasts, check "
+    "the metric names."
+)
 _NO_DEMAND: Final = (
     "The query of spec.tuning.replicas.externalDemand.{} returned no usable value. Check the parameters, and that "
     "Prometheus scrapes the broker's exporter. A built-in template looks for it in this object's namespace."
