@@ -12,8 +12,8 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
+from agentscaler.manifest_objects import Body, at
 
-Body = dict[str, Any]
 ConfigMaps = Mapping[str, Mapping[str, Any]]
 """The `data` of ConfigMaps, by their names."""
 NO_CONFIG_MAPS: Final[ConfigMaps] = MappingProxyType({})
@@ -43,7 +43,7 @@ def needed_config_maps(template: object, gate: Gate | None) -> list[str]:
     """Return the ConfigMaps on which the gate of a pod template depends. The template may be misshapen."""
     if gate is None or gate.providers is None:
         return []
-    containers = _items(_field(template, "spec"), "containers")
+    containers = _items(template, "spec", "containers")
     return list(dict.fromkeys(name for each in containers for name, _ in _sources(each)))[:MAX_CONFIG_MAPS]
 
 
@@ -71,13 +71,9 @@ def inherited(container: Body, config_maps: ConfigMaps, names: Collection[str]) 
 def _sources(container: object) -> Iterator[tuple[str, str]]:
     """Yield the name and the prefix of each ConfigMap in `envFrom`."""
     for source in _items(container, "envFrom"):
-        if isinstance(name := _field(_field(source, "configMapRef"), "name"), str) and _NAME.fullmatch(name):
-            yield name, str(_field(source, "prefix") or "")
+        if isinstance(name := at(source, "configMapRef", "name"), str) and _NAME.fullmatch(name):
+            yield name, str(at(source, "prefix") or "")
 
 
-def _field(body: object, name: str) -> object:
-    return body.get(name) if isinstance(body, Mapping) else None
-
-
-def _items(body: object, name: str) -> list[object]:
-    return found if isinstance(found := _field(body, name), list) else []
+def _items(body: object, *path: str) -> list[object]:
+    return found if isinstance(found := at(body, *path), list) else []
