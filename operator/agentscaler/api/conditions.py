@@ -285,8 +285,9 @@ class Reason(StrEnum):
     the variable to the client in code, or remove `spec.gate.providers`."""
     FORWARD_PROXY = "ForwardProxy"
     """On `LineUnused` (True). A webhook has given the pods `HTTP_PROXY` or `ALL_PROXY`, and their `NO_PROXY` lacks
-    127.0.0.1. Calls for the egress proxy then go to the forward proxy, with their API key in clear text. Add 127.0.0.1
-    to the webhook's list, or set `NO_PROXY` in the agent container's `env`."""
+    127.0.0.1. Calls for the egress proxy would go to the forward proxy, with their API key in clear text. A gate that
+    has the same variables refuses to start. Add 127.0.0.1 to the webhook's list, or set `NO_PROXY` and `no_proxy` in
+    the agent container's `env`."""
     URL_NOT_IN_ENV = "URLNotInEnv"
     """On `ProviderURLAssumed` (True). The agent container's `env` lacks a provider's base URL, so prompts and the API
     key go to the provider's public API, even if the image or a `.env` file names another URL. Set the variable that the

@@ -17,6 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from agentscaler.gate import agent_proxy
 from agentscaler.gate.defaults import (
     DRAIN_SECONDS,
     LARGEST_QUEUE,
@@ -415,6 +416,9 @@ def _with_egress(
         options = replace(options, never_hold=parse_never_hold(never_hold, options.providers))
     except ValueError as error:
         _fail(f"--never-hold: {error}")
+    os.environ.update(agent_proxy.from_sources(os.environ))
+    if agent_proxy.proxies_localhost(os.environ):
+        _fail(agent_proxy.REFUSAL)
     try:
         for name, url in options.providers.items():
             forward_proxy(name, url)

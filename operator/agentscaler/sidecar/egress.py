@@ -12,8 +12,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from agentscaler.gate.agent_proxy import LISTS, PLAIN_PROXIES, PROXIES, UNCHANGED_VARIABLE, exempt_localhost
 from agentscaler.sidecar.args import EGRESS_PORT, NO_ARGS, GateArgs
-from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps, inherited
+from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps, copies, inherited
 
 Body = dict[str, Any]
 
@@ -36,12 +37,9 @@ PROVIDERS: Final[Mapping[str, Provider]] = {
     "anthropic": Provider(("ANTHROPIC_BASE_URL",), "https://api.anthropic.com"),
     "google": Provider(("GOOGLE_GEMINI_BASE_URL",), "https://generativelanguage.googleapis.com"),
 }
-_PROXIES: Final = frozenset({"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"})
-_NO_PROXY: Final = ("NO_PROXY", "no_proxy")
 _LOCALHOST: Final = "127.0.0.1,localhost"
 _AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 """CA certificate settings, which the gate needs behind a TLS-inspecting proxy."""
-_NETWORK: Final = (*_PROXIES, *map(str.lower, _PROXIES), *_NO_PROXY, *_AUTHORITIES)
 _REFERENCE: Final = re.compile(r"\$\(([^()]+)\)")
 
 
@@ -89,18 +87,19 @@ def route_through_gate(agent: Body, providers: Sequence[str], config_maps: Confi
         # A second variable with another URL serves another client. Redirecting it would change where its prompts go.
         same = [variable for variable in known.variables if not env.has(variable) or env.same(variable, own or "")]
         addresses |= dict.fromkeys(same, f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}")
-    others = inherited(agent, config_maps, _NETWORK)
+    others = inherited(agent, config_maps, (*PROXIES, *LISTS, *_AUTHORITIES))
     seen = _Environment({"env": [*({"name": x.name, "value": x.value} for x in others.values()), *env.entries]})
-    proxies = {name for name in seen.names if name.upper() in _PROXIES}
+    proxies = {name for name in env.names if name.upper() in PROXIES}
     authorities = {name for name in _AUTHORITIES if seen.has(name)}
     mounts = [each for each in agent.get("volumeMounts") or () if any(seen.is_below(a, each) for a in authorities)]
     needed |= {name for name in authorities if env.has(name) or any(seen.is_below(name, each) for each in mounts)}
-    if proxies:
-        needed |= proxies | {name for name in _NO_PROXY if seen.has(name)}
+    needed |= proxies | {name for name in LISTS if env.has(name)}
     kept = [*(x.entry for x in others.values() if x.name in needed), *env.with_references(needed - others.keys())]
     # A variable in env hides that of a Secret, of a webhook or of the image. So a list is added only if it is needed.
-    needs_lists = proxies - others.keys() or seen.may_proxy_localhost()
-    lists = _NO_PROXY if needs_lists else [name for name in _NO_PROXY if env.literal(name)]
+    lists = LISTS if proxies or seen.may_proxy_localhost() else [name for name in LISTS if env.literal(name)]
+    kept += copies(agent, (*PROXIES, *LISTS))
+    if unchanged := ",".join(name for name in LISTS if name not in lists):
+        kept.append({"name": UNCHANGED_VARIABLE, "value": unchanged})
     agent["env"] = env.changed(addresses, bypass_lists=lists)
     return Egress(GateArgs(egress_listen=f"127.0.0.1:{EGRESS_PORT}", providers=tuple(urls)), kept, mounts)
 
@@ -115,8 +114,8 @@ def calls_forward_proxy(container: Body) -> bool:
         return False
     if not any((env.literal(name) or "").startswith(f"http://127.0.0.1:{EGRESS_PORT}/") for name in env.names):
         return False
-    lists = [env.literal(name) for name in _NO_PROXY if env.has(name)] or [None if container.get("envFrom") else ""]
-    return any(each is not None and not _exempts_localhost(each) for each in lists)
+    lists = [env.literal(name) for name in LISTS if env.has(name)] or [None if container.get("envFrom") else ""]
+    return not exempt_localhost(each for each in lists if each is not None)
 
 
 def assumed_variables(args: GateArgs) -> tuple[str, ...]:
@@ -135,10 +134,6 @@ def assumed_url_warning(variables: Sequence[str]) -> str:
         f"to {' and '.join(urls[each] for each in variables)}. This overrides any URL in the image or in a .env file. "
         "Set the URL that the agent should call in env, even if it is the public one."
     )
-
-
-def _exempts_localhost(hosts: str) -> bool:
-    return hosts == "*" or "127.0.0.1" in hosts
 
 
 def _unknown(agent: Body, provider: Provider) -> str:
@@ -169,13 +164,13 @@ class _Environment:
         return bool(entry.get("value") or entry.get("valueFrom"))
 
     def has_plain_proxy(self) -> bool:
-        """Return whether a forward proxy is set for plain HTTP, which the egress proxy serves."""
-        return any(self.has(name) for name in self.names if name.upper() in _PROXIES - {"HTTPS_PROXY"})
+        """Return whether a forward proxy is set for plain HTTP."""
+        return any(self.has(name) for name in self.names if name.upper() in PLAIN_PROXIES)
 
     def may_proxy_localhost(self) -> bool:
         """Return whether that proxy is set, and some list of exemptions is missing, unknown or lacks localhost."""
-        lists = [self.literal(name) or "" for name in _NO_PROXY if self.has(name)] or [""]
-        return self.has_plain_proxy() and not all(map(_exempts_localhost, lists))
+        lists = [self.literal(name) or "" for name in LISTS if self.has(name)] or [""]
+        return self.has_plain_proxy() and not exempt_localhost(lists)
 
     def literal(self, name: str) -> str | None:
         """Return a variable's value, or None if it comes from a source or from another variable."""
@@ -227,7 +222,7 @@ class _Environment:
     def _no_proxy(self, name: str) -> Iterator[Body]:
         """Add localhost to the hosts that bypass the proxy. Clients read either spelling of the name."""
         # Kubernetes leaves a reference to an unset variable as it is, and such an entry matches no host.
-        unknown = {"value": ",".join(f"$({each})" for each in _NO_PROXY) if self._has_env_from else ""}
+        unknown = {"value": ",".join(f"$({each})" for each in LISTS) if self._has_env_from else ""}
         own = next((self._by_name[each] for each in (name, name.swapcase()) if self.has(each)), unknown)
         if "valueFrom" in own:
             copy = f"AGENTSCALER_{name}"

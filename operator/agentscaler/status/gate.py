@@ -58,8 +58,9 @@ _FORWARD_PROXY: Final = Condition(
     True,
     Reason.FORWARD_PROXY,
     "The pods have HTTP_PROXY or ALL_PROXY, probably from a webhook, and their NO_PROXY lacks 127.0.0.1. Provider "
-    "calls therefore go to the forward proxy instead of the gate, with their API key in clear text. Add 127.0.0.1 to "
-    "the webhook's list, or set NO_PROXY in the agent container's env.",
+    "calls would go to the forward proxy instead of the gate, with their API key in clear text. A gate that has the "
+    "same variables refuses to start. Add 127.0.0.1 to the webhook's list, or set NO_PROXY and no_proxy in the agent "
+    "container's env.",
 )
 _NORMAL: Final = (
     Condition(_BYPASSED, False, Reason.THROUGH_GATE, "Clients connect through the gate."),

@@ -90,7 +90,7 @@ async def test_upgrade_that_adds_variables_to_the_template_restarts_no_pods(
     template["spec"]["containers"][0]["env"] = [{"name": "HTTP_PROXY", "value": "http://proxy:3128"}]
     with monkeypatch.context() as older:
         older.setattr("agentscaler.sidecar.container.identity", lambda _: [])
-        older.setattr("agentscaler.sidecar.egress._NO_PROXY", ())
+        older.setattr("agentscaler.sidecar.egress.LISTS", ())
         stage.apply(template=template, gate={"providers": ["openai"]})
         await stage.settle()
     assert not added & variables()
@@ -116,7 +116,7 @@ async def test_forward_proxy_from_a_config_map_serves_the_gate_and_is_bypassed_b
     pod = stage.deployment()["spec"]["template"]["spec"]
     agent, gate = ({x["name"]: x for x in pod[each][0]["env"]} for each in ("containers", "initContainers"))
     assert agent["no_proxy"]["value"] == "$(NO_PROXY),$(no_proxy),127.0.0.1,localhost"
-    assert gate["HTTP_PROXY"]["valueFrom"]["configMapKeyRef"] == {
+    assert gate["AGENTSCALER_HTTP_PROXY_1"]["valueFrom"]["configMapKeyRef"] == {
         "name": "proxy",
         "key": "HTTP_PROXY",
         "optional": True,

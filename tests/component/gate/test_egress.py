@@ -18,6 +18,7 @@ import pytest
 from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, WSMsgType, web
 from yarl import URL
 
+from agentscaler.gate.agent_proxy import REFUSAL
 from agentscaler.gate.egress.proxy import parse_providers
 from harness.environments import ensure
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, wait_until
@@ -366,7 +367,8 @@ def certificate(directory: Path) -> tuple[Path, Path]:
 
 
 @pytest.mark.parametrize(
-    ("proxy_variable", "ca_variable"), [("HTTPS_PROXY", "SSL_CERT_FILE"), ("ALL_PROXY", "NODE_EXTRA_CA_CERTS")]
+    ("proxy_variable", "ca_variable"),
+    [("HTTPS_PROXY", "SSL_CERT_FILE"), ("AGENTSCALER_ALL_PROXY_0", "NODE_EXTRA_CA_CERTS")],
 )
 async def test_forward_proxy_and_ca_certificates(tmp_path: Path, proxy_variable: str, ca_variable: str) -> None:
     """Only the forward proxy can resolve the provider's name. It refuses the first tunnel, which is safe to retry."""
@@ -437,6 +439,15 @@ def test_invalid_provider_option_exits_2_with_a_remedy(tmp_path: Path, options: 
     wait_until(lambda: not process.alive, WAIT_TIMEOUT_SECONDS, "it ends")
     assert process.returncode == 2
     assert expected in (tmp_path / "gate.log").read_text()
+
+
+def test_gate_does_not_start_if_the_agent_would_call_it_through_a_forward_proxy(tmp_path: Path) -> None:
+    gate = EgressGate(tmp_path, 1)
+    gate.process.env = {"AGENTSCALER_CHECK_LISTS": "NO_PROXY,no_proxy", "NO_PROXY": ".svc", "no_proxy": ".svc"}
+    gate.process.env["AGENTSCALER_HTTP_PROXY_0"] = "http://user:secret@proxy"
+    gate.process.start()
+    wait_until(lambda: not gate.process.alive, WAIT_TIMEOUT_SECONDS, "it ends")
+    assert (tmp_path / "gate.log").read_text() == f"Error: {REFUSAL}\n"
 
 
 async def test_runs_survive_an_outage(gate: EgressGate, provider: Provider, http_client: ClientSession) -> None:

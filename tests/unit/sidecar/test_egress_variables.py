@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import copy
 import os
+import random
 import re
 from typing import Any
 
 import httpx
 import pytest
-from requests.utils import should_bypass_proxies
+from requests.utils import get_environ_proxies, select_proxy, should_bypass_proxies
 
 from agentscaler.api.gate import Gate
+from agentscaler.gate import agent_proxy
 from agentscaler.sidecar.egress import Egress, EgressError, assumed_variables, calls_forward_proxy, route_through_gate
-from agentscaler.sidecar.env_from import MAX_CONFIG_MAPS, needed_config_maps
+from agentscaler.sidecar.env_from import MAX_SOURCES, needed_config_maps
 
 HERE = "http://127.0.0.1:15081"
+CHECK = {"name": agent_proxy.UNCHANGED_VARIABLE, "value": "NO_PROXY,no_proxy"}
 SECRET = {"valueFrom": {"secretKeyRef": {"name": "litellm", "key": "url"}}}
 
 
@@ -41,7 +44,7 @@ def test_base_urls_point_to_the_egress_proxy() -> None:
         "--provider=anthropic=https://api.anthropic.com",
         "--provider=google=https://generativelanguage.googleapis.com",
     ]
-    assert (egress.env, egress.mounts) == ([], [])
+    assert (egress.env, egress.mounts) == ([CHECK], [])
 
 
 @pytest.mark.parametrize("address", [{"value": "http://litellm:4000/v1"}, SECRET])
@@ -50,7 +53,7 @@ def test_custom_base_url_becomes_the_upstream(variable: str, address: dict[str, 
     env, egress = routed(["openai"], {"name": variable, **address})
     assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": f"{HERE}/openai"}
     assert egress.args.providers == (f"openai=$({variable})",)
-    assert egress.env == [{"name": variable, **address}]
+    assert egress.env == [{"name": variable, **address}, CHECK]
 
 
 def test_custom_provider_is_selected_by_variable_name() -> None:
@@ -70,7 +73,7 @@ def test_variable_references_are_copied_and_keep_their_order() -> None:
         {"name": "OPENAI_BASE_URL", "value": "http://$(HOST)/v1"},
         {"name": "BATCHES", "value": "$(OPENAI_BASE_URL)/batches"},
     )
-    assert [each["name"] for each in egress.env] == ["ZONE", "HOST", "OPENAI_BASE_URL"]
+    assert [each["name"] for each in egress.env] == ["ZONE", "HOST", "OPENAI_BASE_URL", CHECK["name"]]
     assert list(env)[2:4] == ["OPENAI_BASE_URL", "BATCHES"]
 
 
@@ -91,7 +94,7 @@ def test_optional_base_url_is_rejected() -> None:
     with pytest.raises(EgressError, match="envFrom"):
         routed(["openai"], host, envFrom=hidden)
     _, egress = routed(["openai"], host)  # for example a Service variable, which every container has
-    assert egress.env == [host]
+    assert egress.env == [host, CHECK]
 
 
 def test_http_proxy_is_used_by_the_gate_and_bypassed_for_localhost() -> None:
@@ -133,18 +136,28 @@ def test_list_from_env_from_is_extended_beside_a_proxy_in_env(spelling: str, mon
 
 
 def started(container: dict[str, Any], config_maps: dict[str, dict[str, str]]) -> dict[str, str]:
-    """Return the variables that the kubelet gives to a container."""
+    """Return the variables that the kubelet gives to a container. A name may also be that of a Secret."""
     found = {
         source.get("prefix", "") + key: value
         for source in container.get("envFrom", ())
-        for key, value in config_maps[source["configMapRef"]["name"]].items()
+        for key, value in config_maps[(source.get("configMapRef") or source["secretRef"])["name"]].items()
     }
     for each in container["env"]:
-        if source := each.get("valueFrom", {}).get("configMapKeyRef"):
-            found[each["name"]] = config_maps[source["name"]][source["key"]]
-        else:
+        if "value" in each:
             found[each["name"]] = re.sub(r"\$\((\w+)\)", lambda name: found.get(name[1], name[0]), each["value"])
+        for source in each.get("valueFrom", {}).values():
+            if source["key"] in config_maps[source["name"]] or not source.get("optional"):
+                found[each["name"]] = config_maps[source["name"]][source["key"]]
     return found
+
+
+def in_the_gate(egress: Egress, config_maps: dict[str, dict[str, str]]) -> dict[str, str]:
+    found = started({"env": egress.env}, config_maps)
+    return found | agent_proxy.from_sources(found)
+
+
+def without_ours(environment: dict[str, str]) -> dict[str, str]:
+    return {name: value for name, value in environment.items() if not name.startswith("AGENTSCALER_")}
 
 
 def with_config_maps(config_maps: dict[str, dict[str, str]], *env: dict[str, Any], prefix: str = "") -> dict[str, Any]:
@@ -190,7 +203,7 @@ def test_gate_gets_a_proxy_from_a_config_map_and_a_sufficient_list_stays(data: d
     config_maps = {"a": data | {"DATABASE": "private", "SSL_CERT_FILE": "/in/the/image.pem"}}
     agent = with_config_maps(config_maps)
     egress = route_through_gate(agent, ["openai"], config_maps)
-    assert started({"env": egress.env}, config_maps) == data | {"OPENAI_BASE_URL": "https://llm/v1"}
+    assert without_ours(in_the_gate(egress, config_maps)) == data | {"OPENAI_BASE_URL": "https://llm/v1"}
     assert [each["name"] for each in agent["env"]] == ["OPENAI_BASE_URL", "OPENAI_API_BASE"]
 
 
@@ -198,7 +211,47 @@ def test_env_hides_a_proxy_from_a_config_map() -> None:
     config_maps = {"a": {"HTTP_PROXY": "http://proxy"}}
     agent = with_config_maps(config_maps, {"name": "HTTP_PROXY", "value": ""})
     egress = route_through_gate(agent, ["openai"], config_maps)
-    assert not started({"env": egress.env}, config_maps).get("HTTP_PROXY")
+    assert not in_the_gate(egress, config_maps).get("HTTP_PROXY")
+
+
+def test_gate_has_the_agents_proxy_and_starts_only_if_calls_reach_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The variables come from env, a ConfigMap, one that is edited later, a Secret and a webhook."""
+    choices = dict.fromkeys(agent_proxy.PROXIES, ("http://first", "http://second"))
+    choices |= dict.fromkeys(agent_proxy.LISTS, (".svc", ".svc,127.0.0.1", "localhost"))
+    draw, outcomes = random.Random(0), set()
+
+    def some() -> dict[str, str]:
+        return {name: draw.choice(values) for name, values in choices.items() if draw.random() < 0.08}
+
+    for _ in range(400):
+        sources, webhook = {"read": some(), "edited": some(), "secret": some()}, some()
+        agent = with_config_maps({"read": {}, "edited": {}}, *({"name": k, "value": v} for k, v in some().items()))
+        agent["envFrom"].insert(draw.randrange(3), {"secretRef": {"name": "secret"}})
+        before = started(agent, sources)
+        egress = route_through_gate(agent, ["openai"], {"read": sources["read"], "edited": {}})
+        assert without_ours(in_the_gate(egress, sources)) == before
+
+        gate = {"env": list(egress.env)}
+        for container in (agent, gate):
+            own = {each["name"] for each in container["env"]}
+            container["env"] += [{"name": k, "value": v} for k, v in webhook.items() if k not in own]
+        environment = started(agent, sources)
+        refuses = agent_proxy.proxies_localhost(in_the_gate(Egress(env=gate["env"]), sources))
+        lists = [environment[name] for name in agent_proxy.LISTS if name in environment] or [""]
+        is_direct = True
+        for hosts in lists:  # a client may prefer either spelling
+            monkeypatch.setattr(os, "environ", environment | dict.fromkeys(agent_proxy.LISTS, hosts))
+            is_direct &= not select_proxy(HERE, get_environ_proxies(HERE))
+        assert refuses is not is_direct, environment
+        outcomes.add(refuses)
+    assert outcomes == {True, False}
+
+
+def test_gate_does_not_refuse_for_a_list_that_it_cannot_know() -> None:
+    environment = {"HTTP_PROXY": "http://proxy", CHECK["name"]: CHECK["value"]}
+    assert agent_proxy.proxies_localhost(environment)
+    assert not agent_proxy.proxies_localhost(environment | {"NO_PROXY": "$(LIST)"})
+    assert not agent_proxy.proxies_localhost({"HTTP_PROXY": "http://proxy"})  # the template of an earlier release
 
 
 def test_mounted_certificate_from_a_config_map_is_copied_to_the_gate() -> None:
@@ -212,7 +265,7 @@ def test_only_a_bounded_number_of_valid_config_map_names_is_read() -> None:
     sources = [None, {"configMapRef": "a"}, *({"configMapRef": {"name": name}} for name in names)]
     template = {"spec": {"containers": ["agent", {"envFrom": {}}, {"envFrom": sources}]}}
     needed = needed_config_maps(template, Gate.model_validate({"providers": ["openai"]}))
-    assert (needed[:2], len(needed)) == (["a", "b0"], MAX_CONFIG_MAPS)
+    assert (needed[:2], len(needed)) == (["a", "b0"], MAX_SOURCES)
     assert needed_config_maps(template, Gate()) == []
 
 
@@ -253,4 +306,4 @@ def test_ca_certificates_are_copied_to_the_gate(variable: str) -> None:
     authority = {"name": variable, "value": "/etc/company/ca.pem"}
     mounts = [{"name": "company", "mountPath": "/etc/company/"}, {"name": "data", "mountPath": "/data"}]
     _, egress = routed(["openai"], authority, volumeMounts=mounts)
-    assert (egress.env, egress.mounts) == ([authority], mounts[:1])
+    assert (egress.env, egress.mounts) == ([authority, CHECK], mounts[:1])
