@@ -27,8 +27,8 @@ if not FULL:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if FULL and item.get_closest_marker("simulator"):
-        item.add_marker(pytest.mark.xdist_group("simulate"))  # one worker compiles the simulator, for half a minute
+    if item.get_closest_marker("simulator"):
+        item.add_marker(pytest.mark.xdist_group("simulate"))  # one worker loads the simulator, or compiles it
     if not FULL and item.get_closest_marker("full"):
         item.add_marker(pytest.mark.skip(reason="runs only with FULL=1"))
 

@@ -70,7 +70,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             {"estimators.load._coming": Returns(0.0)},
             (_HEALTHY_BURST, _POOL_BURST, _RANDOM_POOLS),
         ),
-        Ablation("the mean of three scrapes", {"estimators.load.MEAN_SECONDS": 1.0}, (_RANDOM_ASYNC,)),
+        Ablation("the mean of three scrapes", {"estimators.load.MEAN_SECONDS": 1.0}, (x.STEADY_8, _RANDOM_ASYNC)),
         Ablation("the reserve", {"sizing.replicas.RESERVE": 0.0}, _LOADS),
         Ablation("headroom", {"sizing.replicas.SPARE": 0.0}, _LOADS),
         Ablation("less headroom for long runs", {"sizing.replicas._turnover": Returns(1.0)}, (x.TASKS_8,)),
@@ -157,7 +157,6 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             (x.TOTAL_OUTAGE, x.PARTIAL_OUTAGE, x.HALF_OUTAGE),
         ),
         Ablation("tightening the breaker", {"sizing.breaker._tightened": Argument(1)}, (x.TOTAL_OUTAGE, x.HALF_OUTAGE)),
-        Ablation("a longer wait in a long outage", {"sizing.breaker.WAIT_SHARE_OF_OUTAGE": 0.0}, (x.TOTAL_OUTAGE,)),
         Ablation("the breaker's hysteresis", {"estimators.provider.HYSTERESIS": 0.0}, (x.HALF_OUTAGE,)),
     ),
     "Cache": (

@@ -35,6 +35,8 @@ class Exercise:
     variant: Variant = FREE
     parameters: Parameters = ()
     """Arguments of `Agentscaler`."""
+    seed_factor: int = 1
+    """A load whose results vary much runs on this multiple of the seeds."""
 
     def groups(self, seed: int) -> list[Group]:
         """Return the cells of the full core for one seed."""
@@ -81,7 +83,14 @@ BURSTY_RANDOM_8 = Exercise("bursty-random-8", "`autothrottle_bursty`, random rou
 RAMP = Exercise(
     "ramp", "`r1_ramp2h` at scale 0.3, shared queue, free workers", replace(_trace("r1_ramp2h"), scale=0.3), FREE
 )
-MLARGE_8 = Exercise("mlarge-8", "2 hours of `mlarge_2d`, shared queue, 8 workers", _trace("mlarge_2d", 2), FROZEN)
+MLARGE_8 = Exercise(
+    "mlarge-8",
+    "2 hours of `mlarge_2d`, shared queue, 8 workers; three times the seeds",
+    _trace("mlarge_2d", 2),
+    FROZEN,
+    seed_factor=3,
+)
+STEADY_8 = Exercise("steady-8", "8 runs/s, shared queue, 8 workers", Profile(steady(8)), FROZEN)
 TASKS_8 = Exercise("tasks-8", "3 hours of `agent_day`, shared queue, 8 workers", _TASKS, FROZEN)
 WAVES_8 = Exercise("waves-8", "120 s at 6 runs/s and 180 s at 2 runs/s, shared queue, 8 workers", _WAVES, FROZEN)
 SHORT_RUNS_8 = Exercise(

@@ -90,7 +90,7 @@ def run(ablations: Sequence[Ablation], exercises: Sequence[Exercise], seeds: ran
     cells = [
         (x, seed, _with_ablations(group, [a for a in ablations if x in a.exercises]))
         for x in exercises
-        for seed in seeds
+        for seed in range(seeds.start, seeds.start + len(seeds) * x.seed_factor)
         for group in x.groups(seed)
     ]
     with Progress() as progress:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import random
 import time
 from contextlib import AsyncExitStack
@@ -45,9 +44,8 @@ class _NestedPods(Pods):
 
 async def _measure(directory: Path, case: str, count: int, parents: int, *, allowed: bool) -> Row:
     pods = _NestedPods(directory, count, WORKERS, shared=count > 1)
-    for port in () if allowed else pods.ports:
-        tuning = json.dumps({"generation": 1, "workers": {"maxExtraRuns": 0}})
-        (directory / str(port) / "tuning.json").write_text(tuning)
+    if not allowed:
+        pods.forbid_extra_runs()
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(pods.running())
         session, began = await stack.enter_async_context(client(ClientTimeout())), time.monotonic()

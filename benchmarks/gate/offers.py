@@ -30,6 +30,7 @@ class OfferRate:
 async def rates(directory: Path, gates: int, seconds: float) -> list[OfferRate]:
     """Vary the number of pods that have a queue, and then the length of their queues."""
     pods = Pods(directory, gates, workers=1, shared=True)
+    pods.forbid_extra_runs()  # they would empty the queues
     async with pods.running(), client() as session:
         runs: list[asyncio.Task[bool]] = []
         depths = [-1] * gates  # the first run of each pod takes its worker

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
 import time
 from collections import defaultdict
@@ -46,6 +47,7 @@ class Pods:
 
     def __init__(self, directory: Path, count: int, workers: int, *, shared: bool) -> None:
         self.shared = shared
+        self._directory = directory
         self.ports = [free_port() for _ in range(count)]
         self.starts: defaultdict[int, list[Start]] = defaultdict(list)
         self._admins = [free_port() for _ in range(count)]
@@ -57,6 +59,12 @@ class Pods:
             gate_process(directory, f"http://{_AGENT_HOST}:{agent}", port, admin, *options)
             for agent, port, admin in zip(self._agents, self.ports, self._admins, strict=True)
         ]
+
+    def forbid_extra_runs(self) -> None:
+        """Keep the gates within their workers, even if no run ends."""
+        tuning = json.dumps({"generation": 1, "workers": {"maxExtraRuns": 0}})
+        for port in self.ports:
+            (self._directory / str(port) / "tuning.json").write_text(tuning)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

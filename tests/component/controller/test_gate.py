@@ -12,6 +12,7 @@ import pytest
 
 from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.registry import PRESETS
+from agentscaler.gate.agent_proxy import UNCHANGED_VARIABLE
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from agentscaler.sidecar.identity import identity
 from agentscaler.signals.collector import Collector
@@ -85,7 +86,7 @@ async def test_egress_proxy_sets_base_urls_and_is_removed_cleanly(stage: Stage) 
         "--provider=anthropic=https://api.anthropic.com",
     ]
     original = template["spec"]["containers"][0]["env"]
-    assert gate["env"] == [*original, *identity("one")]
+    assert gate["env"] == [*original, {"name": UNCHANGED_VARIABLE, "value": "NO_PROXY,no_proxy"}, *identity("one")]
 
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"gate": {"line": None}}})
     await stage.until(lambda: agent_of(stage)["env"] == original, "the original variables")

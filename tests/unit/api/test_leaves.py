@@ -48,7 +48,6 @@ ERRORS: Ticks = ((10, LOADED | {"error_ratio": 0.02}), (160, IDLE | {"error_rati
 PRESSURE: Ticks = ((5, {}), (30, {"memory_max_bytes": mebibytes(700), "memory_mean_bytes": mebibytes(690)}))
 LEAK: Ticks = tuple((6, {"memory_max_bytes": mebibytes(size)}) for size in range(300, 800, 20))
 OUTAGE: Ticks = ((3, {}), (60, {"upstream_5xx_rate": 4.0, "error_ratio": 0.9, "breaker_state": 2.0}))
-LONG_OUTAGE: Ticks = (OUTAGE[0], (300, OUTAGE[1][1]))
 BLIND: Ticks = ((3, {}), (3, {"in_flight": Health.EMPTY}))
 CACHE: dict[str, float] = {"cache_miss_rate": 2.0, "cache_hit_ratio": 0.5}
 EVICTING: Ticks = ((200, CACHE | {"cache_eviction_rate": 2.0, "cache_bytes": mebibytes(2048)}),)
@@ -149,7 +148,7 @@ LEAVES: dict[str, Check] = {
         5, 6, BLIND, owned(tuning={"replicas": {"fallback": {"failureThreshold": 2}}})
     ),
     "spec.tuning.workers.mode": Decides("Auto", "Off", BURST),
-    "spec.tuning.workers.min": Decides(1, 6, LULL),
+    "spec.tuning.workers.min": Decides(1, 40, LULL),
     "spec.tuning.workers.max": Decides(5, 6, BURST),
     "spec.tuning.workers.initial": Decides(2, 8, EASY),
     "spec.tuning.workers.variable": Builds("A", "B", owned(tuning={"workers": {"initial": 2}})),
@@ -167,7 +166,7 @@ LEAVES: dict[str, Check] = {
     "spec.tuning.circuitBreaker.failureRateThresholdPercent.max": Decides(40, 80, EASY),
     "spec.tuning.circuitBreaker.failureRateThresholdPercent.initial": Decides(40, 60, EASY),
     "spec.tuning.circuitBreaker.waitDurationInOpenStateSeconds.min": Decides(5, 60, EASY),
-    "spec.tuning.circuitBreaker.waitDurationInOpenStateSeconds.max": Decides(40, 300, LONG_OUTAGE),
+    "spec.tuning.circuitBreaker.waitDurationInOpenStateSeconds.max": Decides(20, 300, EASY),
     "spec.tuning.circuitBreaker.waitDurationInOpenStateSeconds.initial": Decides(10, 20, EASY),
     "spec.statefulness": Decides("none", "inMemory", LULL),
     "spec.replaceLeakingPods": Decides(True, False, LEAK, owned(signals={"windowSeconds": 60})),

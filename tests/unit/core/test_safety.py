@@ -97,17 +97,11 @@ class TestDependency:
         decision = loop.ticks(4, in_flight=8.0, upstream_5xx_rate=1.0, upstream_429_rate=3.0, breaker_state=2.0)
         assert decision.settings.breaker.permitted_calls_in_half_open_state == 3, "one lucky call must not close it"
 
-    def test_open_wait_grows_up_to_a_twentieth_of_the_outage(self) -> None:
+    def test_a_long_outage_does_not_delay_the_recovery(self) -> None:
         loop = Loop()
         loop.ticks(40)
-        began = loop.now + 5
-        for _ in range(2000):
-            wait = loop.tick(
-                upstream_timeout_rate=2.0, breaker_state=2.0
-            ).settings.breaker.wait_duration_in_open_state_seconds
-            assert wait is not None
-            assert wait <= max(30, (loop.now - began) / 20)
-        assert wait == 300
+        breaker = loop.ticks(300, upstream_timeout_rate=2.0, breaker_state=2.0).settings.breaker
+        assert breaker.wait_duration_in_open_state_seconds == 30
 
     def test_breaker_resets_after_two_healthy_minutes(self) -> None:
         loop = Loop()
@@ -155,13 +149,6 @@ class TestDependency:
             failing = 4.0 * min(max(draws.gauss(0.5, 0.03), 0.0), 1.0)
             seen.append(loop.tick(upstream_5xx_rate=failing).settings.breaker.failure_rate_threshold_percent)
         assert sum(a != b for a, b in pairwise(seen)) <= 2
-
-    def test_the_wait_does_not_grow_once_the_breaker_has_closed(self) -> None:
-        loop = Loop()
-        loop.ticks(40)
-        loop.ticks(10, upstream_5xx_rate=2.0, breaker_state=2.0)
-        waits = loop.tick(upstream_5xx_rate=1.0).settings.breaker.wait_duration_in_open_state_seconds
-        assert loop.ticks(30, upstream_5xx_rate=0.5).settings.breaker.wait_duration_in_open_state_seconds == waits
 
 
 class TestMemory:

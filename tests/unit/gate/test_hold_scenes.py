@@ -9,7 +9,7 @@ import pytest
 
 from benchmarks.gate.pods import PACKAGES, ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("gates")]  # one worker runs the scenes
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ from agentscaler.core.constraints.modes import clamp_to_ranges
 from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.provider import DEGRADED_SHARE, DOWN_SHARE, MIN_CALLS, MIN_FAILURES
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.observation import RATE_SECONDS, SignalName
+from agentscaler.core.model.observation import RATE_SECONDS
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import Breaker, SettingName
 from agentscaler.core.model.values import replace
@@ -18,13 +18,10 @@ from agentscaler.core.sizing.proposal import Proposal
 RECOVERY_SECONDS = 120.0
 """Time for which the provider must be healthy before the breaker is reset, so that intermittent failures change it only
 once."""
-WAIT_SHARE_OF_OUTAGE = 0.05
-"""The wait in the open state grows with the age of an outage, up to this share of it. That bounds how long an open
-breaker delays recovery."""
 
 
 def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Make the breaker open sooner while most calls fail, and stay open longer the longer the outage lasts.
+    """Make the breaker open sooner while most calls fail.
 
     Only failed calls count, not rejected ones. The initial window holds few calls, because the usual library default of
     100 calls never fills at an agent's call rate.
@@ -59,26 +56,23 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         return proposal
     return _propose(
         proposal,
-        _tightened(ctx, current, ctx.now - since),
+        _tightened(ctx, current),
         Reason.UPSTREAM_FAILING,
         "the provider is failing, so the breaker opens sooner",
     )
 
 
-def _tightened(ctx: DecisionContext, current: Breaker, age: float) -> Breaker:
+def _tightened(ctx: DecisionContext, current: Breaker) -> Breaker:
     """Return the breaker settings for an outage. It still takes several failures to open the breaker.
 
     One trial call is enough to detect recovery. Under rate limiting there are more, because a single lucky call would
     close the breaker.
     """
-    percent, seconds = current.failure_rate_threshold_percent, current.wait_duration_in_open_state_seconds
+    percent = current.failure_rate_threshold_percent
     percent = percent and min(percent, ceil(100 * MIN_FAILURES / (current.minimum_number_of_calls or MIN_CALLS)))
-    # Rates lag by a minute, so a closed breaker is the earlier sign that the outage has ended.
-    if seconds and ctx.value(SignalName.BREAKER_STATE) != 0 and age * WAIT_SHARE_OF_OUTAGE >= 2 * seconds:
-        seconds *= 2
-    tight = replace(current, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)
     trials = MIN_FAILURES if provider.is_throttled(ctx) else 1
-    return clamp_to_ranges(replace(tight, permitted_calls_in_half_open_state=trials), ctx.policy.breaker)
+    tight = replace(current, failure_rate_threshold_percent=percent, permitted_calls_in_half_open_state=trials)
+    return clamp_to_ranges(tight, ctx.policy.breaker)
 
 
 def _propose(proposal: Proposal, breaker: Breaker, reason: Reason, why: str) -> Proposal:
