@@ -193,6 +193,7 @@ async def test_fewer_workers_than_processes_starves_no_process(tmp_path: Path) -
         assert agent.upstream.peak == 1
 
 
+@pytest.mark.full
 async def test_provider_call_limit_is_divided_among_processes(tmp_path: Path) -> None:
     settings = {"workers": {"maxConcurrent": 60}, "providers": {"maxConcurrentCalls": 6}}
     async with pod(tmp_path, 3, **settings) as agent:

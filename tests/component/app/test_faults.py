@@ -24,6 +24,7 @@ def stage(cluster: ControlPlane) -> Iterator[Stage]:
     yield from staged(cluster)
 
 
+@pytest.mark.full
 def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Stage) -> None:
     service = growing(stage, "spiky")
     service.until_serving()

@@ -61,6 +61,7 @@ def created(stage: Stage) -> Iterator[dict[str, list[Json]]]:
 
 
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.full
 def test_reapplying_the_manifests_changes_nothing(stage: Stage, created: dict[str, list[Json]], mode: str) -> None:
     adopter, owner = (Service(stage, name, name) for name in (f"drift-{mode}", f"drift-{mode}-owner"))
     adopter.until_serving(2)

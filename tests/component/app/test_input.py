@@ -146,6 +146,7 @@ def test_valid_object_is_unaffected(stage: Stage, bad: dict[str, Service]) -> No
     good.until_serving(2)
 
 
+@pytest.mark.full
 def test_corrected_input_is_applied_without_a_restart(stage: Stage, bad: dict[str, Service]) -> None:
     for name, service in bad.items():
         service.until_condition(*BY_NAME[name].condition)

@@ -15,6 +15,7 @@ def stage(cluster: ControlPlane) -> Iterator[Stage]:
     yield from staged(cluster)
 
 
+@pytest.mark.full
 def test_overload_and_rate_limits_are_exported(stage: Stage) -> None:
     service = stage.service(
         "capped",

@@ -135,6 +135,7 @@ def test_process_exits_when_a_component_crashes(
         assert "ZeroDivisionError" in operator.logged("exiting because a component crashed")["exception"]
 
 
+@pytest.mark.full
 def test_operator_waits_for_the_api_server_and_survives_its_outage(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:

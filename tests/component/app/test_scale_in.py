@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
@@ -76,6 +77,7 @@ def scale_in(cluster: ControlPlane, namespace: str, discovery: str, directory: P
         assert (after["status"], after["lastTransitionTime"]) == ("True", before["lastTransitionTime"])
 
 
+@pytest.mark.full
 async def test_metrics_stay_available_after_a_scale_in(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     targets = Targets(cluster, namespace)
     application = web.Application()

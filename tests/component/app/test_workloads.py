@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
@@ -71,6 +72,7 @@ def scenario(cluster: ControlPlane, namespace: str, discovery: str, directory: P
         assert seen(1) == (1, 1)
 
 
+@pytest.mark.full
 async def test_each_workload_reads_only_its_own_pods(cluster: ControlPlane, namespace: str, tmp_path: Path) -> None:
     async def discovery(request: web.Request) -> web.Response:
         pods = [pod["metadata"] for pod in (await asyncio.to_thread(cluster.get, PODS.path(namespace)))["items"]]

@@ -187,6 +187,7 @@ def test_older_crd_is_reported_and_upgraded_on_request(
     assert knows_paused(bare)
 
 
+@pytest.mark.full
 def test_an_upgrade_upgrades_the_crd_and_leaves_the_objects(
     helm: Helm, bare: ControlPlane, space: Callable[[], str], tmp_path: Path
 ) -> None:
@@ -290,6 +291,7 @@ def test_monitors_without_prometheus_operator_fail_before_creating_resources(
     assert bare.request("GET", CRD).status_code == 404
 
 
+@pytest.mark.full
 def test_chart_installs_in_and_for_numeric_namespaces(helm: Helm, bare: ControlPlane) -> None:
     """`20240115` and `1e3` are numbers in YAML, but valid names in Kubernetes."""
     which = VERSIONS.index(helm.version)

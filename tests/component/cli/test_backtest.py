@@ -114,6 +114,7 @@ def test_routing_changes_the_simulated_waits(cluster: ControlPlane, server: Prom
     assert late["random"] > late["shared"]
 
 
+@pytest.mark.full
 def test_a_changed_manifest_is_compared_with_the_current_one(
     cluster: ControlPlane, server: Prometheus, tmp_path: Path
 ) -> None:

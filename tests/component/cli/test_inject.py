@@ -66,6 +66,7 @@ def test_first_upgrade_resets_replicas_without_handover(
     assert state(cluster, namespace) == (1, True)
 
 
+@pytest.mark.full
 def test_handover_keeps_replicas_in_the_first_upgrade_and_in_a_rollback_across_it(
     cluster: ControlPlane, namespace: str, release: Release
 ) -> None:

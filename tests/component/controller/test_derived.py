@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, cast
 
+import pytest
+
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.collector import Collector
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
@@ -15,6 +17,7 @@ LATER = -3600.0
 """The series extend an hour into the future, because the stage's clock runs ahead of real time."""
 
 
+@pytest.mark.full
 async def test_service_with_only_durations_scales_in_and_keeps_pods_without_completed_runs(
     stage: Stage, prometheus: Prometheus
 ) -> None:

@@ -209,6 +209,7 @@ async def test_gate_that_does_not_start_is_reported(stage: Stage, reason: str, a
     assert advice in stage.condition("Ready")["message"]
 
 
+@pytest.mark.full
 async def test_command_in_the_condition_adds_the_gate_to_an_adopted_deployment(stage: Stage) -> None:
     containers = with_a_port()["spec"]["containers"]
     containers[0]["env"] = [{"name": "OPENAI_API_BASE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]

@@ -90,6 +90,7 @@ async def converge(stage: Stage) -> dict[str, Any]:
     return state(stage)
 
 
+@pytest.mark.full
 async def test_update_converges_after_a_kill_at_any_write(stage: Stage) -> None:
     expected = {}
     for version in (1, 2):

@@ -95,6 +95,7 @@ async def service(stage: Stage) -> AsyncIterator[Service]:
         await service.collector.close()
 
 
+@pytest.mark.full
 async def test_leaking_pod_is_reported_and_then_replaced_across_restarts(service: Service) -> None:
     stage = service.stage
     tuning = {"replicas": {"min": 2, "max": 3}, "workers": {"mode": "Off"}}

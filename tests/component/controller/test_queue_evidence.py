@@ -11,6 +11,8 @@ import asyncio
 import random
 from dataclasses import dataclass, replace
 
+import pytest
+
 from agentscaler.api.conditions import ConditionType
 from agentscaler.controller.resolve import resolve_spec
 from agentscaler.controller.tracked_object import TrackedObject
@@ -140,6 +142,7 @@ class Service:
         self.state, self.replicas = decision.state, replicas
 
 
+@pytest.mark.full
 async def test_no_busy_worker_is_removed_and_no_job_is_missed(prometheus):
     stage = Stage()
     stage.step_seconds = STEP_SECONDS

@@ -123,6 +123,7 @@ async def test_reads_of_an_adopted_deployment(stage: Stage, recorder: Recorder) 
     await check_faults(stage, recorder, ADOPTED, "theirs")
 
 
+@pytest.mark.full
 async def test_reads_during_a_stuck_rollout(stage: Stage, recorder: Recorder) -> None:
     stage.apply()
     await stage.settle()

@@ -27,6 +27,7 @@ def size(stage: Stage, name: str = "theirs") -> int:
 
 
 @pytest.mark.parametrize("mode", ["Off", "Recommend"])
+@pytest.mark.full
 async def test_mode_switch_under_load_keeps_the_pods_until_spec_replicas_changes(stage: Stage, mode: str) -> None:
     stage.apply(tuning=TUNING)
     load(stage, 28.0)
@@ -46,6 +47,7 @@ async def test_mode_switch_under_load_keeps_the_pods_until_spec_replicas_changes
     assert size(stage, "one") == 3
 
 
+@pytest.mark.full
 async def test_repeatedly_applied_deployment_regains_its_pods_quickly(stage: Stage) -> None:
     def deploy(build: int, replicas: int | None) -> None:
         """Use client-side apply, with which a removed field gets the API server's default."""

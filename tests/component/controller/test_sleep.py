@@ -52,6 +52,7 @@ def deploy_broken(service, number):
     service.stage.merge(service.deployment_path, {"spec": {"template": {"metadata": {"annotations": annotations}}}})
 
 
+@pytest.mark.full
 async def test_the_old_version_of_an_adopted_deployment_serves_after_two_broken_templates(stage):
     service = await sleep_with_slow_pods(stage, adopted=True)
 
@@ -67,6 +68,7 @@ async def test_the_old_version_of_an_adopted_deployment_serves_after_two_broken_
     assert old_replicas(stage) == 1
 
 
+@pytest.mark.full
 async def test_the_old_version_of_an_adopted_deployment_gets_its_share_of_a_burst(stage):
     service = await sleep_with_slow_pods(stage, adopted=True)
     deploy_broken(service, 2)
@@ -90,6 +92,7 @@ async def test_the_old_version_of_an_adopted_deployment_serves_after_its_object_
 
 
 @pytest.mark.parametrize("is_called", [True, False])
+@pytest.mark.full
 async def test_the_old_version_of_an_adopted_deployment_starts_for_a_request_or_after_a_failure(stage, is_called):
     service = await Sleeper(stage, adopted=True).sleep()
 
@@ -191,6 +194,7 @@ async def test_a_standby_that_takes_the_quota_of_the_first_pod_is_stopped(stage)
 
 
 @pytest.mark.parametrize("most_pods", [1, 2])
+@pytest.mark.full
 async def test_an_evicted_standby_is_dismissed_only_if_no_other_pod_can_make_room(stage, most_pods):
     service = await Sleeper(stage).sleep()
     (pod,) = service.pods(standby=True)
@@ -210,6 +214,7 @@ async def test_an_evicted_standby_is_dismissed_only_if_no_other_pod_can_make_roo
 
 
 @pytest.mark.parametrize("is_parsed", [True, False])
+@pytest.mark.full
 async def test_a_standby_that_takes_the_quota_is_stopped_despite_a_spec_error(stage, is_parsed):
     service = await Sleeper(stage, adopted=True).sleep()
     path = PODS.path(stage.namespace, service.pods(standby=True)[0]["metadata"]["name"])
@@ -235,6 +240,7 @@ async def test_the_old_version_of_an_adopted_deployment_serves_if_the_new_pods_a
     assert "priorityClassName" not in service.pods()[0]["spec"]
 
 
+@pytest.mark.full
 async def test_the_standby_stays_while_the_previous_pod_releases_its_quota(stage):
     service = Sleeper(stage)
     (pod,) = await service.until(service.pods, "a pod")
@@ -298,6 +304,7 @@ async def test_a_new_template_does_not_wait_for_an_old_pod_that_hangs(stage):
     assert stage.now - changed_at < HOLD_SECONDS
 
 
+@pytest.mark.full
 async def test_the_standby_stays_if_the_quota_refuses_only_further_pods(stage):
     service = await sleep_with_slow_pods(stage)
     service.limit_pods(2)

@@ -191,6 +191,7 @@ def bench(cluster: ControlPlane, api: KubeApi, namespace: str) -> Bench:
     return Bench(cluster, api, namespace, found["metadata"]["uid"])
 
 
+@pytest.mark.full
 async def test_removed_template_fields_leave_nothing_behind(bench: Bench) -> None:
     assert await bench.put(FULL_TEMPLATE) == ""
     tried, different = 0, {}

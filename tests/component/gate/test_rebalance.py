@@ -114,6 +114,7 @@ async def service(backends: list[int]) -> AsyncIterator[str]:
 
 
 @pytest.mark.parametrize("path", ["whole", "stream"])
+@pytest.mark.full
 async def test_a_default_aiohttp_pool_reaches_new_pods_after_a_scale_out(tmp_path: Path, path: str) -> None:
     """Ten clients in a closed loop start on one pod with four workers. Then two more pods become ready."""
     async with AsyncExitStack() as stack:

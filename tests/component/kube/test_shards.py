@@ -114,6 +114,7 @@ def replicas(cluster: ControlPlane, namespace: str, tmp_path: Path) -> Iterator[
         yield Replicas(cluster, namespace, tmp_path, stack)
 
 
+@pytest.mark.full
 def test_shards_are_spread_and_survive_a_pause_and_a_kill(cluster: ControlPlane, replicas: Replicas) -> None:
     first, second = replicas.start("first"), replicas.start("second")
     held = replicas.until_holding(first=2, second=2)

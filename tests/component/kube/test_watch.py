@@ -113,6 +113,7 @@ def forget_history(cluster: ControlPlane) -> None:
     cluster.end_outage()
 
 
+@pytest.mark.full
 async def test_first_resync_waits_for_an_unavailable_api_server(
     cluster: ControlPlane, api: KubeApi, namespace: str
 ) -> None:

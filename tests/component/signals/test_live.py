@@ -91,6 +91,7 @@ def targets(observation: Observation) -> tuple[float | None, float | None]:
     return observation.value(SignalName.TARGETS), observation.value(SignalName.TARGETS_UP)
 
 
+@pytest.mark.full
 async def test_health_follows_pods_that_fail_recover_and_disappear(agents: Agents) -> None:
     prometheus = Prometheus(scrape_interval_seconds=1, http_sd_urls=[f"http://{agents.address}/sd"])
     await asyncio.to_thread(prometheus.start)
