@@ -9,6 +9,7 @@ import gc
 import logging
 import os
 import re
+import signal
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator, Sequence
@@ -27,6 +28,7 @@ from agentscaler.gate.defaults import (
     RUN_PATHS,
     SERVICE_VARIABLE,
     STANDBY_HOLD_SECONDS,
+    TERMINATION_LOG,
     UID_VARIABLE,
 )
 from agentscaler.gate.drain import begin
@@ -418,7 +420,7 @@ def _with_egress(
         _fail(f"--never-hold: {error}")
     os.environ.update(agent_proxy.from_sources(os.environ))
     if agent_proxy.proxies_localhost(os.environ):
-        _fail(agent_proxy.REFUSAL)
+        _keep_agent_from_starting(agent_proxy.REFUSAL)
     try:
         for name, url in options.providers.items():
             forward_proxy(name, url)
@@ -459,6 +461,15 @@ def _address(option: str, text: str) -> Address:
         return Address.parse(text)
     except ValueError as error:
         _fail(f"{option}: {error}")
+
+
+def _keep_agent_from_starting(text: str) -> NoReturn:
+    """Fail the `postStart` hook, and wait to be stopped. The kubelet can take a sidecar that exits for started."""
+    if os.access(TERMINATION_LOG, os.W_OK):
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+        Path(TERMINATION_LOG).write_text(text)
+        signal.sigwait({signal.SIGTERM})
+    _fail(text)
 
 
 def _fail(text: str) -> NoReturn:

@@ -11,6 +11,8 @@ DRAIN_SECONDS: Final = 3
 RUN_METHODS: Final = ("POST",)
 RUN_PATHS: Final = ("/*",)
 STANDBY_HOLD_SECONDS: Final = 120
+TERMINATION_LOG: Final = "/dev/termination-log"
+"""The kubelet's file for a container's last message. A gate writes to it to make its `postStart` hook fail."""
 SERVICE_VARIABLE: Final = "AGENTSCALER_SERVICE"
 """Identifies the service of a gate or a standby. It is no flag, because an older image would refuse to start."""
 PODS_VARIABLE: Final = "AGENTSCALER_STANDBY_PODS"

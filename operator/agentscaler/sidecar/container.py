@@ -25,7 +25,7 @@ from typing import Any, Final
 from agentscaler.api.gate import Gate
 from agentscaler.api.quantity import format_size
 from agentscaler.gate.cache_size import MIN_LIMIT_BYTES
-from agentscaler.gate.defaults import DRAIN_SECONDS
+from agentscaler.gate.defaults import DRAIN_SECONDS, TERMINATION_LOG
 from agentscaler.policy.gate_cache import memory_limit_bytes
 from agentscaler.sidecar.args import ADMIN, ADMIN_PORT, AGENT_PORT, DRAIN_COMMAND, EGRESS_PORT, LISTEN_PORT, GateArgs
 from agentscaler.sidecar.egress import Egress, EgressError, route_through_gate
@@ -43,12 +43,14 @@ HTTP2: Final = re.compile(r"(grpc|h2c|http2)(-(?!web$).*)?")
 """Port names that service meshes and Ingresses treat as HTTP/2. gRPC-Web works over HTTP/1.1."""
 _TLS: Final = re.compile(r"https(-.*)?")
 _DEFAULT_GRACE_SECONDS: Final = 30
-_WAIT_FOR_GATE: Final = """\
-import socket, sys, time
+_WAIT_FOR_GATE: Final = f"""\
+import os, socket, sys, time
 host, port = sys.argv[1].split(":")
 for _ in range(600):
     if socket.socket().connect_ex((host, int(port))) == 0:
         sys.exit()
+    if os.path.exists("{TERMINATION_LOG}") and (message := open("{TERMINATION_LOG}").read()):
+        sys.exit(message)
     time.sleep(0.1)
 sys.exit("The gate did not start listening within 60 seconds.")
 """

@@ -19,9 +19,11 @@ from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, WSM
 from yarl import URL
 
 from agentscaler.gate.agent_proxy import REFUSAL
+from agentscaler.gate.defaults import TERMINATION_LOG
 from agentscaler.gate.egress.proxy import parse_providers
+from agentscaler.sidecar.container import _WAIT_FOR_GATE
 from harness.environments import ensure
-from harness.process import WAIT_TIMEOUT_SECONDS, Process, wait_until
+from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.support import ROOT
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import CHAT, EgressGate, Provider, provider, status, until_metrics, well
@@ -448,6 +450,18 @@ def test_gate_does_not_start_if_the_agent_would_call_it_through_a_forward_proxy(
     gate.process.start()
     wait_until(lambda: not gate.process.alive, WAIT_TIMEOUT_SECONDS, "it ends")
     assert (tmp_path / "gate.log").read_text() == f"Error: {REFUSAL}\n"
+
+
+def test_gate_that_refuses_in_a_pod_fails_its_hook_and_runs_until_it_is_stopped(tmp_path: Path) -> None:
+    (log := tmp_path / "termination-log").touch()
+    code = f"from agentscaler.gate import command as c; c.TERMINATION_LOG = '{log}'; c._keep_agent_from_starting('Why')"
+    gate = Process([sys.executable, "-c", code], log=tmp_path / "gate.log", cwd=ROOT)
+    gate.start()
+    hook = [sys.executable, "-c", _WAIT_FOR_GATE.replace(TERMINATION_LOG, str(log)), f"127.0.0.1:{free_port()}"]
+    ended = subprocess.run(hook, capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stderr, gate.alive) == (1, "Why\n", True)
+    gate.stop()
+    assert (gate.returncode, gate.tail()) == (2, "Error: Why")
 
 
 async def test_runs_survive_an_outage(gate: EgressGate, provider: Provider, http_client: ClientSession) -> None:
