@@ -425,7 +425,7 @@ def _with_egress(
         for name, url in options.providers.items():
             forward_proxy(name, url)
     except ValueError as error:
-        _fail(str(error))
+        _keep_agent_from_starting(str(error))
     return options
 
 
