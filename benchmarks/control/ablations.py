@@ -109,7 +109,6 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
     ),
     "Workers and memory": (
         Ablation("admitting a burst above 64 runs", {"estimators.capacity.BURST_FACTOR": 0}, (_RANDOM_ASYNC,)),
-        Ablation("at most doubling the workers", {"sizing.workers.GROWTH": 64}, (x.LATE_SAMPLES,)),
         Ablation("the minimum gain in workers", {"sizing.workers.MIN_GAIN": 1.0}, (x.HEAVY_STEADY,)),
         Ablation("the worker cap from the CPU limit", {"estimators.fit.CPU_SHARE": NEVER}, (x.CPU_LIMIT,)),
         Ablation("the reserve for a large run", {"estimators.fit.fit_with_outlier": Returns(None)}, _HEAVY),

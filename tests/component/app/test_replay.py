@@ -31,7 +31,7 @@ def service(stage: Stage) -> Service:
     made = growing(stage, NAME)
     made.until_serving()
     made.load(BUSY)
-    made.until(lambda: len(change_times(stage)) >= 3, "the first settings and two changes")
+    made.until(lambda: len(change_times(stage)) >= 2, "the first settings and a change")
     made.load(1)
     return made
 

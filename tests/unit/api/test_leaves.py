@@ -148,7 +148,7 @@ LEAVES: dict[str, Check] = {
         5, 6, BLIND, owned(tuning={"replicas": {"fallback": {"failureThreshold": 2}}})
     ),
     "spec.tuning.workers.mode": Decides("Auto", "Off", BURST),
-    "spec.tuning.workers.min": Decides(1, 6, LULL),
+    "spec.tuning.workers.min": Decides(1, 40, LULL),
     "spec.tuning.workers.max": Decides(5, 6, BURST),
     "spec.tuning.workers.initial": Decides(2, 8, EASY),
     "spec.tuning.workers.variable": Builds("A", "B", owned(tuning={"workers": {"initial": 2}})),

@@ -145,7 +145,7 @@ def test_setting_without_bounds_is_left_to_the_agent() -> None:
 
 @pytest.mark.parametrize(
     ("mode", "initial", "applied"),
-    [(Mode.AUTO, None, 8), (Mode.RECOMMEND, None, 4), (Mode.RECOMMEND, 6, 6), (Mode.OFF, None, 4), (Mode.OFF, 6, 6)],
+    [(Mode.AUTO, None, 30), (Mode.RECOMMEND, None, 4), (Mode.RECOMMEND, 6, 6), (Mode.OFF, None, 4), (Mode.OFF, 6, 6)],
 )
 def test_applied_workers_by_mode(mode: Mode, initial: int | None, applied: int | None) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=mode, min=2, max=32, initial=initial))

@@ -127,9 +127,9 @@ def test_missing_metrics_shrink_nothing_and_end_the_limit_after_ten_minutes(monk
 
 @every_seed
 def test_a_limit_that_costs_throughput_is_undone(seed):
-    service = slow_database(seed, timeout=120).run(480)
+    service = slow_database(seed).run(480)
     assert service.state.backlog.limit
-    service.agent.shared, service.agent.seconds = inf, 25
+    service.agent.shared, service.agent.seconds, service.agent.timeout = inf, 25, 120
     assert service.run(600).figures(START + 900).failed_percent < 1
     assert not any(each.state.backlog and each.state.backlog.limit for at, each in service.decisions if at > 1320)
 

@@ -16,6 +16,7 @@ from agentscaler.core.learn import restore
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Behavior, Mode, ScalingRules, WorkerPolicy
+from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState, Lateness
 from agentscaler.core.model.target import Pod
 from agentscaler.stored.stored_memory import decode, encode
@@ -359,20 +360,16 @@ def test_surge_forecast_includes_the_queue_and_its_growth(before: float, running
     assert steady(loop, 1, running, queue_depth=48.0).needed == needed
 
 
-@pytest.mark.parametrize(("run_seconds", "sizes"), [(0.5, 3), (12, 2), (600, 1)])
-def test_next_worker_step_waits_for_one_run_time(run_seconds: float, sizes: int) -> None:
+@pytest.mark.parametrize(
+    ("run_seconds", "queued", "passes"), [(0.5, 0.0, 0), (12, 0.0, 3), (600, 0.0, 13), (12, 200.0, 0)]
+)
+def test_workers_rise_one_run_time_after_a_change_or_at_once_in_a_surge(
+    run_seconds: float, queued: float, passes: int
+) -> None:
     loop = Loop(WIDE, state=KNOWN)
-    assert len({workers(loop.tick(service_time=run_seconds)) for _ in range(5)}) == sizes
-
-
-def test_workers_double_with_each_scrape_during_a_surge() -> None:
-    loop = Loop(WIDE, state=KNOWN)
-    assert [workers(steady(loop, 1, 2.0, queue_depth=200.0)) for _ in range(3)] == [8, 16, FITS]
-
-    loop = Loop(WIDE, state=KNOWN)
-    loop.tick()
-    scrape = observe(loop.now + 1, queue_depth=200.0)
-    assert [workers(loop.tick(scrape, seconds=1.0)) for _ in range(3)] == [16, 16, 16]
+    loop.state = replace(KNOWN, settings=Settings(2, 4), tuned_at=loop.now)
+    seen = [workers(steady(loop, 1, 2.0, service_time=run_seconds, queue_depth=queued)) for _ in range(passes + 1)]
+    assert seen == [4] * passes + [FITS]
 
 
 def test_workers_shrink_without_a_line_when_mean_memory_exceeds_the_objective() -> None:
@@ -510,6 +507,7 @@ def test_evicting_cache_grows_in_spaced_steps() -> None:
 @pytest.mark.parametrize("evictions", [0.0, 1.0])
 def test_computed_cache_sizes_are_readable_in_status(evictions: float) -> None:
     loop = Loop(WIDE, state=KNOWN)
+    loop.tick(memory_mean_bytes=Health.EMPTY, memory_max_bytes=Health.EMPTY, in_flight=Health.EMPTY)
     steady(loop, 400, 2.0, cache_eviction_rate=evictions, cache_miss_rate=2.0, cache_hit_ratio=0.3)
     sizes = {format_size(cache_bytes(each)) for each in loop.decisions}
     assert len(sizes) > 1

@@ -206,13 +206,13 @@ def test_workers_recover_within_five_minutes_of_a_memory_spike() -> None:
     assert workers(loop.ticks(60, **WORK, **calm)) >= 4
 
 
-def test_small_burst_does_not_shrink_the_cache() -> None:
-    loop = Loop()
+def test_cache_does_not_shrink_for_workers_that_fit_beside_it() -> None:
+    loop = Loop(replace(POLICY, workers=replace(POLICY.workers, max=10)))
     loop.ticks(20)
     loop.state = replace(loop.state, footprint=FOOTPRINT)
     size = cache_bytes(loop.decisions[-1])
     kept = {"memory_mean_bytes": 262.0 * MEBIBYTE, "memory_max_bytes": 262.0 * MEBIBYTE}
-    # Two runs are queued, so eight or nine workers are enough, and 150 + 10 * 20 + 181 MiB fit into 819.
+    # 150 + 10 * 20 + 181 MiB fit into 819.
     assert (
         cache_bytes(
             loop.tick(

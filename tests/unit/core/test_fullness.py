@@ -289,7 +289,7 @@ def test_quick_calls_do_not_shorten_the_horizon():
     assert loop().tick(observation).horizon_seconds == pytest.approx(240, rel=0.05)
 
 
-@pytest.mark.parametrize(("most", "workers"), [(2, 128), (50, 64)])
+@pytest.mark.parametrize(("most", "workers"), [(2, 250), (50, 64)])
 def test_a_surge_gets_more_than_the_usual_workers_only_if_no_pod_can_be_added(most, workers):
     world = loop(proven=16.0, replicas=2)
     world.policy = replace(world.policy, replicas=ReplicaPolicy(max=most))

@@ -64,7 +64,8 @@ def test_larger_runs_keep_at_least_half_of_the_workers() -> None:
 def test_grown_runs_reduce_workers_but_take_cache_memory_only_for_the_runs_in_flight(
     runs: float, cache_shrinks: bool
 ) -> None:
-    loop = Loop(EIGHT, replace(TARGET, replicas=1, ready_replicas=1), ControllerState(footprint=FOOTPRINT))
+    policy = replace(EIGHT, workers=replace(EIGHT.workers, max=16))
+    loop = Loop(policy, replace(TARGET, replicas=1, ready_replicas=1), ControllerState(footprint=FOOTPRINT))
     for per_run_mebibytes in (20, 95, 95):
         held = (150 + per_run_mebibytes * runs) * MEBIBYTE
         loop.tick(in_flight=runs, in_flight_max=runs, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)

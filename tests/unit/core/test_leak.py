@@ -121,6 +121,12 @@ def test_growth_that_ends_is_not_a_leak(shape: Callable[[random.Random], Memory]
     assert service.share(ConditionType.MEMORY_LEAK) == 0
 
 
+@pytest.mark.parametrize(("floor", "period", "seed"), [(630, 49, 2), (302, 86, 8)])
+def test_garbage_above_the_memory_objective_does_not_multiply_the_pods(floor: int, period: int, seed: int) -> None:
+    service = aging(lambda age: floor + (874 - floor) * (age / period % 1), seed=seed, step=2.5).run(1800)
+    assert service.figures(900).pods < 5, "two pods serve the load, and one worker each would need twenty"
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("is_returned", [True, False])
 def test_rising_load_is_not_a_leak(is_returned: bool, seed: int) -> None:

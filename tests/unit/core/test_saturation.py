@@ -110,6 +110,12 @@ def test_a_ceiling_that_appears_below_the_proven_concurrency_is_found(seed):
     assert service.figures(1000).failed_percent == 0
 
 
+def test_timeouts_under_a_new_ceiling_are_not_taken_for_a_shared_bottleneck():
+    service = steady(Agent(timeout=60), 4, seed=2).run(600)
+    service.agent.pool = 4
+    assert not found_bottleneck(service.run(400))
+
+
 def test_a_healthy_service_is_never_planned_for_much_more_than_it_has_served():
     service = steady(Agent(), 4, pods=8, step=1.0).run(900)
     assert service.last.settings.replicas == 1

@@ -11,7 +11,7 @@ from __future__ import annotations
 from math import ceil, sqrt
 from statistics import fmean
 
-from agentscaler.core.estimators import provider
+from agentscaler.core.estimators import curve, provider
 from agentscaler.core.estimators.capacity import ceiling, suspected_ceilings, trusted_runs
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
@@ -145,7 +145,7 @@ def _compare(ctx: DecisionContext, work: Work, old: Backlog) -> Backlog:
     if age < wait or not _is_certain(ctx) or not _hurts(ctx, work, old):
         return old
     if has_grown:
-        return replace(old, at=ctx.now, is_shared=True)
+        return measured if _may_have_shrunk(ctx) else replace(old, at=ctx.now, is_shared=True)
     return limited if should_limit and ceiling(ctx) is None else old
 
 
@@ -218,6 +218,15 @@ def _overloads_pods(ctx: DecisionContext) -> bool:
     """Return whether pods are far above their own ceiling. They then waste their work on runs that time out."""
     work, most = ctx.work, ceiling(ctx) or min(suspected_ceilings(ctx.state.capacity), default=None)
     return work is not None and most is not None and work.running > (DOUBLE * most + 1) * work.pods
+
+
+def _may_have_shrunk(ctx: DecisionContext) -> bool:
+    """Return whether the first runs of the added pods suggest a new ceiling. A shared bottleneck slows those too.
+
+    Timeouts waste so much work that twice the pods may complete no more runs, although each pod is the bottleneck.
+    """
+    capacity = ctx.state.capacity
+    return curve.is_likely_below(capacity.curve, capacity.proven_concurrency / DOUBLE)
 
 
 def _is_lopsided(work: Work) -> bool:

@@ -96,6 +96,12 @@ def suspected(curve: Curve) -> int | None:
     return max(level for level, score in zip(LEVELS, curve.scores, strict=True) if score > -TIED)
 
 
+def is_likely_below(curve: Curve, concurrency: float) -> bool:
+    """Return whether a ceiling below a concurrency explains the runs about as well as the best candidate."""
+    scored = zip(LEVELS, curve.scores, strict=False)
+    return any(level < concurrency and score > -PLAUSIBLE / 2 for level, score in scored)
+
+
 def ceiling(curve: Curve, before: int | None) -> int | None:
     """Return the ceiling that the curve shows. The one from `before` stays while it is plausible."""
     found = suspected(curve)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, Footprint, MemoryResponse, Moments, Sample
+from agentscaler.core.model.state import LASTING_SECONDS, RECENT_SECONDS, Footprint, MemoryResponse, Moments, Sample
 from agentscaler.core.model.values import replace
 
 MIN_SAMPLES, MIN_SPREAD_RUNS, MIN_RUN_BYTES = 8.0, 0.4, 1024.0
@@ -30,6 +30,8 @@ MIN_RESPONSES, UNRESPONSIVE = 3.0, 0.5
 """Memory does not follow runs if, over this many samples, it moved by less than this share of what was expected."""
 RESPONSE_HALF_LIFE_SECONDS, RESPONSE_HALF_LIFE_RISE = 180.0, 0.1
 """Those samples lose half of their weight in this time, and whenever memory rises by this share."""
+COLLECTED_SHARE = 0.15
+"""Memory that falls by this share between two samples, without fewer runs, held garbage."""
 MEMORY_LAG_SECONDS = 15.0
 """cAdvisor samples memory at its own pace, so a sample can be about this much older than the count of runs."""
 
@@ -66,14 +68,26 @@ def steepest_line(ctx: DecisionContext, line: Line) -> Line:
     """
     moments, slope = ctx.state.footprint.moments, ctx.state.footprint.run_bytes or line.run
     xx = moments.xx - moments.x * moments.x / moments.n
-    xy = moments.xy - moments.x * moments.y / moments.n
     yy = moments.yy - moments.y * moments.y / moments.n
-    unexplained = max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (moments.n - 2.0)
-    more = NOISE_SIGMAS * sqrt(unexplained / max(moments.n * MIN_SPREAD_RUNS**2, xx))
+    more = _noise_bytes(moments, slope) / sqrt(max(moments.n * MIN_SPREAD_RUNS**2, xx))
     if load_varies(moments) and (run_seconds := ctx.value(SignalName.SERVICE_TIME)):
         late = (slope + more) * (1.0 + MEMORY_LAG_SECONDS / run_seconds)
         more += max(min(late, sqrt(max(yy, 0.0) / xx)) - slope, 0.0)
     return Line(line.base - more * moments.x / moments.n, line.run + more)
+
+
+def _noise_bytes(moments: Moments, slope: float) -> float:
+    """Return how far the mean memory of the pods usually strays from the line."""
+    xx = moments.xx - moments.x * moments.x / moments.n
+    xy = moments.xy - moments.x * moments.y / moments.n
+    yy = moments.yy - moments.y * moments.y / moments.n
+    return NOISE_SIGMAS * sqrt(max(0.0, yy - 2.0 * slope * xy + slope * slope * xx) / (moments.n - 2.0))
+
+
+def _swing_bytes(ctx: DecisionContext, line: Line) -> float:
+    """Return the memory above the line that may be garbage. Without a recent collection, it is charged to the runs."""
+    footprint, at = ctx.state.footprint, ctx.state.footprint.response.collected_at
+    return _noise_bytes(footprint.moments, line.run) if at and 0 <= ctx.now - at < RECENT_SECONDS else 0.0
 
 
 def learn_footprint(ctx: DecisionContext) -> Footprint:
@@ -115,9 +129,9 @@ def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryRe
         fade = 0.5 ** (min(at - then, RATE_SECONDS) / RESPONSE_HALF_LIFE_SECONDS + risen / RESPONSE_HALF_LIFE_RISE)
         run_squares = fade * run_squares + runs_moved * runs_moved
         count, byte_squares = fade * count + 1, fade * byte_squares + bytes_moved * bytes_moved
-    return MemoryResponse(
-        count, run_squares, byte_squares, old.last if old.last and at == then else (at, runs, held), peak
-    )
+    last = old.last if old.last and at == then else (at, runs, held)
+    is_collected = runs_moved >= 0 and -bytes_moved > COLLECTED_SHARE * held_then
+    return MemoryResponse(count, run_squares, byte_squares, last, peak, ctx.now if is_collected else old.collected_at)
 
 
 def unresponsive_run(ctx: DecisionContext, expected_bytes: float) -> float | None:
@@ -148,7 +162,7 @@ def _rotate_line(ctx: DecisionContext, runs: float, held: float) -> Footprint:
         return footprint
     times = min(max(held / (line.base + line.run * runs), 1.0 / GROWN_FACTOR), GROWN_FACTOR)
     more = line.run * (times - 1.0) * DRIFT_SAMPLES / (moments.n + DRIFT_SAMPLES)
-    xy, missing = moments.xy, (times - 1.0) * (line.base / runs + line.run)
+    xy, missing = moments.xy, (times - 1.0) * (line.base / runs + line.run) - _swing_bytes(ctx, line) / runs
     is_urgent = missing > 0 and held > (ctx.memory_budget_bytes or held)
     if is_urgent and unresponsive_run(ctx, line.run + missing) is None:
         # Workers are about to shrink, so the line follows at once. A negative covariance would absorb the rotation.
@@ -188,7 +202,8 @@ def _current_run_bytes(ctx: DecisionContext, line: Line) -> float:
         groups.append((pods - 1, running - busiest, mean * pods - worst))
     grown = all(held > GROWN_FACTOR * ((line.base + cache) * count + line.run * runs) for count, runs, held in groups)
     run = (mean - line.base - cache) / (running / pods)
-    return run if grown and unresponsive_run(ctx, run - line.run) is None else line.run
+    is_unusual = (run - line.run) * running / pods > _swing_bytes(ctx, line)
+    return run if grown and is_unusual and unresponsive_run(ctx, run - line.run) is None else line.run
 
 
 def watch_growth(ctx: DecisionContext) -> Sample | None:

@@ -106,6 +106,8 @@ class MemoryResponse:
     """The previous sample: its time, the runs of the busiest pod, and the bytes of the largest one."""
     peak_runs: float = 0.0
     """The highest recent concurrency of any pod."""
+    collected_at: float = 0.0
+    """When memory last fell steeply without a fall in concurrency, as in a garbage collection."""
 
 
 @dataclass(frozen=True)

@@ -19,9 +19,6 @@ from agentscaler.core.sizing.proposal import Proposal
 MIN_GAIN, MIN_GAIN_WITH_RESTART = 1.08, 1.25
 """Workers are only raised if this multiple of the current workers fits, so that the setting settles. The second factor
 applies if the change needs a restart, so that pods are not rolled for a few more workers."""
-GROWTH = 2
-"""Workers grow by at most this factor at a time. Outside a surge, steps are one run time or at most a minute apart,
-because runs may use their memory late."""
 
 
 def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -50,9 +47,10 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     if fits < min_gain * current:
         return proposal
     if policy.mode is Mode.AUTO:  # a recommendation is not applied, so it needs no care
+        # Runs may use their memory late, so the effect of the last change takes a while to show.
         pause = 0.0 if work.surge else min(ctx.value(SignalName.SERVICE_TIME) or RATE_SECONDS, RATE_SECONDS)
         may_grow = ctx.scraped_at > ctx.state.tuned_at + pause and not unsure and (work.surge or not scaled_in)
-        fits = min(fits, GROWTH * current if may_grow else current)
+        fits = fits if may_grow else current
     return proposal.set("plan", SettingName.WORKERS, fits, Reason.ECONOMY, why)
 
 
