@@ -8,15 +8,21 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from agentscaler.signals.query.promql import ORDINAL_SUFFIX, POD_SUFFIX
+from agentscaler.signals.client.servers import REPLICA_LABELS
+from agentscaler.signals.query.promql import ORDINAL_SUFFIX, POD_SUFFIX, RANDOM_SUFFIX
 
 SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 COLUMNS: Final = 24
 HEIGHT: Final = 7
 
 OPERATOR: Final = '{job="$job"}'
-AGENTS: Final = f'{{namespace="$namespace", pod=~"$name({POD_SUFFIX}|{ORDINAL_SUFFIX})"}}'
-"""Selects the pods of a workload by name, as the operator does."""
+CUT_SUFFIX: Final = "(-[4-9bcdf]{0,10})?" + RANDOM_SUFFIX.removeprefix("-")
+"""The API server cuts a long name before it appends the random characters, so the hash may be partial or missing."""
+SUFFIX: Final = f"({POD_SUFFIX}|{ORDINAL_SUFFIX}|{CUT_SUFFIX})"
+AGENTS: Final = f'{{namespace="$namespace", pod=~"$name{SUFFIX}"}}'
+"""Selects the pods of a workload by name."""
+SCRAPE: Final = ", ".join(("job", "instance", *REPLICA_LABELS))
+"""The labels that tell two scrapes of one pod apart."""
 CONTAINERS: Final = f'{AGENTS[:-1]}, container!~"POD|"}}'
 """cAdvisor also reports the whole pod and its sandbox."""
 LAST_CHANGE: Final = (
@@ -24,6 +30,7 @@ LAST_CHANGE: Final = (
     '{namespace="$namespace", workload="$name"}[$__range])'
 )
 """The operator exports a change only for a few minutes."""
+ENDED_WAITS: Final = "A wait counts when the run leaves the queue. A stuck queue shows only in the queued runs."
 
 Json = dict[str, Any]
 
@@ -48,10 +55,21 @@ class Panel(NamedTuple):
     description: str = ""
 
 
+def summed(vector: str, by: str = "") -> str:
+    """Return a sum, optionally by labels."""
+    return f"sum by ({by}) ({vector})" if by else f"sum ({vector})"
+
+
+def once_per_pod(vector: str, by: str = "") -> str:
+    """Return one value for each pod, even if two jobs or two replicas of Prometheus scrape it."""
+    kept = f"pod, {by}" if by else "pod"
+    return f"max by ({kept}) ({summed(vector, f'{kept}, {SCRAPE}')})"
+
+
 def rate(metric: str, by: str = "", select: str = OPERATOR) -> str:
     """Return the rate of a counter, optionally summed by labels."""
-    grouped = f"sum by ({by}) " if by else "sum "
-    return f"{grouped}(rate({metric}{select}[$__rate_interval]))"
+    rates = f"rate({metric}{select}[$__rate_interval])"
+    return summed(once_per_pod(rates, by) if select == AGENTS else rates, by)
 
 
 def quantile(share: float, metric: str, select: str = OPERATOR) -> str:
@@ -61,7 +79,7 @@ def quantile(share: float, metric: str, select: str = OPERATOR) -> str:
 
 def total(metric: str) -> str:
     """Return the sum of a gauge over the pods of the selected service."""
-    return f"sum ({metric}{AGENTS})"
+    return summed(once_per_pod(metric + AGENTS))
 
 
 def setting(name: str) -> str:
@@ -70,7 +88,15 @@ def setting(name: str) -> str:
 
 
 SERVICE_ROW: Final = (
-    Panel("Queue wait, p95", {"": quantile(0.95, "agent_queue_wait_seconds", AGENTS)}, unit="s", kind="stat"),
+    Panel("Queued runs", {"": total("agent_queue_depth")}, kind="stat"),
+    Panel(
+        "Ended waits, p95",
+        {"": quantile(0.95, "agent_queue_wait_seconds", AGENTS)},
+        unit="s",
+        kind="stat",
+        description=ENDED_WAITS,
+    ),
+    Panel("Runs in flight", {"": total("agent_inflight_requests")}, kind="stat"),
     Panel(
         "Utilization",
         {"": f"({total('agent_inflight_requests')} + {total('agent_queue_depth')}) / {total('agent_worker_limit')}"},
@@ -93,6 +119,7 @@ SERVICE_ROW: Final = (
             "p99": quantile(0.99, "agent_queue_wait_seconds", AGENTS),
         },
         unit="s",
+        description=ENDED_WAITS,
     ),
     Panel(
         "Runs and capacity",
@@ -274,7 +301,7 @@ def service_variable(name: str, label: str, matchers: str = "") -> Json:
     The pods name a service with default values. The optional gauges add the services whose pods export no metrics.
     """
     pods = f"last_over_time(agent_worker_limit{{{matchers}}}[$__range])"
-    workloads = f'label_replace({pods}, "name", "$1", "pod", "(.+?)({POD_SUFFIX}|{ORDINAL_SUFFIX})")'
+    workloads = f'label_replace({pods}, "name", "$1", "pod", "(.+?){SUFFIX}")'
     objects = f"last_over_time(agentscaler_object_replicas{{{matchers}}}[$__range])"
     return variable(name, label, f"query_result(count by ({name}) ({workloads} or {objects}))", f'{name}="([^"]+)"')
 
@@ -304,7 +331,7 @@ def panel(number: int, given: Panel, place: Json) -> Json:
 
 
 def panels(rows: Sequence[tuple[str, Sequence[Panel]]]) -> list[Json]:
-    """Lay out all rows from top to bottom, with four stats or three graphs side by side."""
+    """Lay out all rows from top to bottom, with the stats of a row or three graphs side by side."""
     made: list[Json] = []
     numbers = count(1)
     y = 0
@@ -312,8 +339,9 @@ def panels(rows: Sequence[tuple[str, Sequence[Panel]]]) -> list[Json]:
         header = {"id": next(numbers), "type": "row", "title": title, "gridPos": _place(0, y, COLUMNS, 1)}
         placed = []
         x, y, height = 0, y + 1, 0
+        stats = sum(given.kind == "stat" for given in row)
         for given in row:
-            wide, high = (COLUMNS // 4, HEIGHT // 2) if given.kind == "stat" else (COLUMNS // 3, HEIGHT)
+            wide, high = (COLUMNS // stats, HEIGHT // 2) if given.kind == "stat" else (COLUMNS // 3, HEIGHT)
             if x + wide > COLUMNS:
                 x, y = 0, y + height
             placed.append(panel(next(numbers), given, _place(x, y, wide, high)))

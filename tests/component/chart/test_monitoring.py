@@ -73,6 +73,31 @@ def test_every_alert_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
     assert {case["alertname"] for case in cases if case["exp_alerts"]} == alerts()
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("length", [10, 46, 47, 52, 57, 58])
+def test_the_dashboard_finds_a_pod_with_a_cut_name_and_counts_it_once(tmp_path: Path, length: int) -> None:
+    name = "support-agent-".ljust(58, "a")[:length]
+    pod = f"{name}-7c9d8f6b54-"[:58] + "x2k4p"
+    series = [
+        {"series": f'{metric}{{namespace="a", pod="{each}", job="{job}"}}', "values": "8"}
+        for metric, each in (("agent_queue_depth", pod), ("agent_worker_limit", pod), ("agent_queue_depth", "other-0"))
+        for job in ("one", "two")
+    ]
+    listed = next(each for each in dashboard.render()["templating"]["list"] if each["name"] == "name")["query"]["query"]
+    expected = {
+        dict(queries(collapsed=False))["Queued runs"]: {"labels": "{}", "value": 8},
+        listed.removeprefix("query_result"): {"labels": f'{{name="{name}"}}', "value": 2},
+    }
+    chosen = {"namespace": "a", "name": name, "__range": "1h"}
+    cases = [
+        {"expr": re.sub(r"\$([a-z_]+)", lambda found: chosen[found[1]], promql), "exp_samples": [sample]}
+        for promql, sample in expected.items()
+    ]
+    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": cases}]
+    (tmp_path / "cases.yaml").write_text(yaml.safe_dump({"tests": tests}))
+    assert "SUCCESS" in promtool("test", "rules", "cases.yaml", directory=tmp_path)
+
+
 def test_the_runbook_has_an_entry_for_each_alert() -> None:
     headings = re.findall(r"^## (\S+)$", RUNBOOK.read_text(), re.MULTILINE)
     assert sorted(headings) == sorted(alerts())
