@@ -1,7 +1,11 @@
 {{- /* The operator's configuration file. Values are written as JSON, which is valid YAML. */}}
 {{- define "agentscaler.config" -}}
+{{- /* The old pod reads this file too if it restarts during an upgrade, so defaults that are new to it are left out. */}}
+{{- $newDefaults := dict "healthAddress" "::" "privateRecords" false }}
 {{- range $key, $value := .Values.settings }}
+{{- if not (and (hasKey $newDefaults $key) (eq (get $newDefaults $key) $value)) }}
 {{ $key }}: {{ toJson $value }}
+{{- end }}
 {{- end }}
 gateImage: {{ include "agentscaler.image" . | toJson }}
 {{- $generated := dict }}

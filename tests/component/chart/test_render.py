@@ -271,6 +271,17 @@ def test_a_missing_secret_does_not_keep_the_pod_from_starting(helm4: Helm) -> No
     assert all(reference["optional"] for reference in references)
 
 
+def test_the_last_release_can_restart_with_the_default_configuration(helm: Helm) -> None:
+    known = {
+        *("prometheus", "namespaces", "tickSeconds", "resyncSeconds", "writesPerSecond", "writeBurst", "gateImage"),
+        *("leaderElection", "leaseNamespace", "leaseName", "leaseDurationSeconds", "renewDeadlineSeconds"),
+        *("retryPeriodSeconds", "healthPort", "logFormat", "logLevel", "objectMetrics"),
+    }
+    assert operator_config(helm.template()).keys() <= known
+    changed = {"healthAddress": "127.0.0.1", "privateRecords": True}
+    assert operator_config(helm.template({"settings": changed})).items() >= changed.items()
+
+
 def test_only_a_configuration_change_restarts_the_operator(helm4: Helm) -> None:
     def template(values: Json) -> Any:
         return of(helm4.template(values), "Deployment")["spec"]["template"]
