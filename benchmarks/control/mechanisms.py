@@ -40,7 +40,7 @@ is crowded if it starts in a pod above 80 % of the memory limit.
 | no effect | All figures are identical, so these loads do not exercise the mechanism. |
 
 A verdict holds only for the listed loads. The intervals are not corrected for the number of comparisons. The simulator
-has no missing metrics, queue workers, sessions or cache TTLs. Tests cover the mechanisms for those; see
+has no missing metrics, queue workers, sessions, garbage collection or cache TTLs. Tests cover those mechanisms; see
 [how scaling works](../docs/concepts/scaling.md). Each load was chosen to exercise its mechanism, so a verdict shows
 that a mechanism can help, not how often it does. For random agents, pods and p95 are geometric means over the agents of
 a seed, violations are failed runs, and a failed run counts as the client's timeout in p95."""
