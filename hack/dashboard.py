@@ -88,7 +88,12 @@ def setting(name: str) -> str:
 
 
 SERVICE_ROW: Final = (
-    Panel("Queued runs", {"": total("agent_queue_depth")}, kind="stat"),
+    Panel(
+        "Runs queued in pods",
+        {"": total("agent_queue_depth")},
+        kind="stat",
+        description="Without the jobs in an external queue, which `agentscaler status` counts.",
+    ),
     Panel(
         "Ended waits, p95",
         {"": quantile(0.95, "agent_queue_wait_seconds", AGENTS)},
@@ -97,13 +102,7 @@ SERVICE_ROW: Final = (
         description=ENDED_WAITS,
     ),
     Panel("Runs in flight", {"": total("agent_inflight_requests")}, kind="stat"),
-    Panel(
-        "Utilization",
-        {"": f"({total('agent_inflight_requests')} + {total('agent_queue_depth')}) / {total('agent_worker_limit')}"},
-        unit="percentunit",
-        kind="stat",
-        description="Running and queued runs, divided by the workers of all pods.",
-    ),
+    Panel("Rejected runs", {"": rate("agent_rejected_total", select=AGENTS)}, unit="ops", kind="stat"),
     Panel(
         "Reason of the last change",
         {"{{reason}}": f"topk(1, max by (reason) ({LAST_CHANGE}))"},
@@ -125,9 +124,10 @@ SERVICE_ROW: Final = (
         "Runs and capacity",
         {
             "in flight": total("agent_inflight_requests"),
-            "queued": total("agent_queue_depth"),
+            "queued in pods": total("agent_queue_depth"),
             "workers of all pods": total("agent_worker_limit"),
         },
+        description="The workers include those of pods that are not ready or are draining, which take no new runs.",
     ),
     Panel(
         "Pods and workers",
@@ -135,7 +135,7 @@ SERVICE_ROW: Final = (
             "pods": f"count (count by (pod) (agent_worker_limit{AGENTS}))",
             "workers per pod": f"max (agent_worker_limit{AGENTS})",
         },
-        description="Counts the pods that Prometheus scrapes, including those that are draining.",
+        description="Counts the pods that Prometheus scrapes, including those that are not ready or are draining.",
     ),
     Panel(
         "Run duration",

@@ -26,8 +26,9 @@ settings:
   writesPerSecond: 100
   # Burst limit for writes to the API server.
   writeBurst: 200
-  # Listen address for /livez, /readyz, /metrics and /records. `::` stands for all IPv4 and IPv6 addresses.
-  healthAddress: "::"
+  # Listen address for /livez, /readyz, /metrics and /records. If empty, the operator listens on all IPv4 and
+  # IPv6 addresses.
+  healthAddress: ""
   # Container port for those endpoints. The Service always uses port 8080.
   healthPort: 8080
   # Log format: one JSON object per line, or human-readable text.

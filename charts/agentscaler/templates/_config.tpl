@@ -1,9 +1,8 @@
 {{- /* The operator's configuration file. Values are written as JSON, which is valid YAML. */}}
 {{- define "agentscaler.config" -}}
-{{- /* The old pod reads this file too if it restarts during an upgrade, so defaults that are new to it are left out. */}}
-{{- $newDefaults := dict "healthAddress" "::" "privateRecords" false }}
+{{- /* The old pod reads this file too if it restarts during an upgrade, so settings that are unset or off are left out. */}}
 {{- range $key, $value := .Values.settings }}
-{{- if not (and (hasKey $newDefaults $key) (eq (get $newDefaults $key) $value)) }}
+{{- if not (has $value (list "" false)) }}
 {{ $key }}: {{ toJson $value }}
 {{- end }}
 {{- end }}

@@ -85,7 +85,7 @@ def test_the_dashboard_finds_a_pod_with_a_cut_name_and_counts_it_once(tmp_path: 
     ]
     listed = next(each for each in dashboard.render()["templating"]["list"] if each["name"] == "name")["query"]["query"]
     expected = {
-        dict(queries(collapsed=False))["Queued runs"]: {"labels": "{}", "value": 8},
+        dict(queries(collapsed=False))["Runs queued in pods"]: {"labels": "{}", "value": 8},
         listed.removeprefix("query_result"): {"labels": f'{{name="{name}"}}', "value": 2},
     }
     chosen = {"namespace": "a", "name": name, "__range": "1h"}

@@ -278,7 +278,7 @@ def test_the_last_release_can_restart_with_the_default_configuration(helm: Helm)
         *("retryPeriodSeconds", "healthPort", "logFormat", "logLevel", "objectMetrics"),
     }
     assert operator_config(helm.template()).keys() <= known
-    changed = {"healthAddress": "127.0.0.1", "privateRecords": True}
+    changed = {"healthAddress": "::", "privateRecords": True}
     assert operator_config(helm.template({"settings": changed})).items() >= changed.items()
 
 
