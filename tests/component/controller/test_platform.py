@@ -51,6 +51,31 @@ async def test_only_a_gate_update_restarts_pods_and_it_takes_one_service_at_a_ti
     await stage.until(lambda: updated() == ["one", "two"], "the second update")
 
 
+async def test_a_gate_update_that_stalls_does_not_spread_and_is_undone(stage: Stage) -> None:
+    names = ("one", "two")
+    for name in names:
+        stage.apply(name, template=with_a_port(), gate={})
+    for name in names:
+        await stage.settle(name)
+    working = sidecar(stage)["image"]
+
+    def images() -> list[object]:
+        return [sidecar(stage, name)["image"] for name in names]
+
+    # The limit rejects new pods, in place of an image that cannot be pulled.
+    metadata, limits = {"name": "limits", "namespace": stage.namespace}, [{"type": "Container", "min": {"cpu": "100m"}}]
+    stage.cluster.apply({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": limits}})
+    stage.start(gate_image="gate:broken")
+    stage.store.platform = Platform(gate_update_seconds=1)
+    await stage.until(lambda: "gate:broken" in images(), "the first update")
+    await stage.tick(8)
+    assert images().count("gate:broken") == 1
+
+    stage.start(gate_image=str(working))
+    stage.store.platform = Platform(gate_update_seconds=1)
+    await stage.until(lambda: images() == [working, working], "the repair")
+
+
 @pytest.mark.parametrize(
     "limits", [{"min": {"cpu": "100m"}}, {"maxLimitRequestRatio": {"cpu": "4"}}, {"default": {"cpu": "20m"}}]
 )

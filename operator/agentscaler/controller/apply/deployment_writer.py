@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass
-from math import inf
 
 from agentscaler.api.conditions import Reason
+from agentscaler.controller.apply.gate_updates import GateUpdates
 from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, WriteProgress
 from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import (
@@ -48,7 +48,6 @@ RETRY_SECONDS = 60.0
 RESTORE_EVERY_SECONDS = 60.0
 """Minimum time between restores of a template that others keep changing, to avoid a rollout loop."""
 _ATTEMPTS = 3
-_GATE_RETRY_TURNS = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +74,7 @@ class DeploymentWriter:
         self._api = api
         self._gate_image = gate_image
         self._version: Body | None = None
-        self._gate_updated_at = -inf
+        self._gate_updates = GateUpdates(gate_image)
 
     async def ensure(
         self, inputs: Inputs, delivered: Delivered, replicas: int, progress: WriteProgress
@@ -170,16 +169,10 @@ class DeploymentWriter:
 
     def _takes_gate_update(self, inputs: Inputs, facts: Workload, progress: WriteProgress) -> bool:
         """Return whether it is this Deployment's turn to get the operator's gate image, and if so, use up the turn."""
-        pause, gate = inputs.record.platform.gate_update_seconds, inputs.gate
-        if not pause or gate is None or gate.image or facts.template.gate_image in {"", self._gate_image}:
+        self._gate_updates.note(facts, inputs.now)
+        if inputs.gate is None or inputs.gate.image:
             return False
-        if inputs.now < progress.gate_update_due_at or facts.rolling_out or facts.paused or facts.slept_with:
-            return False
-        if 0 <= inputs.now - self._gate_updated_at < pause:
-            return False
-        # If the write fails, or a webhook renames the image, this Deployment must not take every turn.
-        self._gate_updated_at, progress.gate_update_due_at = inputs.now, inputs.now + _GATE_RETRY_TURNS * pause
-        return True
+        return self._gate_updates.takes_turn(facts, progress, inputs.record.platform.gate_update_seconds, inputs.now)
 
     def _image(self, inputs: Inputs, facts: Workload) -> str:
         """Return the gate image: the live one until the user edits the spec, so that an upgrade restarts no pods."""
