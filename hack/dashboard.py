@@ -102,7 +102,13 @@ SERVICE_ROW: Final = (
         description=ENDED_WAITS,
     ),
     Panel("Runs in flight", {"": total("agent_inflight_requests")}, kind="stat"),
-    Panel("Rejected runs", {"": rate("agent_rejected_total", select=AGENTS)}, unit="ops", kind="stat"),
+    Panel(
+        "Runs rejected before the agent",
+        {"": rate("agent_rejected_total", select=AGENTS)},
+        unit="ops",
+        kind="stat",
+        description="Rejected by the gate or the client library. An agent's own 429 is not included.",
+    ),
     Panel(
         "Reason of the last change",
         {"{{reason}}": f"topk(1, max by (reason) ({LAST_CHANGE}))"},

@@ -26,11 +26,11 @@ RELEASED = "2b92d587"
 NAME = "assistant"
 
 
-def follow(cluster: KindCluster, command: str, values: Path) -> None:
+def follow(cluster: KindCluster, command: str, values: Path, revision: str = "") -> None:
     """Type the commands of the page's block that starts with this one, and wait for the operator."""
     block = next(each for each in blocks("docs/operations/upgrade.md", "console") if each.startswith(f"$ {command}"))
     for line in block.replace("\\\n", "").splitlines():
-        type_in(cluster, line.removeprefix("$ ").replace("values.yaml", str(values)))
+        type_in(cluster, line.removeprefix("$ ").replace("values.yaml", str(values)).replace("REVISION", revision))
     cluster.wait_rolled_out(operator.NAMESPACE, operator.RELEASE)
     wait(lambda: len(operator.operator_pods(cluster)) == 1, "the end of the other version's operator")
 
@@ -60,6 +60,7 @@ def test_a_gated_service_loses_no_run_in_an_upgrade_and_a_rollback(
         cluster.engine.docker("tag", images.build_operator(cluster.engine, tree), released)
         cluster.load_images(released)
         operator.install(cluster, chart=tree / "charts/agentscaler", over={"image": {"tag": RELEASED}})
+        installed = json.loads(type_in(cluster, f"helm status {operator.RELEASE} -n {operator.NAMESPACE} -o json"))
         tuning = {"intervalSeconds": 5, "replicas": {"min": 2, "max": 4}}
         service = workload.service(NAME)
         service["spec"]["ports"][0]["targetPort"] = "http"
@@ -73,7 +74,7 @@ def test_a_gated_service_loses_no_run_in_an_upgrade_and_a_rollback(
             wait(lambda: load.stats()["finished"] > 20, "runs")
             follow(cluster, "helm upgrade", values)
             takes_over(cluster.images.operator, 3)
-            follow(cluster, "helm rollback", values)
+            follow(cluster, "helm history", values, str(installed["version"]))
             takes_over(released, 4)
             assert other_than_ok(load) == {}
             print(f"{load.stats()['finished']} runs, none failed")
