@@ -284,7 +284,7 @@ class Operator:
         await server.setup()
         self._stack.push_async_callback(server.cleanup)
         try:
-            await _site(server, self._settings.health_address, self._settings.health_port).start()
+            await _site(server, self._settings.health_address or "::", self._settings.health_port).start()
         except OSError as error:
             raise CannotStart(
                 f"Cannot listen on healthPort {self._settings.health_port}: {error.strerror or error}."

@@ -70,8 +70,8 @@ class OperatorSettings(BaseModel):
     """Image of the gate sidecar. Default: the operator's own image."""
     generated: Platform = NO_PLATFORM
     """Labels and gate defaults for the objects that the operator generates."""
-    health_address: str = "::"
-    """Listen address for /livez, /readyz, /metrics and /records. `::` stands for all IPv4 and IPv6 addresses."""
+    health_address: str = ""
+    """Listen address for /livez, /readyz, /metrics and /records. Empty or `::`: all IPv4 and IPv6 addresses."""
     health_port: Annotated[int, Field(ge=0, le=65535)] = 8080
     """Listen port for these endpoints. 0 selects a free port."""
     log_format: Literal["json", "text"] = "json"
