@@ -21,12 +21,11 @@ from kubernetes.client.rest import is_socks_proxy_url
 from kubernetes.config import ConfigException
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
+from agentscaler.kube.watch.kopf_session import MIN_PAGE_OBJECTS, Session
 from agentscaler.kube.watch.store import Store
 
 LOGIN_SECONDS: Final = 300
 """How often credentials are reloaded. Token files are rotated long before they expire."""
-PAGE_OBJECTS: Final = 4
-"""The page size of kopf's own LIST. It decodes a whole page at once, and one object can take 36 MiB."""
 
 
 class NullDiffBase(kopf.DiffBaseStorage):
@@ -111,7 +110,7 @@ def registry(store: Store, configuration: client.Configuration) -> kopf.Operator
     """Return the handlers, bound to a store and to the operator's credentials.
 
     Args:
-        store: Receives the watch events.
+        store: Receives the listed objects and the watch events.
         configuration: From `load_configuration`.
 
     Raises:
@@ -124,8 +123,8 @@ def registry(store: Store, configuration: client.Configuration) -> kopf.Operator
     handlers = kopf.OperatorRegistry()
 
     @kopf.on.login(registry=handlers)
-    def log_in(**_: Any) -> kopf.ConnectionInfo:
-        return login(configuration)
+    def log_in(**_: Any) -> Session:
+        return Session.of(login(configuration), store.put)
 
     group, version, plural = AGENT_DEPLOYMENTS.group, AGENT_DEPLOYMENTS.version, AGENT_DEPLOYMENTS.plural
 
@@ -147,7 +146,7 @@ class Backoffs:
 
 
 def settings() -> kopf.OperatorSettings:
-    """Return kopf's settings: no writes, no scans, no peering, small pages, no task per idle object."""
+    """Return kopf's settings: no writes, no scans, no peering, paged LISTs, no task per idle object."""
     kopf_settings = kopf.OperatorSettings()
     kopf_settings.scanning.disabled = True
     kopf_settings.peering.standalone = True
@@ -156,7 +155,7 @@ def settings() -> kopf.OperatorSettings:
     kopf_settings.persistence.progress_storage = NullProgress()
     kopf_settings.queueing.worker_limit = 100
     kopf_settings.queueing.idle_timeout = 0.05
-    kopf_settings.watching.chunk_size = PAGE_OBJECTS
+    kopf_settings.watching.chunk_size = MIN_PAGE_OBJECTS
     kopf_settings.watching.server_timeout = 300
     kopf_settings.networking.request_timeout = 30
     kopf_settings.networking.connect_timeout = 5
