@@ -57,8 +57,13 @@ demo: linux setup ## Run the demo without a cluster (KEEP=1 leaves it running, O
 test-fast: setup ## Run the tests that need no program, process or compilation
 	$(BIN)/python -m pytest --fast --quiet --numprocesses 3 --dist worksteal
 
+# Without bytecode, each of the six test processes would compile every module. The tests report any error themselves.
+$(VENV)/.collected: $(READY)
+	@$(BIN)/python -m pytest --collect-only >/dev/null 2>&1; touch $@
+
 # The tests start many Go servers. One processor and less frequent garbage collection save a sixth of their CPU time.
-test: tools ## Run unit, property and component tests (FULL=1 adds compiled programs, the slowest tests and all seeds; COVERAGE=1 reports coverage)
+test: linux setup ## Run unit, property and component tests (FULL=1 adds compiled programs, the slowest tests and all seeds; COVERAGE=1 reports coverage)
+	@$(MAKE) --no-print-directory --jobs=2 tools $(VENV)/.collected
 	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov)
 
 test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)
