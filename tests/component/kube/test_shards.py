@@ -95,6 +95,26 @@ class Replicas:
         wait_until(lambda: all(map(scaled, self.namespaces)), SLOW_SECONDS, "the new size of all Deployments")
         return [{name for name in self.recorders if self.writes(name, each, since)} for each in self.namespaces]
 
+    def check_only_holders_write(self, **shares: int) -> dict[str, set[int]]:
+        """Wait for the shares, assert that only its holder writes to each namespace, and return the held shards.
+
+        On a busy machine, the API server can stall until Leases expire. A shard that moves then has two rightful
+        writers, one after the other, so the check starts again.
+        """
+
+        def terms() -> list[tuple[str, str]]:
+            specs = (self.lease(f"agentscaler-shard-{shard}")["spec"] for shard in range(SHARDS))
+            return [(each.get("holderIdentity"), each.get("acquireTime")) for each in specs]
+
+        self.until_holding(**shares)
+        for _ in range(3):
+            before = terms()
+            held, writers = self.until_holding(**shares), self.writers()
+            if terms() == before:
+                assert writers == holders(held, SHARDS, self.namespaces)
+                return held
+        pytest.fail("the shards kept moving")
+
     def writes(self, name: str, namespace: str = "", since: float = 0.0) -> list[float]:
         part = f"/namespaces/{namespace}/" if namespace else ""
         return [each.at for each in self.recorders[name].writes if part in each.path and each.at > since]
@@ -117,8 +137,7 @@ def replicas(cluster: ControlPlane, namespace: str, tmp_path: Path) -> Iterator[
 @pytest.mark.full
 def test_shards_are_spread_and_survive_a_pause_and_a_kill(cluster: ControlPlane, replicas: Replicas) -> None:
     first, second = replicas.start("first"), replicas.start("second")
-    held = replicas.until_holding(first=2, second=2)
-    assert replicas.writers() == holders(held, SHARDS, replicas.namespaces)
+    replicas.check_only_holders_write(first=2, second=2)
     for operator in (first, second):
         wait_until(lambda operator=operator: operator.metric("agentscaler_objects") == 2, SLOW_SECONDS, "own objects")
     url = f"http://127.0.0.1:{first.logged('serving')['port']}"
@@ -138,8 +157,7 @@ def test_shards_are_spread_and_survive_a_pause_and_a_kill(cluster: ControlPlane,
     woken_at = time.monotonic()
     first.process.signal(signal.SIGCONT)
     first.logged("lost the leader Lease; standing by")
-    held = replicas.until_holding(first=2, second=2)
-    assert replicas.writers() == holders(held, SHARDS, replicas.namespaces)
+    held = replicas.check_only_holders_write(first=2, second=2)
     for shard, name in enumerate(replicas.namespaces):
         later = replicas.writes("first", name, woken_at)
         assert bool(later) == (shard in held["first"])
@@ -163,8 +181,7 @@ def test_shard_counts_never_act_together_during_rolling_upgrades(replicas: Repli
     replicas.until_waiting("four-b")
     assert replicas.writers() == [{"single"}] * SHARDS
     replicas.terminate("single")
-    held = replicas.until_holding(**{"four-a": 2, "four-b": 2})
-    assert replicas.writers() == holders(held, SHARDS, replicas.namespaces)
+    replicas.check_only_holders_write(**{"four-a": 2, "four-b": 2})
 
     replicas.start("three", 3)
     replicas.until_waiting("three")
