@@ -8,10 +8,12 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from contextlib import AsyncExitStack, nullcontext, suppress
 from typing import Any, Final
 
-from agentscaler_runtime import json_rpc
+from agentscaler_runtime import json_rpc, signature
 from agentscaler_runtime.errors import RejectedError
 from agentscaler_runtime.metrics import CONTENT_TYPE
 from agentscaler_runtime.queued_request import QueuedRequest
+from agentscaler_runtime.quick_lane import Timed
+from agentscaler_runtime.run_queue import Admission
 from agentscaler_runtime.runs import Runs
 from agentscaler_runtime.runtime import Run, Runtime
 from agentscaler_runtime.socket_activity import HandlerActivity
@@ -31,7 +33,7 @@ class Middleware:
 
     It enters the runtime when the application starts and exits it when the application stops. A WebSocket on a path in
     `runs` counts as one run for each active period, and holds no worker while it is idle. Control messages of MCP and
-    A2A are not runs.
+    A2A are not runs, and requests of a kind that is measured to be quick pass the runs.
 
     Args:
         app: The ASGI application.
@@ -53,8 +55,8 @@ class Middleware:
             await self._app(scope, receive, send)
             await self._runtime.__aexit__(None, None, None)
         elif self._runs.include(method, scope["path"], socket=scope["type"] == "websocket"):
-            control, receive = await _examine(scope, receive)
-            await (self._app if control else self._run)(scope, receive, send)
+            kind, receive = await _examine(scope, receive)
+            await (self._app(scope, receive, send) if kind is None else self._run(scope, receive, send, kind))
         elif (method, scope["path"]) == ("GET", "/metrics"):
             await _answer(send, 200, self._runtime.render_metrics(), {"content-type": CONTENT_TYPE})
         elif (method, scope["path"]) == ("GET", "/readyz"):
@@ -67,13 +69,14 @@ class Middleware:
         if not self._runtime.serves:
             await self._runtime.__aenter__()
 
-    async def _run(self, scope: Message, receive: Receive, send: Send) -> None:
+    async def _run(self, scope: Message, receive: Receive, send: Send, kind: signature.Signature) -> None:
         socket, request = scope["type"] == "websocket", QueuedRequest(receive)
+        timed = self._runtime.limiter.lane.request(kind) if self._runs.measures(scope["path"], kind) else None
         async with AsyncExitStack() as stack:
             stack.callback(request.close)
             try:
                 async with nullcontext() if socket else request.watched():
-                    run = await stack.enter_async_context(self._runtime.run())
+                    run = await stack.enter_async_context(self._runtime.run(Admission(timed=timed)))
             except RejectedError as refusal:
                 await _refuse(scope, send, refusal)
                 return
@@ -82,28 +85,34 @@ class Middleware:
                     await _answer(send, _CLIENT_CLOSED_REQUEST, b"")
                 return
             if socket:
-                await self._socket(scope, receive, send, stack)
+                await self._socket(scope, receive, send, stack, timed)
             else:
-                await self._http(scope, request.receive, self._wrap_send(scope, run, send), run)
+                status = await self._http(scope, request.receive, self._wrap_send(scope, run, send), run)
+                if timed is not None and not run.abandoned and not kind.can_idle:
+                    timed.status = status
 
-    async def _http(self, scope: Message, receive: Receive, send: Send, run: Run) -> None:
-        responded = False
+    async def _http(self, scope: Message, receive: Receive, send: Send, run: Run) -> int | None:
+        """Serve a request, and return its status."""
+        status: int | None = None
 
         async def watched_receive() -> Message:
             message = await receive()
             # A later disconnect proves nothing, because many clients close a stream at its last event.
-            if message["type"] == "http.disconnect" and not responded:
+            if message["type"] == "http.disconnect" and status is None:
                 run.abandon()
             return message
 
         async def watched_send(message: Message) -> None:
-            nonlocal responded
-            responded = True
+            nonlocal status
+            status = message.get("status", status)
             await send(message)
 
         await self._app(scope, watched_receive, watched_send)
+        return status
 
-    async def _socket(self, scope: Message, receive: Receive, send: Send, worker: AsyncExitStack) -> None:
+    async def _socket(
+        self, scope: Message, receive: Receive, send: Send, worker: AsyncExitStack, timed: Timed | None
+    ) -> None:
         activity = HandlerActivity()
 
         async def watched_receive() -> Message:
@@ -123,6 +132,8 @@ class Middleware:
             """Never queue a message, because heartbeats and cancellations would wait behind it."""
             while True:
                 await activity.wait_idle()
+                if timed is not None:
+                    timed.status = 101
                 await worker.aclose()
                 await activity.wait_active()
                 worker.enter_context(self._runtime.unqueued_run())
@@ -149,13 +160,14 @@ class Middleware:
         return forward
 
 
-async def _examine(scope: Message, receive: Receive) -> tuple[bool, Receive]:
-    """Return whether the request is a JSON-RPC control message, and a `receive` that starts at the beginning again."""
+async def _examine(scope: Message, receive: Receive) -> tuple[signature.Signature | None, Receive]:
+    """Return a request's signature, or None for a control message, and a `receive` that starts at the beginning."""
+    route = signature.route_of(scope["path"])
+    if scope["type"] != "http":
+        return signature.of_socket(route), receive
     headers = {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in scope.get("headers", ())}
-    if scope["type"] != "http" or not json_rpc.is_examined(headers.get):
-        return False, receive
     received: deque[Message] = deque()
-    prefix, more = b"", True
+    prefix, more = b"", json_rpc.is_examined(headers.get)
     while more and json_rpc.needs_more(prefix):
         received.append(await receive())
         prefix += received[-1].get("body", b"")[: json_rpc.PREFIX_BYTES]
@@ -164,7 +176,10 @@ async def _examine(scope: Message, receive: Receive) -> tuple[bool, Receive]:
     async def replay() -> Message:
         return received.popleft() if received else await receive()
 
-    return json_rpc.only_control(json_rpc.read_messages(prefix, mcp=json_rpc.is_mcp(headers.get))), replay
+    if json_rpc.only_control(json_rpc.read_messages(prefix, mcp=json_rpc.is_mcp(headers.get))):
+        return None, replay
+    query = scope.get("query_string", b"").decode("latin-1")
+    return signature.of_request(scope["method"], route, query, headers.get, prefix), replay
 
 
 def _size(message: Message) -> int:

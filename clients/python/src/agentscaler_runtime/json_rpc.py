@@ -97,6 +97,18 @@ def only_control(messages: tuple[Message, ...]) -> bool:
     return bool(messages) and all(each.is_control for each in messages)
 
 
+def members_of(prefix: bytes) -> dict[str, Any]:
+    """Return the top-level members of a JSON object or of its beginning. A truncated value is None."""
+    text = prefix[:PREFIX_BYTES].decode("utf-8", "replace").lstrip()
+    if not text.startswith("{"):
+        return {}
+    try:
+        members: dict[str, Any] = _DECODER.raw_decode(text)[0]
+    except (ValueError, RecursionError):
+        return _members(text)[0]
+    return members
+
+
 def _members(text: str) -> tuple[dict[str, Any], bool]:
     """Return the top-level members of an object, and whether it is complete. A truncated value is None."""
     members: dict[str, Any] = {}

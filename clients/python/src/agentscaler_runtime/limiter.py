@@ -4,15 +4,23 @@ import asyncio
 import math
 import sys
 import time
-from collections.abc import Callable, Container
+from bisect import insort
+from collections.abc import Awaitable, Callable, Container
+from dataclasses import replace
 
 from agentscaler_runtime.errors import RejectedError, RejectReason
+from agentscaler_runtime.kinds import QUICK_SECONDS
 from agentscaler_runtime.metrics import Metrics
 from agentscaler_runtime.pod import Pod
+from agentscaler_runtime.quick_lane import Phase, QuickLane, Timed
 from agentscaler_runtime.run_queue import ORDINARY, Admission, RunQueue, Waiter
 
 _RETRY_QUEUE_FULL_SECONDS = 1.0
+_QUICK_QUEUE = 100
+"""The room for quick requests in a queue that is full of runs."""
 QUEUE_SECONDS = 30.0
+RETURN_SECONDS = 10.0
+"""After this wait, a completed upload may take a place in the lane. It can hold a thread that the runs wait for."""
 
 
 class HandedOverError(Exception):
@@ -42,6 +50,7 @@ class WorkerLimiter:
 
     Attributes:
         queue: The waiting runs and their order. Replace it only before the first run.
+        lane: Decides which requests pass the runs.
         largest_queue: Up to this size, the queue also holds as many runs as have started in about `QUEUE_SECONDS`.
         pod: Set if several processes share the workers. The limit then applies to the whole pod.
         on_movable: Called when a movable run joins the queue.
@@ -71,12 +80,19 @@ class WorkerLimiter:
         self._running = 0
         self._early: list[Waiter] = []
         """The runs in flight that have no worker yet, oldest first."""
+        self._aside: dict[Timed, Waiter] = {}
+        """The requests that are in the agent, but are no runs: those that are passing, and uploads."""
+        self._returning: dict[Timed, Waiter] = {}
+        """The completed uploads that wait for a worker, oldest first."""
         self.queue = RunQueue()
+        self.lane = QuickLane(
+            lambda: self._limit, lambda: self.pod is not None and self.pod.has_run_elsewhere(QUICK_SECONDS), clock
+        )
         self._idle = asyncio.Event()
         self._idle.set()
         metrics.follow(metrics.worker_limit, lambda: self._limit)
         metrics.follow(metrics.inflight, lambda: self._running)
-        metrics.follow(metrics.queue_depth, lambda: len(self.queue))
+        metrics.follow(metrics.queue_depth, lambda: len(self.queue) + len(self._returning) - self.lane.waiting)
 
     @property
     def limit(self) -> int:
@@ -99,7 +115,7 @@ class WorkerLimiter:
         return self.queue.next_movable() is not None
 
     async def acquire(self, admission: Admission = ORDINARY) -> float:
-        """Wait for a worker. Afterwards, call `finish` with the admission.
+        """Wait for a worker, or for a place in the lane. Afterwards, call `finish` with the admission.
 
         Returns:
             The wait in seconds. It is exactly 0 if a worker was free and the run had not waited before.
@@ -108,32 +124,25 @@ class WorkerLimiter:
             RejectedError: The queue is full, or the run was rejected while it waited.
             HandedOverError: The run is movable and was handed over.
         """
-        arrived_at = self._clock()
-        if admission.reserved or self.reserve(admission.route, admission.client):
-            self.queue.count(admission.client, 1)
-            self._metrics.queue_wait.observe(admission.waited_seconds)
-            return admission.waited_seconds
-        if self._is_queue_full() and not admission.returning:
-            if (displaced := self.queue.displaced_by(admission.client)) is None:
-                raise RejectedError(RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
-            self.refuse(displaced, RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
+        arrived_at, timed = self._clock(), admission.timed
         waiting_since = arrived_at - admission.waited_seconds
+        # A quick request prefers a place, and a guess is only made if no worker is free.
+        may_pass = timed is not None and not admission.reserved and self.lane.admits(timed.kind)
+        is_quick = may_pass and timed is not None and timed.kind.is_quick
+        if admission.reserved or (not is_quick and self.reserve(admission.route, admission.client)):
+            self._becomes_run(admission, admission.waited_seconds)
+            return admission.waited_seconds
         turn = asyncio.get_running_loop().create_future()
         waiter = Waiter(waiting_since if admission.returning else arrived_at, turn, admission)
-        self.queue.add(waiter)
-        self._metrics.refresh()
-        if admission.movable:
-            self.on_movable()
+        if may_pass and timed is not None and self._pass(timed, waiter):
+            return admission.waited_seconds
+        self._enqueue(waiter)
         try:
             await waiter.turn
-        except asyncio.CancelledError:
-            self._give_up(waiter)
-            self._observe(waiting_since)
+        except (asyncio.CancelledError, RejectedError, HandedOverError) as error:
+            self._give_up(waiter, counts=not isinstance(error, HandedOverError))
             raise
-        except RejectedError:
-            self._observe(waiting_since)
-            raise
-        return self._observe(waiting_since)
+        return self._clock() - waiting_since
 
     def reserve(self, route: str = "", client: str = "") -> bool:
         """Take a worker if one is free and no waiting run can use it. Then `release` it, or pass it to `acquire`."""
@@ -160,9 +169,7 @@ class WorkerLimiter:
 
     def take(self, client: str = "") -> None:
         """Take a worker now, even above the limit, for work that cannot wait. Then `release` it with the client."""
-        if self.pod is not None:
-            self.pod.take_worker(-math.inf, sys.maxsize, lambda *_: True, waits=False)
-        self._start()
+        self._start_above_limit()
         self.queue.count(client, 1)
         self._metrics.queue_wait.observe(0.0)
 
@@ -171,23 +178,38 @@ class WorkerLimiter:
 
         Use it only without `pod`.
         """
-        self._early = sorted([*self._early, waiter], key=lambda each: each.arrived_at)
+        self._add_early(waiter)
         self._admit(waiter)
         self.pump()
 
+    def step_aside(self, admission: Admission) -> None:
+        """Take the worker or the place from a timed request, because the agent is only waiting for its body."""
+        assert admission.timed is not None
+        turn = asyncio.get_running_loop().create_future()
+        self._aside[admission.timed] = Waiter(self._clock(), turn, admission)
+        self._leave(admission)
+
+    def come_back(self, timed: Timed) -> Awaitable[None]:
+        """Give a request that has stepped aside a place, or the next worker. The result waits for that."""
+        waiter = self._returning[timed] = replace(self._aside[timed], arrived_at=self._clock())
+        self.pump()
+        return asyncio.shield(waiter.turn)
+
     def finish(self, admission: Admission) -> None:
-        """End a run that `acquire` has admitted."""
-        if self._early:
-            self._early = [each for each in self._early if each.admission is not admission]
-        self.release(admission.client)
+        """End a request that `acquire` has admitted."""
+        if (timed := admission.timed) is not None:
+            if timed.phase is not Phase.ABSENT:
+                self.lane.learn(timed, is_full=self._running_in_pod() >= self._limit)
+            self._aside.pop(timed, None)
+            self._returning.pop(timed, None)
+        self._leave(admission)
 
     def release(self, client: str | None = None) -> None:
         """Release the worker of a client's run, or a reserved one that no run has used."""
         if client is not None:
             self.queue.count(client, -1)
         self._running -= 1
-        if self._running == 0:
-            self._idle.set()
+        self._note_idle()
         self._metrics.refresh()  # before another process takes the worker, or a scrape could count it twice
         if self.pod is not None:
             self.pod.give_worker()
@@ -198,11 +220,33 @@ class WorkerLimiter:
         self._limit = limit
         self.pump()
 
+    def tick(self) -> None:
+        """Turn the overdue requests of the lane into runs, and `pump`. Call this several times per second."""
+        for timed in self.lane.expire():
+            waiter = self._aside.pop(timed)
+            self._add_early(waiter)
+            self._start_above_limit()
+            self._count_run(waiter.admission, timed.started_at - waiter.waiting_since)
+        self.pump()
+        if self.has_movable:  # a request that no longer expects a place has become movable
+            self.on_movable()
+
     def pump(self) -> None:
-        """Start as many waiting runs as the limit and `may_start` allow."""
+        """Start as many waiting requests as the limit, the lane and `may_start` allow."""
+        if self._returning:
+            self._serve_returning()
+        self._fill_workers()
+        while self.queue and (kinds := self.lane.admitted_kinds()):
+            timed = {x.admission.timed: x for x in self.queue if x.admission.timed and not x.turn.done()}
+            ranked = sorted((each for each in timed if each.kind in kinds), key=self.lane.share)
+            if not any(self._pass(each, timed[each]) for each in ranked):
+                return
+
+    def _fill_workers(self) -> None:
         while (waiter := self._next()) is not None or self._early:
-            if self._early and self._free() > 0 and (waiter is None or self.queue.precedes(self._early[0], waiter)):
-                del self._early[0]  # it now has the free worker
+            if self._early and self._is_turn_of(self._early[0], waiter):
+                if (timed := self._early.pop(0).admission.timed) is not None:  # it now has the free worker
+                    self.lane.got_worker(timed)
             elif waiter is None:
                 return
             elif waiter.turn.done():  # canceled, but its task has not handled that yet
@@ -212,12 +256,77 @@ class WorkerLimiter:
             else:
                 return
 
+    def _serve_returning(self) -> None:
+        for timed, waiter in list(self._returning.items()):
+            waited_seconds = self._clock() - waiter.arrived_at
+            if self._takes_worker(waiter.arrived_at, waits=True):
+                self._start()
+                self._becomes_run(self._aside.pop(timed).admission, waited_seconds)
+                waiter.turn.set_result(None)
+            elif self.lane.admits(timed.kind) or (waited_seconds >= RETURN_SECONDS and self.lane.has_place):
+                self._pass(timed, waiter)
+            if waiter.turn.done():
+                del self._returning[timed]
+
+    def _is_turn_of(self, early: Waiter, head: Waiter | None) -> bool:
+        if self.pod is not None:  # the pod's table has counted it from the start
+            return self._running_in_pod() <= self._limit
+        return self._free() > 0 and (head is None or self.queue.precedes(early, head))
+
+    def _enqueue(self, waiter: Waiter) -> None:
+        admission = waiter.admission
+        if not admission.returning and self._is_queue_full(waiter):
+            if not waiter.is_run or (displaced := self.queue.displaced_by(admission.client)) is None:
+                raise RejectedError(RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
+            self.refuse(displaced, RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
+        self.queue.add(waiter)
+        if admission.timed is not None:
+            self.lane.move(admission.timed, Phase.WAITING)
+        self._metrics.refresh()
+        if admission.movable:
+            self.on_movable()
+
+    def _pass(self, timed: Timed, waiter: Waiter) -> bool:
+        """Start a request in the lane, and return True. A guess may be a run, so `may_start` can prevent it."""
+        if not timed.kind.is_quick and not self._may_start(self._running_in_pod()):
+            return False
+        self.queue.remove(waiter)
+        self._aside[timed] = waiter
+        self._idle.clear()
+        self.lane.move(timed, Phase.PASSING)
+        waiter.turn.set_result(None)
+        return True
+
     def _admit(self, waiter: Waiter) -> None:
         self.queue.remove(waiter)
         self._start()
-        self.queue.count(waiter.admission.client, 1)
+        self._becomes_run(waiter.admission, self._clock() - waiter.waiting_since)
         self.on_start(waiter.admission.route)
         waiter.turn.set_result(None)
+
+    def _becomes_run(self, admission: Admission, waited_seconds: float) -> None:
+        if admission.timed is not None:
+            self.lane.move(admission.timed, Phase.RUNNING)
+        self._count_run(admission, waited_seconds)
+
+    def _count_run(self, admission: Admission, waited_seconds: float) -> None:
+        self.queue.count(admission.client, 1)
+        if admission.timed is None or not admission.timed.was_run:  # an upload becomes a run twice
+            self._metrics.queue_wait.observe(waited_seconds)
+        if admission.timed is not None:
+            admission.timed.was_run = True
+
+    def _leave(self, admission: Admission) -> None:
+        is_run = admission.timed is None or admission.timed.phase is Phase.RUNNING
+        if admission.timed is not None:
+            self.lane.move(admission.timed, Phase.ABSENT)
+        if self._early:
+            self._early = [each for each in self._early if each.admission is not admission]
+        if is_run:
+            self.release(admission.client)
+        else:
+            self._note_idle()
+            self.pump()
 
     def refuse(self, waiter: Waiter, reason: RejectReason, retry_after_seconds: float) -> None:
         """Reject a waiting run."""
@@ -249,8 +358,8 @@ class WorkerLimiter:
                 self.refuse(waiter, reason, retry_after_seconds)
 
     async def wait_idle(self) -> None:
-        """Wait until no run is in flight."""
-        while self._running:  # a waiting run may have started just as the last one ended
+        """Wait until no admitted request is in flight."""
+        while self._running or self._aside:  # a waiting run may have started just as the last one ended
             await self._idle.wait()
 
     def _next(self) -> Waiter | None:
@@ -264,8 +373,22 @@ class WorkerLimiter:
             return self.pod.take_worker(arrived_at, self._limit, self._may_start, waits=waits)
         return self._free() > 0 and self._may_start(self._running)
 
-    def _is_queue_full(self) -> bool:
-        return len(self.queue) >= max(self._queue_size, min(self._recent_starts(self._clock()), self.largest_queue))
+    def _is_queue_full(self, waiter: Waiter) -> bool:
+        """Return whether there is no room. Quick requests take none from runs."""
+        size = max(self._queue_size, min(self._recent_starts(self._clock()), self.largest_queue))
+        if len(self.queue) < size:
+            return False
+        return len(self.queue) - (self.lane.waiting if waiter.is_run else _QUICK_QUEUE) >= size
+
+    def _running_in_pod(self) -> int:
+        return self._running if self.pod is None else self._running + self.pod.running_elsewhere
+
+    def _add_early(self, waiter: Waiter) -> None:
+        insort(self._early, waiter, key=lambda each: each.arrived_at)
+
+    def _note_idle(self) -> None:
+        if not self._running and not self._aside:
+            self._idle.set()
 
     def _recent_starts(self, now: float) -> float:
         return self._starts * math.exp((self._started_at - now) / QUEUE_SECONDS)
@@ -277,16 +400,18 @@ class WorkerLimiter:
         self._idle.clear()
         self._metrics.refresh()
 
-    def _observe(self, arrived_at: float) -> float:
-        wait_seconds = self._clock() - arrived_at
-        self._metrics.queue_wait.observe(wait_seconds)
-        return wait_seconds
+    def _start_above_limit(self) -> None:
+        if self.pod is not None:
+            self.pod.take_worker(-math.inf, sys.maxsize, lambda *_: True, waits=False)
+        self._start()
 
-    def _give_up(self, waiter: Waiter) -> None:
-        turn = waiter.turn
-        if turn.done() and not turn.cancelled():
-            # The run got a worker as it was canceled, so release the worker. A rejected run has none.
-            if turn.exception() is None:
-                self.finish(waiter.admission)
-        else:
-            self.queue.remove(waiter)
+    def _give_up(self, waiter: Waiter, *, counts: bool) -> None:
+        turn, timed = waiter.turn, waiter.admission.timed
+        if turn.done() and not turn.cancelled() and turn.exception() is None:
+            self.finish(waiter.admission)  # it was admitted just as it was canceled
+            return
+        self.queue.remove(waiter)
+        if counts and (timed is None or not timed.expects_place):
+            self._metrics.queue_wait.observe(self._clock() - waiter.waiting_since)
+        if timed is not None:
+            self.lane.move(timed, Phase.ABSENT)

@@ -74,6 +74,9 @@ class Metrics:
             buckets=BUCKETS_SECONDS,
             registry=self.registry,
         )
+        self.quick_requests = self._counter(
+            "agent_quick_requests", "Requests that passed the runs and ended without becoming one, by status.", "status"
+        )
         self.inflight = self._gauge("agent_inflight_requests", "Number of runs in progress.")
         self.queue_depth = self._gauge("agent_queue_depth", "Number of runs waiting for a worker.")
         self.rejected = self._counter("agent_rejected", "Runs rejected before they started, by reason.", "reason")
@@ -100,6 +103,8 @@ class Metrics:
             "agent_tuning_errors", "Settings files that were unreadable or invalid, counted once per distinct content."
         )
         self._runs = {each: (self.requests.labels(each), self.duration.labels(each)) for each in ("success", "error")}
+        for status in self._runs:
+            self.quick_requests.labels(status)
         for reason in ("queue_full", "memory", "breaker", "draining"):
             self.rejected.labels(reason)
         for outcome in ("success", "failure"):

@@ -103,6 +103,10 @@ class Pod:
         """The runs in flight in the other processes when the table was last read."""
         return sum(each.running for each in self._seen)
 
+    def has_run_elsewhere(self, older_than_seconds: float) -> bool:
+        """Return whether another process is known to have a run of some age, by the table as it was last read."""
+        return any(each.running and time.monotonic() - each.started_at >= older_than_seconds for each in self._seen)
+
     @property
     def pids(self) -> list[int]:
         """The live processes when the table was last read, with this one first."""

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from itertools import chain, takewhile
 from typing import Final, NamedTuple
 
+from agentscaler_runtime.quick_lane import Timed
+
 
 class Admission(NamedTuple):
     """How a run enters the queue of a proxy that shares its queue with other pods.
@@ -22,6 +24,7 @@ class Admission(NamedTuple):
         route: What `WorkerLimiter.holds` knows the run by.
         client: The client that has sent the run, for a fair queue. Empty if that is unknown.
         context: What the proxy knows about the run. The queue does not read it.
+        timed: Set if the request may pass the runs, provided that it is quick.
     """
 
     waited_seconds: float = 0.0
@@ -32,10 +35,11 @@ class Admission(NamedTuple):
     route: str = ""
     client: str = ""
     context: object = None
+    timed: Timed | None = None
 
-    def of_run(self, route: str, client: str, context: object) -> "Admission":
+    def of_run(self, route: str, client: str, context: object, timed: Timed | None = None) -> "Admission":
         """Return this admission with what the proxy knows about one run."""
-        return self._replace(route=route, client=client, context=context)
+        return Admission(*self[:5], route, client, context, timed)
 
 
 ORDINARY: Final = Admission()
@@ -48,6 +52,17 @@ class Waiter:
     arrived_at: float
     turn: asyncio.Future[None]
     admission: Admission = ORDINARY
+
+    @property
+    def waiting_since(self) -> float:
+        """When it began to wait, here or in another pod."""
+        return self.arrived_at - (0.0 if self.admission.returning else self.admission.waited_seconds)
+
+    @property
+    def is_run(self) -> bool:
+        """Whether it is still waiting for a worker, and not for a place in the quick lane."""
+        timed = self.admission.timed
+        return not self.turn.done() and (timed is None or not timed.expects_place)
 
 
 class RunQueue:
@@ -135,4 +150,4 @@ def first_unheld(waiters: Iterable[Waiter], holds: Callable[[str], bool]) -> Wai
 
 def first_movable(waiters: Iterable[Waiter]) -> Waiter | None:
     """Return the first run that may be handed over."""
-    return next((each for each in waiters if each.admission.movable and not each.turn.done()), None)
+    return next((each for each in waiters if each.admission.movable and each.is_run), None)

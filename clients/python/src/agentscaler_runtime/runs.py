@@ -5,28 +5,24 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
 
+from agentscaler_runtime.signature import Signature
+
 _CONTROL_ROUTES = re.compile(
     r"(?:"
-    # LangGraph Server
-    r"/runs(/[^/]+)?/cancel|/(assistants|threads|runs/crons)/(search|count)|/store/(items/search|namespaces)"
-    r"|/threads/[^/]+/(history|state/checkpoint|stream/events)|/assistants/[^/]+/versions"
-    # Agent Development Kit (ADK)
-    r"|/apps/[^/]+/users/[^/]+/sessions(/[^/]+(/artifacts|/rewind)?)?"
-    # A2A over HTTP+JSON
-    r"|/tasks/[^/]+(:cancel|:subscribe|/pushNotificationConfigs)"
-    # Gradio, and the packets of Socket.IO's polling transport, which include its heartbeats
-    r"|/gradio_api/(cancel|reset|stream/[^/]+(/close)?)|/socket\.io"
+    r"/tasks/[^/]+(:cancel|:subscribe|/pushNotificationConfigs)"  # A2A over HTTP+JSON, as its JSON-RPC methods
+    r"|/threads/[^/]+/stream/events"  # a subscription of LangGraph Server, which stays open
+    r"|/gradio_api/stream/[^/]+(/close)?|/socket\.io"  # the packets of an open connection, including its heartbeats
     r")/?\Z"
 )
-"""Routes that cancel, query or feed work but start none. They match under any path prefix."""
+"""Routes that start no work, and that the quick lane would not serve as well. They match under any path prefix."""
 
 
 @dataclass(frozen=True, slots=True)
 class Runs:
     """Selects the requests that are runs. Other requests are passed on immediately and are not counted.
 
-    The cancel and query routes of well-known agent servers are not runs, unless a pattern that matches them ends in
-    something other than `*`.
+    Among the selected requests, control traffic and quick requests are not runs. A pattern that does not end in `*`
+    overrides that, except for requests that name an operation, such as an MCP tool.
 
     Attributes:
         methods: HTTP methods in upper case.
@@ -40,10 +36,17 @@ class Runs:
         """Return whether a request is a run. A WebSocket is matched only by path, because its method is always GET."""
         if not socket and method not in self.methods:
             return False
-        matching = [each for each in self.paths if _pattern(each).fullmatch(path)]
-        if any(not each.endswith("*") for each in matching):
-            return True
-        return bool(matching) and (socket or _CONTROL_ROUTES.search(path) is None)
+        if not any(_pattern(each).fullmatch(path) for each in self.paths):
+            return False
+        return socket or _CONTROL_ROUTES.search(path) is None or self.lists(path)
+
+    def lists(self, path: str) -> bool:
+        """Return whether a path matches a pattern that does not end in `*`."""
+        return any(not each.endswith("*") and _pattern(each).fullmatch(path) for each in self.paths)
+
+    def measures(self, path: str, signature: Signature) -> bool:
+        """Return whether the duration of a selected request's kind decides if it is a run."""
+        return (signature.names_operation and not signature.can_idle) or not self.lists(path)
 
 
 @cache

@@ -24,6 +24,7 @@ from agentscaler_runtime.memory import MemoryBudget, MemoryGate, cgroup_budget, 
 from agentscaler_runtime.metrics import Metrics, shared_directory
 from agentscaler_runtime.pod import Pod, joined
 from agentscaler_runtime.provider import Provider
+from agentscaler_runtime.quick_lane import Timed
 from agentscaler_runtime.routes import Routes
 from agentscaler_runtime.run_queue import ORDINARY, Admission
 from agentscaler_runtime.settings import CacheSettings, Settings
@@ -48,10 +49,16 @@ class Run:
         queue_wait_seconds: How long the run waited for a worker. It is exactly 0 if a worker was free.
     """
 
-    def __init__(self, queue_wait_seconds: float) -> None:
+    def __init__(self, queue_wait_seconds: float, timed: Timed | None = None) -> None:
+        self._timed = timed
         self.queue_wait_seconds = queue_wait_seconds
         self._failed = False
         self._abandoned = False
+
+    @property
+    def is_quick(self) -> bool:
+        """Whether it is a quick request that has passed the runs, and has not become one."""
+        return self._timed is not None and not self._timed.was_run
 
     def fail(self) -> None:
         """Count the run as an error without raising, for example because it returned an error response."""
@@ -171,6 +178,7 @@ class Runtime:
             self.metrics,
             may_start=lambda *running: may_start() and self._gate.may_start(*running),
         )
+        self._limiter.lane.extra_runs = self._settings.workers.max_extra_runs
         directory = settings_directory or os.environ.get(SETTINGS_DIRECTORY_VARIABLE) or SETTINGS_DIRECTORY
         self._file = SettingsFile(Path(directory), self._settings, self.metrics)
 
@@ -272,16 +280,22 @@ class Runtime:
             raise
         outer = reservation_of_run.get()
         reservation_of_run.set(reservation)
-        run = Run(wait_seconds)
+        run = Run(wait_seconds, admission.timed)
         admitted = self.metrics.cohorts.start(self._running_elsewhere, wait_seconds)
-        status = "error"
+        status, timed = "error", admission.timed
+        self._limiter.lane.untimed_runs += timed is None
         try:
             yield run
             status = "error" if run.failed else "success"
         finally:
             reservation_of_run.set(outer)
             self.breaker.cancel_reservation(reservation)
-            self.metrics.count_run(status, time.monotonic() - arrived_at)
+            self._limiter.lane.untimed_runs -= timed is None
+            if not run.is_quick:
+                self.metrics.count_run(status, time.monotonic() - arrived_at)
+            else:
+                self.metrics.quick_requests.labels(status).inc()
+            # Quick requests stay in the cohorts. If only those of an empty pod did, every fuller pod would seem slow.
             self.metrics.cohorts.finish(admitted, succeeded=status == "success" and not run.abandoned)
             self._limiter.finish(admission)
 
@@ -304,6 +318,7 @@ class Runtime:
         """
         started_at = time.monotonic()
         self._limiter.take(client)
+        self._limiter.lane.untimed_runs += 1
         admitted = self.metrics.cohorts.start(self._running_elsewhere)
         status = "error"
         try:
@@ -312,6 +327,7 @@ class Runtime:
         finally:
             self.metrics.count_run(status, time.monotonic() - started_at)
             self.metrics.cohorts.finish(admitted, succeeded=status == "success")
+            self._limiter.lane.untimed_runs -= 1
             self._limiter.release(client)
 
     def should_close_connection(self, run: Run) -> bool:
@@ -323,7 +339,7 @@ class Runtime:
         Call this just before the response headers are sent. The run's own wait counts too, because a stream sends its
         headers right after it leaves the queue, when the queue may be empty for a moment.
         """
-        return run.queue_wait_seconds > 0 or self._limiter.waiting > 0
+        return not run.is_quick and (run.queue_wait_seconds > 0 or self._limiter.waiting > 0)
 
     def provider(self, name: str) -> Provider:
         """Return the model provider with this name, creating it on first use.
@@ -393,6 +409,8 @@ class Runtime:
         return 0 if self._pod is None else self._pod.running_elsewhere
 
     async def _admit(self, admission: Admission) -> tuple[float, Reservation | None]:
+        if (timed := admission.timed) is not None and self._limiter.lane.is_control(timed.kind):
+            return await self._limiter.acquire(admission), None  # in a drain or an outage, runs can be waiting for it
         try:
             if not admission.reserved:  # a rejection here would not release the reserved worker
                 self._refuse_if_draining()
@@ -442,7 +460,7 @@ class Runtime:
         self._calls.resize(self._calls_of(self._settings))
         running = self._limiter.running + self._running_elsewhere
         self._gate.measure(running)
-        self._limiter.pump()
+        self._limiter.tick()
         self.metrics.refresh()
         self.metrics.share_cohorts()
         shut_since = self._gate.shut_since
@@ -496,6 +514,7 @@ class Runtime:
             self._routes.retune(settings.circuit_breaker)
             self._calls.resize(self._calls_of(settings))
             self.metrics.cohorts.retune(settings.measurement.horizon_seconds)
+            self._limiter.lane.extra_runs = settings.workers.max_extra_runs
             self._limiter.resize(settings.workers.max_concurrent)
         except BaseException:
             self._file.forget()  # so that the next poll returns the same settings again

@@ -9,11 +9,13 @@ from typing import Final
 from aiohttp import web
 
 from agentscaler.gate.inbound.progress import Progress
+from agentscaler.gate.inbound.upload import Upload
 from agentscaler.gate.peers.sessions import Session
 from agentscaler.gate.protocols.socket_activity import SocketActivity
 from agentscaler.gate.transport.http import ProxiedResponse
 from agentscaler.gate.transport.request_body import RequestBody
 from agentscaler_runtime import Run, json_rpc
+from agentscaler_runtime.quick_lane import Timed
 
 _SERVICE_RESTART: Final = b"\x88\x02\x03\xf4"
 """A WebSocket close frame with code 1012, which tells the client to reconnect."""
@@ -31,6 +33,10 @@ class Exchange:
     response: ProxiedResponse = field(default_factory=ProxiedResponse)
     messages: tuple[json_rpc.Message, ...] = ()
     is_run: bool = False
+    """Whether it needs a worker, unless it passes as a quick request."""
+    route: str = ""
+    timed: Timed | None = None
+    upload: Upload | None = None
     client: str = ""
     session: Session | None = None
     run: Run | None = None
@@ -41,6 +47,11 @@ class Exchange:
     def upgrade(self) -> str:
         """The protocol to upgrade the upstream connection to, if any."""
         return "websocket" if self.socket else ""
+
+    @property
+    def can_idle(self) -> bool:
+        """Whether it is a WebSocket or a subscription, and so a run only while it is active."""
+        return self.socket or (self.timed is not None and self.timed.kind.signature.can_idle)
 
     def upstream_status(self) -> int | None:
         """Return the status that the client got from upstream. It is None for a response of this gate's own."""

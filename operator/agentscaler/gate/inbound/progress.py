@@ -9,7 +9,6 @@ from typing import Final
 
 from agentscaler.gate.protocols import jobs
 from agentscaler.gate.protocols.events import Event, Events, is_heartbeat
-from agentscaler.gate.protocols.socket_activity import SocketActivity
 from agentscaler.gate.protocols.sse_sessions import SseSession, response_in, session_key
 from agentscaler.gate.work.tracker import QUIET_SECONDS, Work, busy_until
 from agentscaler_runtime.json_rpc import Message
@@ -62,7 +61,7 @@ class Progress:
         self._json: bytearray | None = None
         self._jobs: list[jobs.Job] = []
         self._ends_with_client = False
-        self._socket: SocketActivity | None = None
+        self._socket: MessageActivity | None = None
         self._polls: MessageActivity | None = None
         self._polled_bytes = 0
         self._sends_packets = False
@@ -109,8 +108,8 @@ class Progress:
             for each in self._messages:
                 session.sent(each)
 
-    def upgraded(self, activity: SocketActivity) -> None:
-        """Record that the connection has become a WebSocket."""
+    def upgraded(self, activity: MessageActivity) -> None:
+        """Record that the connection has become a WebSocket or a subscription."""
         self._status, self._socket = 101, activity
 
     def responded(self, status: int, headers: Mapping[str, str], *, local: bool = True) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext, suppress
@@ -20,6 +19,7 @@ from agentscaler.gate.inbound.overload import Overload
 from agentscaler.gate.inbound.progress import Progress
 from agentscaler.gate.inbound.refusals import REFUSAL_SECONDS
 from agentscaler.gate.inbound.relay import AgentRelay
+from agentscaler.gate.inbound.upload import Upload
 from agentscaler.gate.peers.readiness import is_probe
 from agentscaler.gate.peers.sessions import Sessions, names_sse_session
 from agentscaler.gate.protocols.quiet import QuietRequests
@@ -29,15 +29,13 @@ from agentscaler.gate.transport.queued import watched_in_queue
 from agentscaler.gate.transport.request_body import RequestBody
 from agentscaler.gate.work.activity import Activity
 from agentscaler.gate.work.tracker import Work
-from agentscaler_runtime import RejectedError, Run, Runs, Runtime, json_rpc
+from agentscaler_runtime import RejectedError, Run, Runs, Runtime, json_rpc, signature
 from agentscaler_runtime.limiter import HandedOverError
+from agentscaler_runtime.quick_lane import Phase
 from agentscaler_runtime.run_queue import ORDINARY, Admission
 
 WAITED: Final = "X-Queue-Wait-Seconds"
 """Response header with the time that a run waited for a worker."""
-_IDENTIFIER: Final = re.compile(r"/[^/0-9]*+[0-9][^/]*+")
-"""A path segment with a digit. The route of a run is its path without these."""
-_MAX_ROUTE_LENGTH: Final = 256
 
 
 class InboundProxy:
@@ -108,12 +106,25 @@ class InboundProxy:
             progress.classified(messages, is_run=is_run)
             exchange.session = self._sessions.of_request(request.headers, request.raw_path, messages)
             exchange.client = client_id(request.headers, self._caller_header)
+            if is_run:
+                self._identify(exchange)
             return await serve(exchange)
         finally:
             self._work.closed(progress)
             progress.ended()
             if is_use:
                 self._activity.ended()
+
+    def _identify(self, exchange: Exchange) -> None:
+        request = exchange.request
+        route = exchange.route = signature.route_of(request.path)
+        if exchange.socket:
+            kind = signature.of_socket(route)
+        else:
+            query = request.raw_path.partition("?")[2]
+            kind = signature.of_request(request.method, route, query, request.headers.get, exchange.body.prefix)
+        if self._runs.measures(request.path, kind):
+            exchange.timed = self._runtime.limiter.lane.request(kind, exchange.client)
 
     async def _serve(self, exchange: Exchange) -> web.StreamResponse:
         with self._sessions.serving(exchange.session):
@@ -133,52 +144,69 @@ class InboundProxy:
         Raises:
             HandedOverError: `admission` made the run movable, and it was handed over.
         """
-        tracked = Tracked(exchange.request, exchange.socket)
-        route = _IDENTIFIER.sub("/*", exchange.request.path[:_MAX_ROUTE_LENGTH])
-        admission = admission.of_run(route, exchange.client, tracked)
+        tracked, can_idle = Tracked(exchange.request, exchange.can_idle), exchange.can_idle
+        admission = admission.of_run(exchange.route, exchange.client, tracked, exchange.timed)
         try:
             async with exchange.worker:
                 run = await self._wait_for_worker(exchange, admission)
                 exchange.run, admitted_at, response = run, time.monotonic(), exchange.response
                 response.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
+                self._follow_upload(exchange, admission)
                 try:
                     # An open WebSocket is a run only while it is active, so it says nothing about a limit on runs.
-                    handled = await (
-                        relay.transfer(exchange) if exchange.socket else self._execute(exchange, relay, tracked)
-                    )
+                    handled = await (relay.transfer(exchange) if can_idle else self._execute(exchange, relay, tracked))
                 except asyncio.CancelledError:
                     if response.prepared and response.status < 500:
                         # Not a failure: many clients close a stream at its last event, before the agent does.
                         return Written(status=response.status)
                     raise
                 finally:
-                    if exchange.progress.abandoned:
-                        run.abandon()
+                    _conclude(exchange, run)
                 if handled.status >= 500:
                     run.fail()
                 elif handled.status == 429 and time.monotonic() - admitted_at >= REFUSAL_SECONDS:
                     run.abandon()  # it waited inside the agent in vain, so it must not count as a fast run
-                elif 200 <= handled.status < 300 and not exchange.progress.abandoned:
-                    self._on_success(route, admitted_at)
-                relay.ran(handled.status)
+                if not run.is_quick:  # a quick request shows neither that runs need no provider, nor that they work
+                    if 200 <= handled.status < 300 and not exchange.progress.abandoned:
+                        self._on_success(exchange.route, admitted_at)
+                    relay.ran(handled.status)
                 return self.last(handled)
         except RejectedError as refused:
             return rejection(refused)
         except CanceledInQueueError:
             return web.Response(status=202)  # a canceled MCP request gets no JSON-RPC response
 
+    def _follow_upload(self, exchange: Exchange, admission: Admission) -> None:
+        # An agent without room for an extra run may count the upload as one, and refuse the run that takes its worker.
+        has_room = self._runtime.settings.workers.max_extra_runs > 0
+        if has_room and exchange.timed is not None and not exchange.request.content.is_eof():
+            exchange.upload = exchange.body.listener = Upload(self._runtime.limiter, admission, exchange.timed)
+
     async def _execute(self, exchange: Exchange, relay: AgentRelay, tracked: Tracked) -> web.StreamResponse:
-        self._nested.started(tracked)
+        def track(is_run: bool) -> None:
+            if is_run:
+                self._nested.started(tracked)
+                return
+            status = exchange.upstream_status()
+            succeeded = status is not None and status < 400
+            self._nested.ended(tracked, succeeded=succeeded, refused=status in REFUSAL_STATUSES)
+
+        timed = exchange.timed
+        if timed is None or timed.phase is Phase.RUNNING:
+            track(True)
+        if timed is not None:
+            timed.on_run = track
         ticket = self._overload.run_started()
         try:
             if self._timeout_seconds is None:
                 return await relay.transfer(exchange)
             return await self._in_time(exchange, relay, self._timeout_seconds * tracked.turns)
         finally:
-            status = exchange.upstream_status()
-            self._overload.run_ended(ticket, status)
-            succeeded = status is not None and status < 400
-            self._nested.ended(tracked, succeeded=succeeded, refused=status in REFUSAL_STATUSES)
+            self._overload.run_ended(ticket, exchange.upstream_status())
+            if timed is not None:
+                timed.on_run = None
+            if timed is None or timed.phase is Phase.RUNNING:
+                track(False)
 
     async def _wait_for_worker(self, exchange: Exchange, admission: Admission) -> Run:
         if exchange.session is None or len(exchange.messages) != 1:
@@ -214,6 +242,17 @@ class InboundProxy:
         if exchange.request.transport is not None:
             exchange.request.transport.abort()  # otherwise the client would take the response for complete
         return Written(status=504)
+
+
+def _conclude(exchange: Exchange, run: Run) -> None:
+    """Record how the transfer of an admitted request has ended."""
+    if exchange.upload is not None:
+        exchange.upload.ended()
+    status = exchange.upstream_status()
+    if exchange.progress.abandoned:
+        run.abandon()
+    elif exchange.timed is not None and (not exchange.can_idle or status in REFUSAL_STATUSES):
+        exchange.timed.status = status  # a connection that closes early, such as a health check, has not been idle
 
 
 def rejection(error: RejectedError) -> web.Response:

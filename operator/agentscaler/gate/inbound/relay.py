@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 
 from aiohttp import ClientError, ClientResponse, web
 
@@ -17,6 +17,7 @@ from agentscaler.gate.transport.agent import Agent, AgentAwayError
 from agentscaler.gate.transport.http import Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.transport.tunnel import tunnel
 from agentscaler_runtime import Runtime
+from agentscaler_runtime.socket_activity import MessageActivity
 
 log = logging.getLogger(__name__)
 
@@ -83,7 +84,10 @@ class Relay(ABC):
         if not self._runtime.ready or self.should_rebalance(exchange):
             response.force_close()
         try:
-            await pass_on(request, upstream, response, read)
+            if exchange.can_idle and exchange.run is not None and upstream.status == 200:
+                await self._subscription(exchange, upstream)
+            else:
+                await pass_on(request, upstream, response, read)
         except ConnectionError:  # the client disconnected; a server's disconnect raises ClientError
             progress.client_left()
             return Written(status=response.status)
@@ -102,20 +106,37 @@ class Relay(ABC):
 
     async def _tunnel(self, exchange: Exchange, response: ClientResponse) -> None:
         activity = exchange.activity = SocketActivity()
+        with self._counting_runs(activity, exchange):
+            await tunnel(exchange.request, response, activity.from_client.feed, activity.from_agent.feed)
+
+    async def _subscription(self, exchange: Exchange, upstream: ClientResponse) -> None:
+        activity, is_opaque = MessageActivity(), "Content-Encoding" in upstream.headers
+
+        def read(chunk: bytes) -> None:
+            if is_opaque or b'"data"' in chunk:  # every GraphQL result has this member, and no heartbeat does
+                activity.agent_sent(len(chunk))
+
+        with self._counting_runs(activity, exchange):
+            await pass_on(exchange.request, upstream, exchange.response, read)
+
+    @contextmanager
+    def _counting_runs(self, activity: MessageActivity, exchange: Exchange) -> Iterator[None]:
         exchange.progress.upgraded(activity)
         counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange))
         try:
-            await tunnel(exchange.request, response, activity.from_client.feed, activity.from_agent.feed)
+            yield
         finally:
             if counting is not None:
                 counting.cancel()
 
-    async def _count_runs(self, activity: SocketActivity, exchange: Exchange) -> None:
-        """Count each active period of a WebSocket as one run.
+    async def _count_runs(self, activity: MessageActivity, exchange: Exchange) -> None:
+        """Count each active period of a WebSocket or a subscription as one run.
 
         Messages are never queued, because heartbeats and cancellations would wait behind them on the same connection.
         """
         await activity.wait_idle()
+        if exchange.timed is not None:
+            exchange.timed.status = 101
         await exchange.worker.aclose()
         while True:
             await activity.wait_active()
@@ -145,6 +166,8 @@ class AgentRelay(Relay):
 
     async def responded(self, exchange: Exchange, response: ClientResponse) -> None:
         """Examine the response headers."""
+        if exchange.upload is not None:
+            exchange.upload.responded()
         self._sessions.responded(exchange.session, exchange.request.method, response.status, response.headers)
 
     def reader(self, exchange: Exchange, response: ClientResponse) -> Callable[[bytes], None]:

@@ -52,11 +52,13 @@ class SharingProxy:
 
     async def _serve_client(self, exchange: Exchange) -> web.StreamResponse:
         """Forward a request to the pod of its session, if that is another one."""
-        began, messages = time.monotonic(), exchange.messages
+        began, messages, request = time.monotonic(), exchange.messages, exchange.request
+        if exchange.session is None:
+            self._group.affinity.note_request(request.headers, request.raw_path, exchange.body.prefix)
         try:
             while peer := await self._group.destination(exchange.session, messages):
                 # The peer decides when its WebSocket is a run. Here it is an open connection like any other.
-                exchange.progress.classified(messages, is_run=exchange.is_run and not exchange.socket)
+                exchange.progress.classified(messages, is_run=exchange.is_run and not exchange.can_idle)
                 with suppress(NotSentError):  # the peer now counts as unreachable, so the next result differs
                     return await self._forward(exchange, peer, Forwarded(time.monotonic() - began))
                 exchange.progress.classified(messages, is_run=exchange.is_run)
@@ -92,7 +94,7 @@ class SharingProxy:
     async def _share(self, exchange: Exchange) -> web.StreamResponse:
         """Execute a run in this pod, or at a peer that reserves a worker when the run arrives or while it waits."""
         group, request, began = self._group, exchange.request, time.monotonic()
-        free = exchange.session is None and not exchange.socket  # a WebSocket would tie up both gates for its life
+        free = exchange.session is None and not exchange.can_idle  # it would tie up both gates for its life
         movable = free and group.affinity.may_move(request.headers, request.raw_path, exchange.messages)
         grant: Grant | None = None
 
@@ -101,8 +103,15 @@ class SharingProxy:
             grant = cast("Grant", destination)
 
         admission = Admission(movable=movable, on_hand_over=granted)
+        # A quick request creates or controls something in this pod, and is no load that is worth moving.
+        is_long = exchange.timed is None or exchange.timed.kind.is_long
         try:
-            if movable and group.early_offers.hold_worker(exchange.client):
+            if (
+                movable
+                and is_long
+                and group.affinity.seems_stateless
+                and group.early_offers.hold_worker(exchange.client)
+            ):
                 grant = await group.early_offers.search(exchange.client)
                 admission = Admission(time.monotonic() - began, movable, on_hand_over=granted, reserved=grant is None)
             while True:
@@ -131,7 +140,7 @@ class SharingProxy:
         """
         group, began, sent = self._group, time.monotonic() - forwarded.waited_seconds, True
         try:
-            with group.obligations.forwarded_run() if exchange.is_run and not exchange.socket else nullcontext():
+            with group.obligations.forwarded_run() if exchange.is_run and not exchange.can_idle else nullcontext():
                 handled = await self._relay_to(peer=peer, forwarded=forwarded, rebalance=rebalance).transfer(exchange)
         except NotSentError:
             sent = False

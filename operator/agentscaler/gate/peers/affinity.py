@@ -1,10 +1,14 @@
 """State in an agent that no session header names, and the runs that must therefore stay where they arrive. No I/O.
 
-Invariant: a run moves to a peer only if nothing in it suggests that its client has chosen this pod.
+Invariant: a run moves to a peer only if nothing in it suggests that its client has chosen this pod. While the
+pod has a free worker, a run moves only if no other request suggests that either: the run itself may create the state.
 """
 
 from __future__ import annotations
 
+import math
+import re
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -13,12 +17,23 @@ from agentscaler.gate.protocols import handles
 from agentscaler_runtime.json_rpc import Message
 
 _MAX_JOB_PATHS: Final = 256
+STATE_SECONDS: Final = 3600.0
+"""How long a service counts as stateful after a request that may refer to state."""
+_EXAMINED_BYTES: Final = 1_024
+"""IDs come before or after a long prompt, so only this much of each end of a body is searched."""
+_STATE_NAME: Final = re.compile(
+    rb"(?:session|thread|conversation|context|chat|task|job|run|response|message|user)[_-]?id"
+)
+_ID_SEGMENT: Final = re.compile(r"/(?!v[0-9]\w{0,7}(?:/|\Z))[^/0-9]*+[0-9]")
+"""A path segment that has a digit, and is not an API version."""
 
 
 class Affinity:
     """Records the handles that this pod's agent issues in `sessions`."""
 
-    def __init__(self, sessions: Sessions) -> None:
+    def __init__(self, sessions: Sessions, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._state_at = -math.inf
         self._sessions = sessions
         self._job_paths: dict[int, None] = {}
         """An ordered set of the hashed paths at which runs were answered with 202."""
@@ -27,6 +42,19 @@ class Affinity:
     def has_seen_jobs(self) -> bool:
         """Whether any run has been answered with 202."""
         return bool(self._job_paths)
+
+    @property
+    def seems_stateless(self) -> bool:
+        """Whether no recent request may have referred to state that the gates cannot route."""
+        return self._clock() >= self._state_at + STATE_SECONDS
+
+    def note_request(self, headers: Mapping[str, str], target: str, body: bytes) -> None:
+        """Look for an ID in a client's request that belongs to no session. `body` can be only its beginning."""
+        names = (
+            f"{target} {' '.join(headers)} ".encode(errors="replace") + body[:_EXAMINED_BYTES] + body[-_EXAMINED_BYTES:]
+        )
+        if _ID_SEGMENT.search(target.partition("?")[0]) or _STATE_NAME.search(names.lower()):
+            self._state_at = self._clock()
 
     def may_move(self, headers: Mapping[str, str], target: str, messages: Sequence[Message]) -> bool:
         """Return whether any pod can serve a run that names no session."""

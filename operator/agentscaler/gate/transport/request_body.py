@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from typing import Final, Protocol
 
 from aiohttp import BytesPayload, web
 from aiohttp.abc import AbstractStreamWriter
@@ -17,6 +18,18 @@ from agentscaler_runtime import json_rpc
 _PREFIX_SECONDS: Final = 5.0
 """How long the gate waits for the beginning of a body. A client may wait for the response before it sends more."""
 _REFERENCES: Final = ("requestId", "requestState", "taskId")
+SLOW_SECONDS: Final = 0.5
+"""An upload is slow once the gate has waited this long for its client, in total."""
+
+
+class UploadListener(Protocol):
+    """Follows a slow upload."""
+
+    def slowed(self) -> None:
+        """Note that the upload has become slow."""
+
+    async def completed(self) -> None:
+        """Wait until the end of the body may be forwarded."""
 
 
 class RequestBody:
@@ -28,6 +41,13 @@ class RequestBody:
         self._asked = False
         self.forwarded = not request.body_exists
         """Whether the whole body has been passed on."""
+        self.listener: UploadListener | None = None
+        self._waited_seconds = 0.0
+
+    @property
+    def prefix(self) -> bytes:
+        """The part that `messages` has read, until it is sent."""
+        return self._prefix
 
     async def messages(self, *, mcp: bool) -> tuple[json_rpc.Message, ...]:
         """Return the JSON-RPC messages in the body, which may be known to be MCP. Read no more than is needed."""
@@ -67,11 +87,26 @@ class RequestBody:
         self._ask()
         content = self._request.content
         chunk, self._prefix = self._prefix, b""
-        while chunk := chunk or await content.readany():
-            self.forwarded = content.at_eof()
-            yield chunk
+        while not self.forwarded:
+            chunk = chunk or await self._read()
+            if (is_last := content.at_eof()) and self.listener is not None:
+                await self.listener.completed()
+            self.forwarded = is_last
+            if chunk:
+                yield chunk
             chunk = b""
-        self.forwarded = True
+
+    async def _read(self) -> bytes:
+        if self.listener is None or self._waited_seconds >= SLOW_SECONDS:
+            return await self._request.content.readany()
+        began = time.monotonic()
+        timer = asyncio.get_running_loop().call_later(SLOW_SECONDS - self._waited_seconds, self.listener.slowed)
+        try:
+            return await self._request.content.readany()
+        finally:
+            self._waited_seconds += time.monotonic() - began
+            if self._waited_seconds < SLOW_SECONDS:
+                timer.cancel()
 
     def _ask(self) -> None:
         if not self._asked:

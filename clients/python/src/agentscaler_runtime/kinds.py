@@ -1,0 +1,63 @@
+"""How long each kind of request takes. No I/O."""
+
+import math
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Final
+
+from agentscaler_runtime.signature import Signature
+from agentscaler_runtime.socket_activity import IDLE_SECONDS
+
+QUICK_SECONDS: Final = 1.0
+"""A request is *overdue* after this time. A kind is *quick* if its requests take less on average."""
+SETTLE_SECONDS: Final = IDLE_SECONDS + 1.0
+"""What a connection that can idle gets in addition: the silence that shows it, and time to send a first screen."""
+WARM_UP_SECONDS: Final = 3.0
+"""A kind is tried again if its only request took less than this. A first request often loads code or connects."""
+SAMPLES: Final = 10
+
+
+@dataclass(eq=False, slots=True)
+class Kind:
+    """The requests with one signature.
+
+    Attributes:
+        signature: What they have in common.
+        seconds: The durations of the latest ones.
+        waiting: How many wait to start.
+        running: How many the agent is executing.
+        overdue: How many of those are overdue.
+        paused_until: Until then, they do not start above the limit, because the agent has refused one there.
+    """
+
+    signature: Signature
+    seconds: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES))
+    waiting: int = 0
+    running: int = 0
+    overdue: int = 0
+    paused_until: float = -math.inf
+
+    @property
+    def is_quick(self) -> bool:
+        """Whether the next request will probably be quick. One overdue request can be an outlier."""
+        return self.overdue <= 1 and sum(self.seconds) < QUICK_SECONDS * len(self.seconds)
+
+    @property
+    def may_be_quick(self) -> bool:
+        """Whether a guess is worth it: the kind is new, or one of its latest requests was quick."""
+        bound = WARM_UP_SECONDS if len(self.seconds) == 1 else QUICK_SECONDS
+        return not self.overdue and min(self.seconds, default=0.0) < bound
+
+    @property
+    def is_long(self) -> bool:
+        """Whether requests have ended, and show that the kind is not quick."""
+        return bool(self.seconds) and not self.is_quick
+
+    @property
+    def keeps_workers(self) -> bool:
+        """Whether a quick request could wait long for the workers that this kind has or gets."""
+        return bool(self.overdue) or self.signature.can_idle or not self.is_quick
+
+    def work_seconds(self, open_seconds: float) -> float:
+        """Return the part of a request's time that counts as its duration."""
+        return max(open_seconds - SETTLE_SECONDS, 0.0) if self.signature.can_idle else open_seconds
