@@ -352,7 +352,8 @@ spec:
                         x-kubernetes-validations:
                         - message: each path must start with '/' or '*', for example /v1/runs or /v1/*
                           rule: self.all(path, path.startsWith('/') || path.startsWith('*'))
-                        description: 'URL paths of a run, without the query string. `*` matches any characters. Effective
+                        description: 'URL paths of a run, without the query string. `*` matches any characters. Quick requests
+                          pass the runs, unless they match a pattern that does not end in `*` and name no operation. Effective
                           default: all paths.'
                         items:
                           maxLength: 256

@@ -84,7 +84,7 @@ async def test_queued_clients_that_disconnect_leave_the_queue(caplog: pytest.Log
 
     runtime = Runtime(defaults=Settings(workers=WorkerSettings(max_concurrent=1)), memory_limit_bytes=2**40)
     app = Starlette(routes=[Route("/", echo, methods=["POST"])])
-    app.add_middleware(Middleware, runtime=runtime)
+    app.add_middleware(Middleware, runtime=runtime, runs=Runs(paths=["/"]))
     if wrapped:
         app.add_middleware(BaseHTTPMiddleware, dispatch=lambda request, call_next: call_next(request))
     bodies = [random.Random(0).randbytes(size) for size in (0, 70_000, 8 * READ_AHEAD_BYTES)]
@@ -114,9 +114,30 @@ async def test_a_queued_upload_is_read_only_up_to_a_limit() -> None:
     async with Runtime(defaults=Settings(workers=WorkerSettings(max_concurrent=1))) as runtime:
         async with runtime.run():
             scope = {"type": "http", "method": "POST", "path": "/"}
-            upload = asyncio.create_task(Middleware(app, runtime)(scope, receive, asyncio.Queue[Any]().put))
+            upload = asyncio.create_task(
+                Middleware(app, runtime, Runs(paths=["/"]))(scope, receive, asyncio.Queue[Any]().put)
+            )
             await until(lambda: bool(chunks), "the queued body is being read")
         await upload
+
+
+async def test_the_first_stop_and_an_idle_websocket_pass_a_full_queue() -> None:
+    async def stop(_: Any) -> Response:
+        return PlainTextResponse("stopped")
+
+    agent = Agent()
+    app = agent.app()
+    app.router.add_route("/stop", stop, methods=["POST"])
+    async with serving(app) as url, httpx.AsyncClient(base_url=url, timeout=30) as client:
+        runs = [asyncio.create_task(client.post("/runs")) for _ in range(4)]
+        await until(lambda: any(run.done() for run in runs) and agent.running == 2, "the queue is full")
+        assert (await client.post("/stop")).text == "stopped"
+        async with aiohttp.ClientSession() as session, session.ws_connect(f"{url}/talk") as socket:
+            await socket.send_str("hello")
+            assert await socket.receive_str() == "hello"
+        agent.go.set()
+        await asyncio.gather(*runs)
+    assert agent.peak == 2
 
 
 async def test_connections_are_closed_only_while_there_is_a_queue() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
+from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings, signature
 from agentscaler_runtime.asgi import Message, Middleware, Receive, Send
 from agentscaler_runtime.json_rpc import PREFIX_BYTES, needs_more, only_control, read_messages
 
@@ -86,13 +86,9 @@ def test_damaged_bodies_raise_nothing() -> None:
 @pytest.mark.parametrize(
     "path",
     [
-        "/threads/t/runs/r/cancel",
-        "/runs/cancel",
-        "/api/threads/search",
-        "/threads/t/history",
-        "/apps/a/users/u/sessions",
+        "/api/threads/t/stream/events",
         "/v1/tasks/t:cancel",
-        "/gradio_api/cancel",
+        "/gradio_api/stream/e",
         "/socket.io/",
     ],
 )
@@ -112,6 +108,9 @@ async def test_the_middleware_passes_control_messages_while_all_workers_are_busy
     async def app(_scope: Message, receive: Receive, _send: Send) -> None:
         bodies.append((await receive())["body"] + (await receive())["body"])
 
+    def signature_of(message: object) -> signature.Signature:
+        return signature.of_request("POST", "/mcp", "", {}.get, json.dumps(message).encode())
+
     async def post(message: object) -> None:
         body = json.dumps(message).encode()
         chunks: asyncio.Queue[Message] = asyncio.Queue()
@@ -123,6 +122,7 @@ async def test_the_middleware_passes_control_messages_while_all_workers_are_busy
     runtime = Runtime(settings_directory=tmp_path, defaults=Settings(workers=WorkerSettings(max_concurrent=1)))
     async with runtime, asyncio.timeout(30):
         async with runtime.run():
+            runtime.limiter.lane.request(signature_of(call("tools/call"))).kind.seconds.append(60)
             work = asyncio.create_task(post(call("tools/call")))
             await asyncio.sleep(0)
             await post(call("ping"))

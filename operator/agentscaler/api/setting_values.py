@@ -152,7 +152,8 @@ HINT_VALUES: Final = (
         unit="runs",
         bounds=(0, 4),
         meaning="A hint. The most runs that a gate starts above maxConcurrent to end a deadlock of nested runs. The "
-        "default is 4. An agent without a gate ignores the key.",
+        "default is 4. It is also the number of quick requests that can pass the runs at once, with a minimum of 2. "
+        "An agent that does neither ignores the key.",
     ),
     SettingValue(
         section="measurement",

@@ -9,7 +9,7 @@ from multidict import CIMultiDict
 from prometheus_client import CollectorRegistry
 
 from agentscaler.gate.peers import discovery, journal, locator
-from agentscaler.gate.peers.affinity import Affinity
+from agentscaler.gate.peers.affinity import STATE_SECONDS, Affinity
 from agentscaler.gate.peers.discovery import Discovery
 from agentscaler.gate.peers.health import EJECTION_SECONDS, MAX_FAILURES, Health, is_success
 from agentscaler.gate.peers.journal import Journal
@@ -224,6 +224,28 @@ def test_a_run_moves_only_if_it_names_no_state():
     assert not affinity.may_move({}, "/", [Message("message/send", 1, {"message": True})])
     affinity.reader("/jobs", 202, {"Location": "/jobs/1"}, json_rpc=False, local=True)
     assert [affinity.may_move({}, each, ()) for each in ("/jobs?a", "/jobs/1/cancel", "/run")] == [False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("headers", "target", "body", "names_state"),
+    [
+        ({"X-Request-Id": "7"}, "/v1/chat/completions", b'{"model": "m-4", "messages": []}', False),
+        ({}, "/mcp", b'{"jsonrpc": "2.0", "id": 1, "method": "tools/call"}', False),
+        ({}, "/rpc", b'{"params": {"message": {"messageId": "m"}}}', True),
+        ({}, "/run", b'{"prompt": "%s", "session_id": "s"}' % (b"x" * 5000), True),
+        ({}, "/result?job_id=a", b"", True),
+        ({}, "/v1/tasks/3f/result", b"", True),
+        ({"X-Conversation-Id": "c"}, "/chat", b"", True),
+    ],
+    ids=range(7),
+)
+def test_a_request_with_an_id_makes_the_service_stateful_for_a_while(headers, target, body, names_state):
+    now = 0.0
+    affinity = Affinity(table(), lambda: now)
+    affinity.note_request(headers, target, body)
+    assert affinity.seems_stateless != names_state
+    now = STATE_SECONDS
+    assert affinity.seems_stateless
 
 
 def test_a_long_call_is_json_rpc_whatever_the_order_of_its_members():

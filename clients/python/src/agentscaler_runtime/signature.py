@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl
 
 from agentscaler_runtime import json_rpc
 
-_IDENTIFIER: Final = re.compile(r"/[^/:0-9]*+[0-9][^/]*?(?=:[A-Za-z]+\Z|/|\Z)")
+_IDENTIFIER: Final = re.compile(r"/[^/0-9]*+[0-9][^/]*?(?=:[A-Za-z]+\Z|/|\Z)")
 """A path segment with a digit, without a verb such as `:cancel` at the end of the path."""
 _MAX_URL_LENGTH: Final = 256
 _SELECTORS: Final = frozenset({"method", "operationName", "type", "action", "op"})

@@ -1,0 +1,96 @@
+"""In a real gate, only runs wait for a worker, and only work holds one."""
+
+# ruff: noqa: F811 - test parameters have the names of the imported fixtures
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from aiohttp import web
+
+from agentscaler_runtime.kinds import QUICK_SECONDS
+from tests.support.gate.peers_stage import Stage, eventually, stage  # noqa: F401 - fixture
+from tests.support.gate.stage import metrics
+
+pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+
+IN_FLIGHT, QUEUED = "agent_inflight_requests", "agent_queue_depth"
+
+
+async def slow_body(rest: asyncio.Event):
+    yield b"half"
+    await rest.wait()
+    yield b"rest"
+
+
+async def test_the_first_stop_reaches_its_full_pod_although_a_peer_is_free(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    await a.occupy()
+    while not await a.value('agent_quick_requests_total{status="success"}'):  # a busy machine can make one slow
+        stopped = await a.request("/who", json={"action": "secret"})
+        assert stopped.text == "a"
+    assert (stopped.headers.get("Connection"), b.agent.count("/who")) == (None, 0)
+    assert not [name for name in await metrics(stage.client, a) if "secret" in name or "who" in name]
+
+
+@pytest.mark.parametrize("headers", [{}, {"Content-Length": "8"}], ids=["chunked", "sized"])
+async def test_a_slow_upload_gives_up_its_worker_and_waits_for_one_at_its_end(stage: Stage, headers) -> None:
+    [pod] = await stage.group("a")
+    pod.agent.work = lambda request: (pod.agent.back if request.body_exists else pod.agent.busy)(request)
+    upload = pod.later("/work", data=slow_body(rest := asyncio.Event()), headers=headers)
+    await eventually(lambda: pod.agent.running == 1)
+    await pod.reaches(IN_FLIGHT, 0)
+    run = pod.later("/work")
+    await eventually(lambda: pod.agent.running == 2)
+    rest.set()
+    await pod.reaches(QUEUED, 1)
+    assert not upload.done()
+    pod.agent.release.set()
+    assert ((await run).status, (await upload).text) == (200, "halfrest")
+    await pod.reaches('agent_requests_total{status="success"}', 2)
+    assert (await pod.value("agent_queue_wait_seconds_count"), await pod.value(IN_FLIGHT)) == (2, 0)
+
+
+async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_abandoned_one(stage: Stage) -> None:
+    [pod] = await stage.group("a")
+    rest = asyncio.Event()
+    upload, abandoned = (pod.later("/back", data=slow_body(each)) for each in (rest, asyncio.Event()))
+    await eventually(lambda: pod.agent.running == 2)
+    await pod.reaches(IN_FLIGHT, 0)
+    abandoned.cancel()
+    await pod.admin_request("/drain", "POST")
+    drained = asyncio.create_task(pod.admin_request("/drained"))
+    assert not (await asyncio.wait([drained], timeout=1.5))[0]
+    rest.set()
+    assert ((await upload).text, await drained) == ("halfrest", "drained\n")
+
+
+async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: Stage) -> None:
+    async def graphql(request: web.Request) -> web.StreamResponse:
+        response = web.StreamResponse(headers={"Content-Type": "multipart/mixed; boundary=graphql"})
+        await response.prepare(request)
+        while True:
+            part = b'{"payload": {"data": {"inbox": 1}}}' if pod.agent.go_on.is_set() else b"{}"
+            await response.write(b"\r\n--graphql\r\nContent-Type: application/json; charset=utf-8\r\n\r\n" + part)
+            await asyncio.sleep(0.2)
+
+    [pod] = await stage.group("a")
+    pod.agent.graphql = graphql
+    async with stage.client.post(f"{pod.url}/graphql", json={"query": "subscription { inbox }"}):
+        await pod.reaches(IN_FLIGHT, 0)
+        pod.agent.go_on.set()
+        await pod.reaches(IN_FLIGHT, 1)
+    await pod.reaches(IN_FLIGHT, 0)
+
+
+async def test_a_pod_with_room_moves_only_known_long_runs_and_none_after_a_request_names_state(stage: Stage) -> None:
+    a, b = await stage.group("ab")
+    for pod in (a, b):
+        pod.agent.slow = lambda _, name=pod.agent.name: asyncio.sleep(1.2 * QUICK_SECONDS, web.Response(text=name))
+        await pod.tune(workers={"maxConcurrent": 3, "preferredConcurrent": 1})
+    await a.occupy()
+    assert (await a.request("/slow")).text == "a"
+    while (await a.request("/slow")).text != "b":  # on a busy machine, a reply can come too late
+        assert a.agent.count("/slow") < 30
+    await a.request("/tasks/7", "GET")
+    assert [(await a.request("/slow")).text for _ in range(2)] == ["a", "a"]
