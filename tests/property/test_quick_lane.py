@@ -12,7 +12,7 @@ from agentscaler.gate.fair_queue import FairQueue
 from agentscaler_runtime import RejectedError
 from agentscaler_runtime.limiter import RETURN_SECONDS, WorkerLimiter
 from agentscaler_runtime.metrics import Metrics
-from agentscaler_runtime.quick_lane import FAMILY_GUESSES, MAX_KINDS
+from agentscaler_runtime.quick_lane import CONNECTIONS_PER_SAMPLE, FAMILY_GUESSES, MAX_KINDS, REFUSED_GUESSES
 from agentscaler_runtime.run_queue import Admission
 from agentscaler_runtime.signature import Signature
 from tests.support.core.queue_world import now, play
@@ -111,7 +111,7 @@ def test_no_load_exceeds_the_bound_and_no_count_outlives_its_request(seed):
             await asyncio.wait(sent)
             await pod.limiter.wait_idle()
         assert not any(each.exception() for each in sent if not each.cancelled())
-        assert pod.most <= workers + max(extra_runs, 2)
+        assert pod.most <= workers + max(extra_runs + 1, 3)
         assert (pod.metric("inflight_requests"), pod.metric("queue_depth")) == (0, 0)
         assert not any(each.waiting or each.running or each.overdue for each in pod.limiter.lane.kinds.values())
 
@@ -129,11 +129,12 @@ def test_a_kind_that_turns_slow_reaches_the_bound_and_becomes_load(extra_runs, b
         await asyncio.sleep(60)
         assert (pod.most, pod.metric("inflight_requests")) == (8 + bound, 8 + bound)
         assert pod.metric("queue_depth") == 20 - bound
+        assert await pod.send("stop", 0.01) == 0
 
     play(scenario())
 
 
-@pytest.mark.parametrize(("families", "bound"), [(1, FAMILY_GUESSES), (10_000, 3)])
+@pytest.mark.parametrize(("families", "bound"), [(1, FAMILY_GUESSES), (10_000, 4)])
 def test_endless_new_names_leave_room_for_a_stop_and_fill_no_table(families, bound):
     async def scenario():
         pod = Pod(8, queue_size=10)
@@ -240,7 +241,7 @@ def test_guesses_do_not_feed_the_queue_to_an_agent_that_refuses_them():
     async def scenario():
         pod = Pod(4, extra_runs=0, refuses_above=4)
         await asyncio.gather(*(pod.send(name, 10) for name in range(80)))
-        assert pod.refused == FAMILY_GUESSES
+        assert pod.refused == REFUSED_GUESSES
 
     play(scenario())
 
@@ -249,12 +250,32 @@ def test_idle_connections_open_at_once_and_calls_keep_to_the_limit():
     async def scenario():
         pod = Pod(2)
         await pod.fill(2)
-        await pod.send("page", 2.25, can_idle=True)
+        for _ in range(8):
+            await pod.send("page", 2.25, can_idle=True)
         assert set(await asyncio.gather(*(pod.send("page", 2.25, can_idle=True) for _ in range(60)))) == {0}
         for _ in range(10):
             pod.send("voice", 60, can_idle=True)
         await asyncio.sleep(30)
         assert (pod.executing, pod.metric("queue_depth")) == (3, 9)
+
+    play(scenario())
+
+
+def test_one_idle_connection_does_not_let_in_a_burst_of_calls():
+    async def scenario():
+        pod = Pod(2)
+        await pod.send("socket", 2.25, can_idle=True)
+        await asyncio.gather(*(pod.send("socket", 30, can_idle=True) for _ in range(40)))
+        assert pod.most == 2 + CONNECTIONS_PER_SAMPLE
+
+    play(scenario())
+
+
+def test_runs_with_slow_uploads_keep_to_the_limit_while_runs_end():
+    async def scenario():
+        pod = Pod(2)
+        await asyncio.gather(*(pod.send("transcribe", 5, upload=2) for _ in range(12)))
+        assert pod.most == 2
 
     play(scenario())
 

@@ -152,7 +152,7 @@ HINT_VALUES: Final = (
         unit="runs",
         bounds=(0, 4),
         meaning="A hint. The most runs that a gate starts above maxConcurrent to end a deadlock of nested runs. The "
-        "default is 4. It is also the number of quick requests that can pass the runs at once, with a minimum of 2. "
+        "default is 4. It also bounds the quick requests that pass the runs at once. "
         "An agent that does neither ignores the key.",
     ),
     SettingValue(

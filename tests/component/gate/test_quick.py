@@ -83,6 +83,25 @@ async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: 
     await pod.reaches(IN_FLIGHT, 0)
 
 
+async def test_a_kind_of_subscription_that_the_agent_finishes_is_a_run(stage: Stage) -> None:
+    [pod] = await stage.group("a", "--run-timeout-seconds=3")
+    chat = {"query": "subscription { chat }", "data": "the result, which the agent echoes"}
+    assert (await pod.request("/back", json=chat)).status == 200
+    pod.agent.back = pod.agent.busy
+    assert (await pod.request("/back", json=chat)).status == 504  # an idle connection has no timeout
+
+
+async def test_the_run_timeout_pauses_while_an_upload_waits_for_a_worker(stage: Stage) -> None:
+    [pod] = await stage.group("a", "--run-timeout-seconds=5")
+    pod.agent.work = lambda request: (pod.agent.back if request.body_exists else pod.agent.busy)(request)
+    upload = pod.later("/work", data=slow_body(rest := asyncio.Event()))
+    await eventually(lambda: pod.agent.running == 1)
+    run = pod.later("/work")
+    await eventually(lambda: pod.agent.running == 2)
+    rest.set()
+    assert ((await run).status, (await upload).text) == (504, "halfrest")
+
+
 async def test_a_pod_with_room_moves_only_known_long_runs_and_none_after_a_request_names_state(stage: Stage) -> None:
     a, b = await stage.group("ab")
     for pod in (a, b):

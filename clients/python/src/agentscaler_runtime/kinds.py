@@ -58,6 +58,12 @@ class Kind:
         """Whether a quick request could wait long for the workers that this kind has or gets."""
         return bool(self.overdue) or self.signature.can_idle or not self.is_quick
 
+    def stop_idling(self) -> None:
+        """Note that the agent has finished a subscription of this kind. Its silence was work, so it is a plain run."""
+        if self.signature.can_idle:
+            self.signature = self.signature._replace(can_idle=False)
+            self.seconds.clear()
+
     def work_seconds(self, open_seconds: float) -> float:
         """Return the part of a request's time that counts as its duration."""
         return max(open_seconds - SETTLE_SECONDS, 0.0) if self.signature.can_idle else open_seconds

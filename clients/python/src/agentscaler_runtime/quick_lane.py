@@ -5,11 +5,13 @@ a service whose requests are all quick. A request of a kind that is not known to
 because a pod's first stop or approval is likely to come when the pod is full.
 
 Invariant: a request keeps its place until it ends or has a worker. Wrong guesses of any sort therefore exceed the limit
-by at most `places`, and those about new kinds by one less.
+by at most `places`. Neither one kind nor all guesses together get the last place.
 
-A connection of a kind that falls idle at once needs no place, because the messages of open connections have no limit.
+A connection of a kind that falls idle at once needs no place, because the messages of open connections have no limit
+either. Its bound is `CONNECTIONS_PER_SAMPLE` times `SAMPLES` for each kind.
 """
 
+import math
 import time
 from collections import deque
 from collections.abc import Callable, Collection
@@ -23,13 +25,16 @@ from agentscaler_runtime.kinds import QUICK_SECONDS, Kind
 from agentscaler_runtime.signature import Signature
 
 MAX_KINDS: Final = 1024
-MIN_PLACES: Final = 2
-"""One for a guess, and one that guesses cannot take. A pod that has no room for another run still needs a stop."""
+MIN_PLACES: Final = 3
+"""A pod that has no room for another run still has to serve stops and quick tools."""
+CONNECTIONS_PER_SAMPLE: Final = 8
+"""How many connections can open at once for each one that was measured. One idle tab says little about a burst."""
 FAMILY_GUESSES: Final = 2
 """The most guesses for one family of kinds, so that endless new names leave a guess for the first stop."""
 PAUSE_SECONDS, REFUSED_GUESS_SECONDS = 30.0, 600.0
-"""After the agent has refused a request above the limit, its kind waits for workers for the first time. A guess also
-counts against its family for the second time, because that run would have succeeded in its turn."""
+"""How long a kind waits for workers after the agent has refused a quick request or a guess above the limit."""
+REFUSED_GUESSES: Final = 2
+"""All guesses pause after this many refusals, because each of those runs would have succeeded in its turn."""
 
 
 class Phase(Enum):
@@ -104,18 +109,12 @@ class QuickLane:
         self._young: dict[Timed, None] = {}
         """The requests in the agent that are not overdue."""
         self._placed: set[Timed] = set()
-        self._refused_guesses: deque[tuple[float, int]] = deque(maxlen=MAX_KINDS)
-        """When each one expires, and its family."""
+        self._refused_until = deque([-math.inf] * REFUSED_GUESSES, maxlen=REFUSED_GUESSES)
 
     @property
     def places(self) -> int:
         """The number of places."""
-        return max(self.extra_runs, MIN_PLACES)
-
-    @property
-    def has_place(self) -> bool:
-        """Whether a place is free."""
-        return len(self._placed) < self.places
+        return max(self.extra_runs + 1, MIN_PLACES)
 
     @property
     def waiting(self) -> int:
@@ -131,11 +130,15 @@ class QuickLane:
             kind = self.kinds[signature.key] = Kind(signature)
         return Timed(self, kind, client)
 
+    def has_place(self, kind: Kind, most: int) -> bool:
+        """Return whether a place is free, and a kind has fewer than `most` of them."""
+        return len(self._placed) < self.places and sum(each.kind is kind for each in self._placed) < most
+
     def admits(self, kind: Kind) -> bool:
         """Return whether a request may pass now."""
         if kind.signature.can_idle and kind.is_quick:
-            return self._clock() >= kind.paused_until
-        if not self._is_open_to(kind) or not self.has_place:
+            return kind.running < CONNECTIONS_PER_SAMPLE * len(kind.seconds) and self._clock() >= kind.paused_until
+        if not self._is_open_to(kind) or not self.has_place(kind, self.places - 1):
             return False
         return kind.is_quick or (not kind.running and self._may_guess(kind, self._placed))
 
@@ -195,8 +198,6 @@ class QuickLane:
             if each.phase is Phase.PASSING:
                 _enter(each, Phase.RUNNING)
                 passing.append(each)
-        while self._refused_guesses and self._refused_guesses[0][0] <= now:
-            self._refused_guesses.popleft()
         return passing
 
     def got_worker(self, request: Timed) -> None:
@@ -210,9 +211,9 @@ class QuickLane:
         if seconds >= QUICK_SECONDS or (status is not None and status < 400):  # a quick error proves nothing
             kind.seconds.append(seconds)
         elif status in (429, 503) and is_full and request.phase is Phase.PASSING:
-            kind.paused_until = now + PAUSE_SECONDS
+            kind.paused_until = now + (REFUSED_GUESS_SECONDS if request.is_guess else PAUSE_SECONDS)
             if request.is_guess:
-                self._refused_guesses.append((now + REFUSED_GUESS_SECONDS, kind.signature.family))
+                self._refused_until.append(kind.paused_until)
 
     def _is_open_to(self, kind: Kind) -> bool:
         has_runs = self.untimed_runs or self._runs_elsewhere() or self._has_other_runs(kind)
@@ -225,10 +226,9 @@ class QuickLane:
 
     def _may_guess(self, kind: Kind, placed: Collection[Timed]) -> bool:
         guesses = [each.kind.signature.family for each in placed if each.is_guess]
-        if not kind.may_be_quick or len(guesses) >= self.places - 1:
+        if not kind.may_be_quick or self._clock() < self._refused_until[0]:
             return False
-        guesses += [family for _, family in list(self._refused_guesses)]
-        return guesses.count(kind.signature.family) < FAMILY_GUESSES
+        return len(guesses) < max(self.extra_runs, 1) and guesses.count(kind.signature.family) < FAMILY_GUESSES
 
 
 def _enter(request: Timed, phase: Phase) -> None:

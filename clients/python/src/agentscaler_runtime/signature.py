@@ -13,10 +13,11 @@ from agentscaler_runtime import json_rpc
 _IDENTIFIER: Final = re.compile(r"/[^/0-9]*+[0-9][^/]*?(?=:[A-Za-z]+\Z|/|\Z)")
 """A path segment with a digit, without a verb such as `:cancel` at the end of the path."""
 _MAX_URL_LENGTH: Final = 256
-_SELECTORS: Final = frozenset({"method", "operationName", "type", "action", "op"})
+_SELECTORS: Final = frozenset({"method", "operationName", "operation", "type", "action", "op"})
 """The members and query parameters whose value names an operation. Other values are data."""
-_OPTIONS: Final = ("params", "configuration")
-"""The objects in which JSON-RPC and A2A continue to describe the operation."""
+_MODES: Final = ("background", "blocking", "returnImmediately", "task", "requestState")
+"""The members with which OpenAI's API, A2A and MCP ask for an early response, or continue a call. Other options make no
+new kind, because each new kind can cost a wrong guess."""
 _GRAPHQL: Final = re.compile(r"\s*+(?:(query|mutation|subscription)[\s\w]*+(?:\([^)]*+\)\s*+)?)?\{\s*+(\w+)")
 _TOOL: Final = re.compile(rb'"params"\s*:\s*\{\s*"name"\s*:\s*"([^"]*)')
 
@@ -63,8 +64,9 @@ def of_request(method: str, route: str, query: str, header: Callable[[str], str 
         names.update(each for each in parse_qsl(query[:_MAX_URL_LENGTH]) if each[0] in _SELECTORS)
     if action := header("next-action"):  # Next.js sends all server actions of a page to one path
         names["action"] = action
-    key = hash((method, route, frozenset(names.items()), _outline(members)))
-    return Signature(key, hash((route.count("/"), frozenset(names))), bool(names), "subscription" in names)
+    operation, segments = frozenset(names.items()), route.split("/")
+    key, family = hash((method, route, operation, *_modes(members))), hash((*segments[:2], len(segments), operation))
+    return Signature(key, family, bool(names), "subscription" in names)
 
 
 def _operation_names(members: Mapping[str, Any], body: bytes) -> dict[str, str]:
@@ -79,10 +81,8 @@ def _operation_names(members: Mapping[str, Any], body: bytes) -> dict[str, str]:
     return names
 
 
-def _outline(value: object, depth: int = len(_OPTIONS)) -> object:
-    """Return the names of an object's members and its switches, such as `background`, without any other value."""
-    if isinstance(value, dict) and depth >= 0:
-        return frozenset(
-            [(name, _outline(each, depth - 1 if name in _OPTIONS else -1)) for name, each in value.items()]
-        )
-    return value is True
+def _modes(members: Mapping[str, Any]) -> list[tuple[str, bool]]:
+    for name in ("params", "configuration"):
+        if isinstance(inner := members.get(name), dict):
+            members = inner
+    return [(name, value is False) for name in _MODES if (value := members.get(name)) is not None]

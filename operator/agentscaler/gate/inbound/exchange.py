@@ -34,6 +34,8 @@ class Exchange:
     messages: tuple[json_rpc.Message, ...] = ()
     is_run: bool = False
     """Whether it needs a worker, unless it passes as a quick request."""
+    can_idle: bool = False
+    """Whether it is a WebSocket or a subscription, and so a run only while it is active."""
     route: str = ""
     timed: Timed | None = None
     upload: Upload | None = None
@@ -47,11 +49,6 @@ class Exchange:
     def upgrade(self) -> str:
         """The protocol to upgrade the upstream connection to, if any."""
         return "websocket" if self.socket else ""
-
-    @property
-    def can_idle(self) -> bool:
-        """Whether it is a WebSocket or a subscription, and so a run only while it is active."""
-        return self.socket or (self.timed is not None and self.timed.kind.signature.can_idle)
 
     def upstream_status(self) -> int | None:
         """Return the status that the client got from upstream. It is None for a response of this gate's own."""

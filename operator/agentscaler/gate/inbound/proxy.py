@@ -86,7 +86,7 @@ class InboundProxy:
             return web.Response(status=204, headers={standby_messages.CHECK_HEADER: "1"})
         # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
         socket = request.headers.get("Upgrade", "").lower() == "websocket"
-        exchange = Exchange(request, RequestBody(request), socket)
+        exchange = Exchange(request, RequestBody(request), socket, can_idle=socket)
         progress = exchange.progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
         is_use = False
         # A probe is no work. An idle pod whose probe is slow would otherwise count as busy, and be protected.
@@ -125,6 +125,7 @@ class InboundProxy:
             kind = signature.of_request(request.method, route, query, request.headers.get, exchange.body.prefix)
         if self._runs.measures(request.path, kind):
             exchange.timed = self._runtime.limiter.lane.request(kind, exchange.client)
+            exchange.can_idle = exchange.timed.kind.signature.can_idle
 
     async def _serve(self, exchange: Exchange) -> web.StreamResponse:
         with self._sessions.serving(exchange.session):
@@ -234,7 +235,9 @@ class InboundProxy:
 
     async def _in_time(self, exchange: Exchange, relay: AgentRelay, seconds: float) -> web.StreamResponse:
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(seconds) as timeout:
+                if exchange.upload is not None:
+                    exchange.upload.timeout = timeout
                 return await relay.transfer(exchange)
         if not exchange.response.prepared:
             what = f"The run did not finish within {seconds:g} s."

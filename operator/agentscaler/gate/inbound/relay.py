@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
+from typing import Final
 
 from aiohttp import ClientError, ClientResponse, web
 
@@ -17,7 +19,11 @@ from agentscaler.gate.transport.agent import Agent, AgentAwayError
 from agentscaler.gate.transport.http import Written, end_to_end, pass_on, reason, refusal
 from agentscaler.gate.transport.tunnel import tunnel
 from agentscaler_runtime import Runtime
-from agentscaler_runtime.socket_activity import MessageActivity
+from agentscaler_runtime.kinds import Kind
+from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
+
+THINKING_SECONDS: Final = 8.0
+"""How long a subscription of a new kind is taken for a chat that has yet to send its first token."""
 
 log = logging.getLogger(__name__)
 
@@ -84,8 +90,8 @@ class Relay(ABC):
         if not self._runtime.ready or self.should_rebalance(exchange):
             response.force_close()
         try:
-            if exchange.can_idle and exchange.run is not None and upstream.status == 200:
-                await self._subscription(exchange, upstream)
+            if exchange.can_idle and exchange.run is not None and exchange.timed is not None and upstream.status == 200:
+                await self._subscription(exchange, upstream, exchange.timed.kind)
             else:
                 await pass_on(request, upstream, response, read)
         except ConnectionError:  # the client disconnected; a server's disconnect raises ClientError
@@ -109,33 +115,38 @@ class Relay(ABC):
         with self._counting_runs(activity, exchange):
             await tunnel(exchange.request, response, activity.from_client.feed, activity.from_agent.feed)
 
-    async def _subscription(self, exchange: Exchange, upstream: ClientResponse) -> None:
+    async def _subscription(self, exchange: Exchange, upstream: ClientResponse, kind: Kind) -> None:
         activity, is_opaque = MessageActivity(), "Content-Encoding" in upstream.headers
+        activity.client_sent(0)  # a drain waits for the first result, as for the reply to a message
 
         def read(chunk: bytes) -> None:
             if is_opaque or b'"data"' in chunk:  # every GraphQL result has this member, and no heartbeat does
-                activity.agent_sent(len(chunk))
+                activity.agent_sent(HEARTBEAT_BYTES + 1)
 
-        with self._counting_runs(activity, exchange):
+        with self._counting_runs(activity, exchange, 0.0 if kind.is_quick else THINKING_SECONDS):
             await pass_on(exchange.request, upstream, exchange.response, read)
+        if activity.message_at > -math.inf:
+            kind.stop_idling()
 
     @contextmanager
-    def _counting_runs(self, activity: MessageActivity, exchange: Exchange) -> Iterator[None]:
+    def _counting_runs(self, activity: MessageActivity, exchange: Exchange, patience: float = 0.0) -> Iterator[None]:
         exchange.progress.upgraded(activity)
-        counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange))
+        counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange, patience))
         try:
             yield
         finally:
             if counting is not None:
                 counting.cancel()
 
-    async def _count_runs(self, activity: MessageActivity, exchange: Exchange) -> None:
+    async def _count_runs(self, activity: MessageActivity, exchange: Exchange, patience_seconds: float) -> None:
         """Count each active period of a WebSocket or a subscription as one run.
 
         Messages are never queued, because heartbeats and cancellations would wait behind them on the same connection.
         """
+        await asyncio.sleep(patience_seconds)
         await activity.wait_idle()
         if exchange.timed is not None:
+            exchange.timed.started_at += patience_seconds  # the gate's wait is no part of its duration
             exchange.timed.status = 101
         await exchange.worker.aclose()
         while True:
