@@ -11,11 +11,12 @@ from aiohttp import ClientSession
 
 from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.support.gate.stage import Gate, Server, gate, http_client, metric, metrics, server
+from tests.support.gate.peers_stage import eventually
+from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client, metric, metrics, server
 
 __all__ = ["gate", "http_client", "server"]  # fixtures
 pytestmark = [
-    pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"]),
+    pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"]),
     pytest.mark.xdist_group("gates"),
     pytest.mark.sends_requests,
 ]
@@ -37,15 +38,17 @@ async def test_control_traffic_passes_unchanged_and_work_waits(
             return (await response.read()).endswith(body)
 
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        busy = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
-        await metric(http_client, gate, "agent_inflight_requests", 1)
         large = "x" * 200_000
         call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": large}
+        server.back = server.waits  # one call holds the worker, so its kind is not quick
+        busy = asyncio.create_task(http_client.post(f"{gate.url}/back", json=call))
+        await eventually(lambda: server.running == 1)
+        del server.back
         runs = [asyncio.create_task(echo(each)) for each in (call, {"prompt": large})]
         await metric(http_client, gate, "agent_queue_depth", 2)
         assert await echo({"jsonrpc": "2.0", "id": 2, "method": "GetTask"}, expect=True)
         assert await echo({"result": large, "jsonrpc": "2.0", "id": 0})
-        assert await echo({}, "/threads/t/runs/r/cancel")
+        assert await echo({}, "/tasks/t:cancel")
         assert (await metrics(http_client, gate))["agent_queue_wait_seconds_count"] == 1
         server.go_on.set()
         (await busy).release()

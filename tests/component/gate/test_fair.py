@@ -9,7 +9,7 @@ import pytest
 
 from agentscaler.gate.command import gate as command
 from tests.support.gate.peers_stage import MCP, Stage, eventually, stage  # noqa: F401
-from tests.support.gate.stage import gate, http_client, metric, metrics, server  # noqa: F401
+from tests.support.gate.stage import always_runs, gate, http_client, metric, metrics, server  # noqa: F401
 from tests.support.gate.standby_stage import asleep, pod, standby  # noqa: F401
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
@@ -18,7 +18,9 @@ FLAG = "--caller-header=X-User"
 BATCH, USER = {"X-User": "secret-batch"}, {"X-User": "secret-user"}
 
 
-@pytest.mark.parametrize("gate", [(FLAG, "--workers=3", "--queue-size=4")], indirect=True, ids=["fair"])
+@pytest.mark.parametrize(
+    "gate", [(FLAG, "--workers=3", "--queue-size=4", *always_runs("plain"))], indirect=True, ids=["fair"]
+)
 async def test_a_user_displaces_and_passes_a_batch_and_no_id_is_exposed(gate, server, http_client) -> None:
     async def run(path: str, headers: dict[str, str]) -> int:
         async with http_client.post(f"{gate.url}/{path}", headers=headers) as response:

@@ -17,10 +17,11 @@ from yarl import URL
 from agentscaler.gate import serve
 from agentscaler.gate.listener_limits import INBOUND
 from agentscaler.gate.transport.address import Address
+from agentscaler_runtime import Runs
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import EgressGate, Provider, provider  # noqa: F401
-from tests.support.gate.stage import Gate, Server, gate, http_client, metric, metrics, raw, server, until  # noqa: F401
+from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client, metric, metrics, raw, server, until  # noqa: F401
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
@@ -67,7 +68,8 @@ async def impatient(tmp_path: Path, server: Server, monkeypatch: pytest.MonkeyPa
     one = Gate(tmp_path)
     await server.start(one.agent_port)
     addresses = Address("127.0.0.1", one.listen_port), Address("127.0.0.1", one.admin)
-    options = serve.Options(URL(f"http://127.0.0.1:{one.agent_port}"), *addresses, tmp_path, workers=1)
+    runs = Runs(paths=("/*", "/plain", "/upload"))
+    options = serve.Options(URL(f"http://127.0.0.1:{one.agent_port}"), *addresses, tmp_path, workers=1, runs=runs)
     task = asyncio.create_task(serve.serve(options))
     async with ClientSession() as session:
         await until(session, f"{one.admin_url}/readyz", 200)
@@ -152,7 +154,7 @@ async def test_no_timeout_applies_to_a_healthy_client(impatient: Gate, server: S
         assert not any(value for name, value in (await metrics(session, impatient)).items() if "limited_total" in name)
 
 
-@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 async def test_queued_clients_that_disconnect_leave_the_queue_whatever_their_body_size(
     gate: Gate, server: Server, http_client: ClientSession, send: Callable[[int, bytes], socket.socket]
 ) -> None:
@@ -169,7 +171,7 @@ async def test_queued_clients_that_disconnect_leave_the_queue_whatever_their_bod
     assert len(server.seen) == 1
 
 
-@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 async def test_a_run_does_not_start_if_its_client_has_just_left(
     gate: Gate, server: Server, http_client: ClientSession, send: Callable[[int, bytes], socket.socket]
 ) -> None:
@@ -258,7 +260,7 @@ async def test_repeated_headers_and_interim_responses_pass(gate: Gate) -> None:
         assert (await raw(gate.listen_port, b"GET / HTTP/1.0\r\n\r\n")).startswith(b"HTTP/1.0 200 ")
 
 
-@pytest.mark.parametrize("gate", [("--workers=1", "--queue-size=0")], indirect=True, ids=["no_queue"])
+@pytest.mark.parametrize("gate", [(*ONE_WORKER, "--queue-size=0")], indirect=True, ids=["no_queue"])
 async def test_a_rejection_is_readable_for_the_origins_that_the_agent_allows(
     gate: Gate, server: Server, http_client: ClientSession
 ) -> None:

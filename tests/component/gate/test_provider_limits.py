@@ -12,7 +12,7 @@ from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import EgressGate, provider, status, well
 from tests.support.gate.egress_stage import BREAKER, Stage
-from tests.support.gate.stage import Server, metric, metrics, until
+from tests.support.gate.stage import Server, always_runs, metric, metrics, until
 
 pytestmark = [pytest.mark.xdist_group("egress"), pytest.mark.sends_requests]
 
@@ -25,7 +25,7 @@ QUEUE = "agent_queue_depth"
 async def stage(tmp_path, provider, request):
     """A gate with one run in flight. A test's parameter holds further arguments."""
     (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": {"minimumNumberOfCalls": 1}}))
-    gate, agent = EgressGate(tmp_path, provider.port, *getattr(request, "param", ())), Server()
+    gate, agent = EgressGate(tmp_path, provider.port, *always_runs("fails"), *getattr(request, "param", ())), Server()
     await agent.start(gate.agent_port)
     gate.process.start()
     try:

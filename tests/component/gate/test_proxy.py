@@ -32,7 +32,19 @@ from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import CONNECT_WAIT_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.support.agents.stage import until as until_true
-from tests.support.gate.stage import ROOT, Gate, Server, gate, http_client, metric, metrics, raw, server, until  # noqa: F401
+from tests.support.gate.stage import (  # noqa: F401
+    ONE_WORKER,
+    ROOT,
+    Gate,
+    Server,
+    gate,
+    http_client,
+    metric,
+    metrics,
+    raw,
+    server,
+    until,
+)
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
@@ -66,7 +78,7 @@ async def test_runs_are_limited_queued_and_rejected(gate: Gate, server: Server, 
     assert not [name for name in found if name.startswith("process_")]  # they would be mistaken for the agent's
 
 
-@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 @pytest.mark.usefixtures("http_client")  # it waits for the gate
 async def test_the_default_queue_holds_a_burst_of_short_runs(gate: Gate, server: Server) -> None:
     async with ClientSession(connector=TCPConnector(limit=0)) as client:
@@ -189,7 +201,7 @@ async def test_an_upload_streams_through(gate: Gate, http_client: ClientSession)
     assert megabytes(gate) - before < 20
 
 
-@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 async def test_queued_uploads_use_little_memory(gate: Gate, server: Server, http_client: ClientSession) -> None:
     before = megabytes(gate)
     runs = [
@@ -204,7 +216,7 @@ async def test_queued_uploads_use_little_memory(gate: Gate, server: Server, http
             assert response.status == 200
 
 
-@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 async def test_client_disconnect_frees_the_worker(gate: Gate, server: Server, http_client: ClientSession) -> None:
     runs = [asyncio.create_task(http_client.post(f"{gate.url}/waits")) for _ in range(2)]
     await metric(http_client, gate, "agent_queue_depth", 1)
@@ -307,7 +319,7 @@ async def test_web_sockets_outside_the_run_paths_take_no_worker(gate: Gate, http
         assert (await metrics(http_client, gate))["agent_inflight_requests"] == 0
 
 
-@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 async def test_terminating_pod_loses_no_run(gate: Gate, server: Server, http_client: ClientSession) -> None:
     # A failed liveness probe restarts only the agent, without a drain.
     async with http_client.get(f"{gate.admin_url}/drained") as response:
@@ -363,7 +375,7 @@ async def test_connections_are_refused_after_a_drain_until_it_is_cancelled(
         assert await response.text() == "POST 2"
 
 
-@pytest.mark.parametrize("gate", [("--workers=1",)], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 async def test_terminating_gate_rejects_queued_runs_if_the_agent_has_exited(
     gate: Gate, server: Server, http_client: ClientSession
 ) -> None:

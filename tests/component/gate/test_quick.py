@@ -25,7 +25,9 @@ async def slow_body(rest: asyncio.Event):
 
 async def test_the_first_stop_reaches_its_full_pod_although_a_peer_is_free(stage: Stage) -> None:
     a, b = await stage.group("ab")
-    await a.occupy()
+    a.agent.run = a.agent.busy
+    a.later("/run")
+    await a.reaches(IN_FLIGHT, 1)
     while not await a.value('agent_quick_requests_total{status="success"}'):  # a busy machine can make one slow
         stopped = await a.request("/who", json={"action": "secret"})
         assert stopped.text == "a"
@@ -54,7 +56,7 @@ async def test_a_slow_upload_gives_up_its_worker_and_waits_for_one_at_its_end(st
 async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_abandoned_one(stage: Stage) -> None:
     [pod] = await stage.group("a")
     rest = asyncio.Event()
-    upload, abandoned = (pod.later("/back", data=slow_body(each)) for each in (rest, asyncio.Event()))
+    upload, abandoned = (pod.later("/echo", data=slow_body(each)) for each in (rest, asyncio.Event()))
     await eventually(lambda: pod.agent.running == 2)
     await pod.reaches(IN_FLIGHT, 0)
     abandoned.cancel()
@@ -62,7 +64,7 @@ async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_aband
     drained = asyncio.create_task(pod.admin_request("/drained"))
     assert not (await asyncio.wait([drained], timeout=1.5))[0]
     rest.set()
-    assert ((await upload).text, await drained) == ("halfrest", "drained\n")
+    assert ((await upload).text, await drained) == ("POST halfrest", "drained\n")
 
 
 async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: Stage) -> None:
@@ -86,9 +88,9 @@ async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: 
 async def test_a_kind_of_subscription_that_the_agent_finishes_is_a_run(stage: Stage) -> None:
     [pod] = await stage.group("a", "--run-timeout-seconds=3")
     chat = {"query": "subscription { chat }", "data": "the result, which the agent echoes"}
-    assert (await pod.request("/back", json=chat)).status == 200
-    pod.agent.back = pod.agent.busy
-    assert (await pod.request("/back", json=chat)).status == 504  # an idle connection has no timeout
+    assert (await pod.request("/echo", json=chat)).status == 200
+    pod.agent.echo = pod.agent.busy
+    assert (await pod.request("/echo", json=chat)).status == 504  # an idle connection has no timeout
 
 
 async def test_the_run_timeout_pauses_while_an_upload_waits_for_a_worker(stage: Stage) -> None:

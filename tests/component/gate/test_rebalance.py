@@ -13,11 +13,11 @@ import pytest
 from aiohttp import ClientSession, web
 
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.support.gate.stage import Gate, Server, gate, http_client, metric, server, until  # noqa: F401 - fixtures
+from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client, metric, server, until  # noqa: F401 - fixtures
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
-one_worker = pytest.mark.parametrize("gate", [("--workers=1", "--queue-size=1")], indirect=True, ids=["one_worker"])
+one_worker = pytest.mark.parametrize("gate", [(*ONE_WORKER, "--queue-size=1")], indirect=True, ids=["one_worker"])
 
 
 async def connection_header(session: ClientSession, url: str, method: str = "POST") -> tuple[int, str | None]:

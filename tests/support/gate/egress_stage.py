@@ -18,7 +18,7 @@ from aiohttp import ClientSession, TCPConnector, web
 from harness.environments import ensure
 from tests.support import ROOT
 from tests.support.gate.egress import EgressGate, Provider, Responder, well
-from tests.support.gate.stage import Server, metric, until
+from tests.support.gate.stage import Server, always_runs, metric, until
 
 BREAKER = 'agent_provider_breaker_state{provider="openai"}'
 SDK_PROGRAM = """
@@ -87,7 +87,7 @@ async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
     """A gate with three runs in flight, so that provider calls count as calls of runs."""
     provider, agent = Provider(), Server()
     await provider.start()
-    gate = EgressGate(tmp_path, provider.port)
+    gate = EgressGate(tmp_path, provider.port, *always_runs("plain", "fails"))
     await agent.start(gate.agent_port)
     gate.process.start()
     try:

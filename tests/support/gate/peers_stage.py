@@ -18,7 +18,7 @@ from aiohttp import ClientSession, TCPConnector, web
 from multidict import CIMultiDictProxy
 
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.support.gate.stage import Gate, Server, metric, metrics, until
+from tests.support.gate.stage import ONE_WORKER, Gate, Server, always_runs, metric, metrics, until
 
 READY = 'agent_peers{state="ready"}'
 MCP = "Mcp-Session-Id"
@@ -113,7 +113,13 @@ class Pod(Gate):
 
     def __init__(self, directory: Path, client: ClientSession) -> None:
         directory.mkdir()
-        super().__init__(directory, "--workers=1")
+        super().__init__(
+            directory,
+            *ONE_WORKER,
+            *always_runs(
+                "who", "busy", "waits", "health", "flaky", "mcp", "jobs", "cut", "drops", "fails", "headers", "flood"
+            ),
+        )
         self.agent = PodServer(directory.name)
         self._client = client
 

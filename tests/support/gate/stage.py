@@ -22,6 +22,14 @@ from tests.support import ROOT
 from tests.support.forked import ForkedProcess
 
 
+def always_runs(*names: str) -> tuple[str, ...]:
+    """Return the flags with which handlers that respond at once stand in for runs, instead of passing them."""
+    return tuple(f"--run-path=/{each}" for each in ("*", *names))
+
+
+ONE_WORKER = ("--workers=1", *always_runs("plain", "upload", "back", "events", "pieces"))
+
+
 class Server:
     """A fake agent that records its requests. The path selects the handler."""
 

@@ -12,7 +12,7 @@ QUICK_SECONDS: Final = 1.0
 """A request is *overdue* after this time. A kind is *quick* if its requests take less on average."""
 SETTLE_SECONDS: Final = IDLE_SECONDS + 1.0
 """What a connection that can idle gets in addition: the silence that shows it, and time to send a first screen."""
-WARM_UP_SECONDS: Final = 3.0
+WARM_UP_SECONDS: Final = 5.0
 """A kind is tried again if its only request took less than this. A first request often loads code or connects."""
 SAMPLES: Final = 10
 
@@ -47,11 +47,6 @@ class Kind:
         """Whether a guess is worth it: the kind is new, or one of its latest requests was quick."""
         bound = WARM_UP_SECONDS if len(self.seconds) == 1 else QUICK_SECONDS
         return not self.overdue and min(self.seconds, default=0.0) < bound
-
-    @property
-    def is_long(self) -> bool:
-        """Whether requests have ended, and show that the kind is not quick."""
-        return bool(self.seconds) and not self.is_quick
 
     @property
     def keeps_workers(self) -> bool:

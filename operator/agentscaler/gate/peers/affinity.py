@@ -15,14 +15,17 @@ from typing import Final
 from agentscaler.gate.peers.sessions import Sessions, handle_key
 from agentscaler.gate.protocols import handles
 from agentscaler_runtime.json_rpc import Message
+from agentscaler_runtime.kinds import Kind
 
 _MAX_JOB_PATHS: Final = 256
+LOCAL_RUNS: Final = 5
+"""The first runs of a kind stay, so that their clients can show whether they come back for state."""
 STATE_SECONDS: Final = 3600.0
 """How long a service counts as stateful after a request that may refer to state."""
 _EXAMINED_BYTES: Final = 1_024
 """IDs come before or after a long prompt, so only this much of each end of a body is searched."""
 _STATE_NAME: Final = re.compile(
-    rb"(?:session|thread|conversation|context|chat|task|job|run|response|message|user)[_-]?id"
+    rb"(?:session|thread|conversation|context|chat|task|job|run|response|message|user)[_-]?id|[?&]id="
 )
 _ID_SEGMENT: Final = re.compile(r"/(?!v[0-9]\w{0,7}(?:/|\Z))[^/0-9]*+[0-9]")
 """A path segment that has a digit, and is not an API version."""
@@ -43,10 +46,11 @@ class Affinity:
         """Whether any run has been answered with 202."""
         return bool(self._job_paths)
 
-    @property
-    def seems_stateless(self) -> bool:
-        """Whether no recent request may have referred to state that the gates cannot route."""
-        return self._clock() >= self._state_at + STATE_SECONDS
+    def may_move_early(self, kind: Kind | None) -> bool:
+        """Return whether a movable run may leave although a worker is free. Without a kind, it is known to be a run."""
+        # A quick request creates or controls something in this pod, and is no load that is worth moving.
+        is_run = kind is None or (len(kind.seconds) >= LOCAL_RUNS and not kind.is_quick)
+        return is_run and self._clock() >= self._state_at + STATE_SECONDS
 
     def note_request(self, headers: Mapping[str, str], target: str, body: bytes) -> None:
         """Look for an ID in a client's request that belongs to no session. `body` can be only its beginning."""
