@@ -274,7 +274,7 @@ def test_one_idle_connection_does_not_let_in_a_burst_of_calls():
 def test_runs_with_slow_uploads_keep_to_the_limit_while_runs_end():
     async def scenario():
         pod = Pod(2)
-        await asyncio.gather(*(pod.send("transcribe", 5, upload=2) for _ in range(12)))
+        await asyncio.gather(*(pod.send("transcribe", 6, upload=2) for _ in range(12)))
         assert pod.most == 2
 
     play(scenario())

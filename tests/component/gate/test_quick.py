@@ -8,6 +8,7 @@ import asyncio
 import pytest
 from aiohttp import web
 
+from agentscaler.gate.peers.affinity import LOCAL_RUNS
 from agentscaler_runtime.kinds import QUICK_SECONDS
 from tests.support.gate.peers_stage import Stage, eventually, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
@@ -108,9 +109,9 @@ async def test_a_pod_with_room_moves_only_known_long_runs_and_none_after_a_reque
     a, b = await stage.group("ab")
     for pod in (a, b):
         pod.agent.slow = lambda _, name=pod.agent.name: asyncio.sleep(1.2 * QUICK_SECONDS, web.Response(text=name))
-        await pod.tune(workers={"maxConcurrent": 3, "preferredConcurrent": 1})
+        await pod.tune(workers={"maxConcurrent": 8, "preferredConcurrent": 1})
     await a.occupy()
-    assert (await a.request("/slow")).text == "a"
+    assert {each.text for each in await asyncio.gather(*(a.request("/slow") for _ in range(LOCAL_RUNS)))} == {"a"}
     while (await a.request("/slow")).text != "b":  # on a busy machine, a reply can come too late
         assert a.agent.count("/slow") < 30
     await a.request("/tasks/7", "GET")

@@ -233,7 +233,7 @@ def test_a_run_moves_only_if_it_names_no_state():
         ({}, "/mcp", b'{"jsonrpc": "2.0", "id": 1, "method": "tools/call"}', False),
         ({}, "/rpc", b'{"params": {"message": {"messageId": "m"}}}', True),
         ({}, "/run", b'{"prompt": "%s", "session_id": "s"}' % (b"x" * 5000), True),
-        ({}, "/result?job_id=a", b"", True),
+        ({}, "/result?id=a", b"", True),
         ({}, "/v1/tasks/3f/result", b"", True),
         ({"X-Conversation-Id": "c"}, "/chat", b"", True),
     ],
@@ -243,9 +243,9 @@ def test_a_request_with_an_id_makes_the_service_stateful_for_a_while(headers, ta
     now = 0.0
     affinity = Affinity(table(), lambda: now)
     affinity.note_request(headers, target, body)
-    assert affinity.seems_stateless != names_state
+    assert affinity.may_move_early(None) != names_state
     now = STATE_SECONDS
-    assert affinity.seems_stateless
+    assert affinity.may_move_early(None)
 
 
 def test_a_long_call_is_json_rpc_whatever_the_order_of_its_members():

@@ -103,15 +103,9 @@ class SharingProxy:
             grant = cast("Grant", destination)
 
         admission = Admission(movable=movable, on_hand_over=granted)
-        # A quick request creates or controls something in this pod, and is no load that is worth moving.
-        is_long = exchange.timed is None or exchange.timed.kind.is_long
+        kind = None if exchange.timed is None else exchange.timed.kind
         try:
-            if (
-                movable
-                and is_long
-                and group.affinity.seems_stateless
-                and group.early_offers.hold_worker(exchange.client)
-            ):
+            if movable and group.affinity.may_move_early(kind) and group.early_offers.hold_worker(exchange.client):
                 grant = await group.early_offers.search(exchange.client)
                 admission = Admission(time.monotonic() - began, movable, on_hand_over=granted, reserved=grant is None)
             while True:
