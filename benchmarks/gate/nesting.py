@@ -32,14 +32,14 @@ class Row:
 
 
 class _NestedPods(Pods):
-    """A child goes to a random pod. It has the same address and headers as a parent, and no trace context."""
+    """A child goes to a random pod. It looks like a parent, and is too long to be a quick request."""
 
     async def _run(self, pod: int, request: web.BaseRequest) -> web.Response:
         response = await super()._run(pod, request)
         if (await request.json())["name"] == _CHILD:
             return response
         async with client(ClientTimeout()) as session:
-            return response if await send(session, random.choice(self.ports), _CHILD, 1) else web.Response(status=502)
+            return response if await send(session, random.choice(self.ports), _CHILD, 2) else web.Response(status=502)
 
 
 async def _measure(directory: Path, case: str, count: int, parents: int, *, allowed: bool) -> Row:

@@ -299,7 +299,7 @@ def _queue(e: Explanation) -> list[tuple[str, str]]:
         if fresh.get(name)
     ]
     if done:
-        why = "because the runs in flight seemed to wait for queued runs"
+        why = "because all workers were stalled by nested runs or by long, silent calls"
         remedy = "If the agent calls its own Service, let it call its own port instead"
         rows.append(("Nested runs", f"in the last 10 minutes, gates {' and '.join(done)}, {why}. {remedy}."))
     return rows

@@ -138,8 +138,6 @@ class FairQueue(RunQueue):
         """Return the run that gets a free worker, or None if the worker stays idle."""
         if not self._waiters:
             return None
-        if (promoted := first_unheld(self._promoted, holds)) is not None:
-            return promoted
         heads = [head for each in self._clients.values() if (head := first_unheld(each.waiters, holds)) is not None]
         if is_last and all(self._leaves_spare(each.admission.client) for each in heads):
             return None
@@ -152,7 +150,7 @@ class FairQueue(RunQueue):
         return self._first(list(filter(None, heads)), self._rank)
 
     def precedes(self, first: Waiter, second: Waiter) -> bool:
-        """Return whether one run is due before another, without regard to promotions. It need not wait any more."""
+        """Return whether one run is due before another. It need not wait any more."""
         return self._rank(first) <= self._rank(second)
 
     def displaced_by(self, client: str) -> Waiter | None:

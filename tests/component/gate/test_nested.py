@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import sys
 import time
@@ -25,28 +24,32 @@ from tests.support.gate.stage import Gate, Server, metric, metrics, until
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
 AGENT = """
-import sys, threading, urllib.request
+import sys, threading, time, urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
-        if self.path == "/long":
+        self.rfile.read(2)
+        role = roles.pop(0)  # all requests look alike
+        if role == "long":
             threading.Event().wait()
-        if self.path == "/parent":
+        elif role == "parent":
             both.wait()
-            urllib.request.urlopen(sys.argv[2] + "/child", b"").read()
+            time.sleep(3)
+            urllib.request.urlopen(sys.argv[2] + "/run", b"{}").read()
+        else:
+            time.sleep(3)
         self.send_response(200)
         self.end_headers()
 
-both = threading.Barrier(2)
+both, roles = threading.Barrier(2), sys.argv[3:]
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 """
 
 
-async def start(stack: AsyncExitStack, session: ClientSession, directory: Path) -> Gate:
-    (directory / "tuning.json").write_text(json.dumps({"generation": 1, "measurement": {"horizonSeconds": 15}}))
+async def start(stack: AsyncExitStack, session: ClientSession, directory: Path, *roles: str) -> Gate:
     gate = Gate(directory, "--workers=2")
-    argv = [sys.executable, "-c", AGENT, str(gate.agent_port), gate.url]
+    argv = [sys.executable, "-c", AGENT, str(gate.agent_port), gate.url, *roles]
     for process in (Process(argv, directory / "agent.log", env={**os.environ, "no_proxy": "*"}), gate.process):
         process.start()
         stack.callback(process.kill)
@@ -58,18 +61,21 @@ async def test_parents_that_hold_all_workers_finish_and_long_runs_keep_the_limit
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     async def post(url: str) -> int:
-        async with session.post(url) as response:
+        async with session.post(
+            url, data=b"{}", headers={"Content-Type": "application/x-www-form-urlencoded"}
+        ) as response:
             return response.status
 
     async with AsyncExitStack() as stack:
         session = await stack.enter_async_context(ClientSession(connector=TCPConnector(limit=0)))
-        full, nested = [await start(stack, session, tmp_path_factory.mktemp(name)) for name in ("full", "nested")]
+        full = await start(stack, session, tmp_path_factory.mktemp("full"), *["long"] * 4)
+        nested = await start(stack, session, tmp_path_factory.mktemp("nested"), "parent", "parent", "child", "child")
         for _ in range(4):
-            stack.callback(asyncio.create_task(post(f"{full.url}/long")).cancel)
+            stack.callback(asyncio.create_task(post(f"{full.url}/run")).cancel)
         await metric(session, full, "agent_queue_depth", 2)
         await asyncio.sleep(2)  # so that this pod has been full for longer when the other one acts
-        async with asyncio.timeout(30 + WAIT_TIMEOUT_SECONDS):
-            assert await asyncio.gather(*(post(f"{nested.url}/parent") for _ in range(2))) == [200, 200]
+        async with asyncio.timeout(40 + WAIT_TIMEOUT_SECONDS):
+            assert await asyncio.gather(*(post(f"{nested.url}/run") for _ in range(2))) == [200, 200]
         assert (await metrics(session, nested))["agent_extra_runs_total"] >= 1
         found = await metrics(session, full)
         assert (found["agent_extra_runs_total"], found["agent_inflight_requests"]) == (0, 2)
@@ -78,7 +84,9 @@ async def test_parents_that_hold_all_workers_finish_and_long_runs_keep_the_limit
 class Limited(Server):
     """An agent that may have done some work before it passes on a provider's rate limit."""
 
-    async def plain(self, request: web.Request) -> web.StreamResponse:
+    async def waits(self, request: web.Request) -> web.StreamResponse:
+        if len(self.seen) == 1:
+            return await super().waits(request)
         await request.read()
         return web.Response(status=429)
 
@@ -90,8 +98,8 @@ async def test_an_extra_run_that_the_agent_refuses_is_not_sent_again(tmp_path, m
         limiters.append(runtime.limiter)
         return NestedRuns(runtime, lambda: asyncio.sleep(0), lambda: time.monotonic() + skipped_seconds)
 
-    async def post(path: str) -> int:
-        async with session.post(f"http://{listen}/{path}") as response:
+    async def post() -> int:
+        async with session.post(f"http://{listen}/waits") as response:
             return response.status
 
     monkeypatch.setattr("agentscaler.gate.serve.NestedRuns", nested_runs)
@@ -103,9 +111,9 @@ async def test_an_extra_run_that_the_agent_refuses_is_not_sent_again(tmp_path, m
     try:
         async with ClientSession() as session, asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             await until(session, f"http://{admin}/readyz", 200)
-            first = asyncio.create_task(post("waits"))
+            first = asyncio.create_task(post())
             await eventually(lambda: agent.running == 1)
-            second = asyncio.create_task(post("plain"))
+            second = asyncio.create_task(post())
             await eventually(lambda: limiters[0].waiting == 1)
             skipped_seconds = 600.0
             await eventually(lambda: len(agent.seen) == 2 and limiters[0].running == 1)

@@ -7,7 +7,6 @@ import math
 import random
 import selectors
 from collections.abc import Awaitable, Callable, Coroutine
-from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from agentscaler.gate.fair_queue import FairQueue
@@ -46,13 +45,6 @@ def now() -> float:
     return asyncio.get_running_loop().time()
 
 
-@dataclass
-class Request:
-    """By default, all requests look alike, as behind an ingress and without trace context."""
-
-    headers: dict[str, str] = field(default_factory=dict)
-
-
 class Pod:
     """A gate and its agent.
 
@@ -85,15 +77,15 @@ class Pod:
         self._sees_calls = sees_calls
         self._calls_are_answered = calls_are_answered
         self._sent_at: list[float] = []
-        self._nested = NestedRuns(self.runtime, self._connections, now)
-        self._watch = asyncio.create_task(self._nested.watch())
+        self.nested = NestedRuns(self.runtime, self._connections, now)
+        self._watch = asyncio.create_task(self.nested.watch())
 
     def metric(self, name: str, **labels: str) -> float | None:
         return self.runtime.metrics.registry.get_sample_value(name, labels)
 
-    async def serve(self, work: Work, request: Request | None = None, admission: Admission | None = None) -> bool:
+    async def serve(self, work: Work, admission: Admission | None = None) -> bool:
         """Execute a run, and return whether it was admitted and has succeeded."""
-        tracked, succeeded = Tracked(request or Request()), False
+        tracked, succeeded = Tracked(), False
         admission = (admission or Admission())._replace(context=tracked)
         try:
             await self.limiter.acquire(admission)
@@ -101,12 +93,12 @@ class Pod:
             self.rejected.append(error.reason)
         else:
             self.most = max(self.most, self.limiter.running)
-            self._nested.started(tracked)
+            self.nested.started(tracked)
             refused = self.limiter.running > self._agent_limit
             try:
                 succeeded = not refused and await work(self)
             finally:
-                self._nested.ended(tracked, succeeded=succeeded, refused=refused)
+                self.nested.ended(tracked, succeeded=succeeded, refused=refused)
                 self.limiter.finish(admission)
         return succeeded
 
@@ -132,14 +124,14 @@ def thinks(seconds: float) -> Work:
     return lambda pod: pod.call(asyncio.sleep(seconds, True))
 
 
-def tree(chance: random.Random, depth: int, services: list[list[Pod]], child: Callable[[], Request] = Request) -> Work:
+def tree(chance: random.Random, depth: int, services: list[list[Pod]]) -> Work:
     """Return a run that calls children down to a depth. Each level goes to a random pod of the next service."""
 
     async def work(pod: Pod) -> bool:
         await thinks(chance.uniform(0.1, 3))(pod)
         following = [*services[1:], services[0]]
         children = (
-            pod.call(chance.choice(following[0]).serve(tree(chance, depth - 1, following, child), child()))
+            pod.call(chance.choice(following[0]).serve(tree(chance, depth - 1, following)))
             for _ in range(chance.choice((1, 1, 2)) if depth else 0)
         )
         return all(await asyncio.gather(*children)) and await thinks(chance.uniform(0.1, 1))(pod)

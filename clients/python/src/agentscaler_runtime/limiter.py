@@ -173,12 +173,13 @@ class WorkerLimiter:
         self.queue.count(client, 1)
         self._metrics.queue_wait.observe(0.0)
 
-    def start_early(self, waiter: Waiter) -> None:
-        """Start a waiting run now, above the limit. It takes a worker only in its turn, so it delays no other run.
+    def start_early(self, waiter: Waiter, *, in_turn: bool = True) -> None:
+        """Start a waiting run now, above the limit. Use it only without `pod`.
 
-        Use it only without `pod`.
+        With `in_turn`, it takes a worker only in its turn, so it delays no other run. Otherwise it takes the next one.
         """
-        self._add_early(waiter)
+        if in_turn:
+            self._add_early(waiter)
         self._admit(waiter)
         self.pump()
 

@@ -5,7 +5,7 @@
 import asyncio
 from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
-from itertools import chain, takewhile
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from agentscaler_runtime.quick_lane import Timed
@@ -66,11 +66,10 @@ class Waiter:
 
 
 class RunQueue:
-    """The waiting runs, in order of arrival. Promoted runs go first. A subclass can tell clients apart."""
+    """The waiting runs, in order of arrival. A subclass can tell clients apart."""
 
     def __init__(self) -> None:
         self._waiters: dict[Waiter, None] = {}  # an ordered set
-        self._promoted: dict[Waiter, None] = {}
 
     def __len__(self) -> int:
         return len(self._waiters)
@@ -87,11 +86,6 @@ class RunQueue:
     def remove(self, waiter: Waiter) -> None:
         """Remove a run, if it is still here."""
         self._waiters.pop(waiter, None)
-        self._promoted.pop(waiter, None)
-
-    def promote(self, waiters: Iterable[Waiter]) -> None:
-        """Let these runs go first, instead of those that were promoted before."""
-        self._promoted = {each: None for each in waiters if each in self._waiters}
 
     def next(self, holds: Callable[[str], bool], *, is_last: bool) -> Waiter | None:
         """Return the run that gets a free worker.
@@ -100,14 +94,14 @@ class RunQueue:
             holds: Returns whether the runs of a route must wait.
             is_last: Whether no other worker is free.
         """
-        return first_unheld(chain(self._promoted, self._waiters), holds) if self._waiters else None
+        return first_unheld(self._waiters, holds) if self._waiters else None
 
     def next_movable(self, client: str | None = None, *, without: Container[str] = ()) -> Waiter | None:
         """Return the run that gets a worker of another pod, which may be for one client, or not for some."""
-        return first_movable(chain(self._promoted, self._waiters))
+        return first_movable(self._waiters)
 
     def precedes(self, first: Waiter, second: Waiter) -> bool:
-        """Return whether one run is due before another, without regard to promotions. It need not wait any more."""
+        """Return whether one run is due before another. It need not wait any more."""
         return first.arrived_at <= second.arrived_at
 
     def arrived_until(self, moment: float) -> list[Waiter]:

@@ -36,7 +36,11 @@ class Overload(Collector):
         passed_on = self._work.call_refused_at >= ticket.started_at
         self._refusals.finish(ticket, refused=status in REFUSAL_STATUSES and not passed_on)
 
+    def accepted_concurrency(self) -> int | None:
+        """Return the number of concurrent runs above which the agent refuses runs, if it is known."""
+        return self._refusals.accepted_concurrency
+
     def collect(self) -> Iterable[Metric]:
         """Return the accepted concurrency, if it is known."""
-        if (runs := self._refusals.accepted_concurrency) is not None:
+        if (runs := self.accepted_concurrency()) is not None:
             yield GaugeMetricFamily(*_ACCEPTED, value=runs)

@@ -69,6 +69,7 @@ class InboundProxy:
         self._quiet = QuietRequests(ignored_paths)
         self._activity = Activity(runtime.metrics.registry, work, sessions.may_be_live)
         self._overload = Overload(runtime, work, lambda: agent.listens)
+        nested.accepted = self._overload.accepted_concurrency
 
     def handle(self, request: web.BaseRequest) -> Awaitable[web.StreamResponse]:
         """Forward a request to the agent, or reject it."""
@@ -145,7 +146,7 @@ class InboundProxy:
         Raises:
             HandedOverError: `admission` made the run movable, and it was handed over.
         """
-        tracked, can_idle = Tracked(exchange.request, exchange.can_idle), exchange.can_idle
+        tracked, can_idle = Tracked(exchange.can_idle), exchange.can_idle
         admission = admission.of_run(exchange.route, exchange.client, tracked, exchange.timed)
         try:
             async with exchange.worker:
