@@ -25,6 +25,8 @@ class Model(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}/v1"
         self.calls: list[dict[str, Any]] = []
         self.held = 0
+        self.tool_call: dict[str, str] | None = None
+        """If set, the model calls this function and then repeats its result, without waiting for the release."""
         self.release = threading.Event()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -48,7 +50,9 @@ class _Handler(BaseHTTPRequestHandler):
         call = json.loads(body)
         self.server.held += not self.server.release.is_set()
         self.server.calls.append(call)
-        if call.get("stream"):
+        if self.server.tool_call:
+            self._use_tool(call)
+        elif call.get("stream"):
             self._start(HTTPStatus.OK, "text/event-stream")
             self._chunk({"role": "assistant", "content": f"{FIRST} "})
             self.server.release.wait()
@@ -59,6 +63,20 @@ class _Handler(BaseHTTPRequestHandler):
             self.server.release.wait()
             message = {"role": "assistant", "content": f"{FIRST} {LAST}"}
             self._json(HTTPStatus.OK, _completion("chat.completion", message=message, finish_reason="stop"))
+
+    def _use_tool(self, call: dict[str, Any]) -> None:
+        message: dict[str, Any] = {"role": "assistant"}
+        if (last := call["messages"][-1])["role"] == "tool":
+            message["content"], reason = json.dumps(last["content"]), "stop"
+        else:
+            use = {"index": 0, "id": "call-1", "type": "function", "function": self.server.tool_call}
+            message["tool_calls"], reason = [use], "tool_calls"
+        if call.get("stream"):
+            self._start(HTTPStatus.OK, "text/event-stream")
+            self._chunk(message, reason)
+            self.wfile.write(b"data: [DONE]\n\n")
+        else:
+            self._json(HTTPStatus.OK, _completion("chat.completion", message=message, finish_reason=reason))
 
     def _start(self, status: HTTPStatus, content_type: str) -> None:
         self.send_response(status)

@@ -56,7 +56,7 @@ def serve_a2a() -> None:
     from a2a.server.agent_execution import AgentExecutor, RequestContext
     from a2a.server.events import EventQueue
     from a2a.server.request_handlers import DefaultRequestHandler
-    from a2a.server.routes import create_jsonrpc_routes
+    from a2a.server.routes import create_jsonrpc_routes, create_rest_routes
     from a2a.server.tasks import InMemoryTaskStore, TaskUpdater
     from a2a.types import AgentCapabilities, AgentCard
     from starlette.applications import Starlette
@@ -74,7 +74,7 @@ def serve_a2a() -> None:
 
     card = AgentCard(name="jobs", capabilities=AgentCapabilities(streaming=True))
     handler = DefaultRequestHandler(Executor(), InMemoryTaskStore(), card)
-    uvicorn.run(Starlette(routes=create_jsonrpc_routes(handler, "/")), port=PORT)
+    uvicorn.run(Starlette(routes=[*create_jsonrpc_routes(handler, "/"), *create_rest_routes(handler)]), port=PORT)
 
 
 def serve_gradio() -> None:
@@ -86,7 +86,7 @@ def serve_gradio() -> None:
 def serve_adk() -> None:
     from google.adk.cli import main
 
-    main(["api_server", f"--port={PORT}", "--no-reload", shutil.copytree(APPS, "apps")])
+    main(["api_server", f"--port={PORT}", "--no-reload", shutil.copytree(APPS, f"apps-{PORT}")])
 
 
 def serve_langgraph() -> None:

@@ -2,96 +2,16 @@
 
 from __future__ import annotations
 
-import sys
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
-import requests
 
 from agentscaler.gate.work.tracker import QUIET_SECONDS, UNSEEN_SECONDS
-from e2e.protocols.drain import RUNS_ONLY_DRAIN_SECONDS
-from e2e.protocols.stacks import HERE, python_command
-from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
+from e2e.protocols.pod import Pod, pod
+from e2e.protocols.workers import WORKERS
+from harness.process import WAIT_TIMEOUT_SECONDS
 
-WORKERS = 8
-
-
-class Pod:
-    """An agent, its gate and a client, each in its own process."""
-
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self.directory = directory
-        self._stack = stack
-        self._agent_port, self._port, self._admin_port = free_port(), free_port(), free_port()
-
-    def start(self, server: str, client: str, jobs: int) -> None:
-        python = python_command(server, self.directory)
-        self.agent = self._process("agent", *python, HERE / "servers.py", server, self._agent_port)
-        self._process(
-            "gate",
-            sys.executable,
-            *("-m", "agentscaler", "gate", f"--agent=http://127.0.0.1:{self._agent_port}"),
-            *(f"--listen=127.0.0.1:{self._port}", f"--admin=127.0.0.1:{self._admin_port}"),
-            f"--settings-dir={self.directory}",
-        )
-        self.wait(self._is_ready, "the gate is ready")
-        url = f"http://127.0.0.1:{self._port}"
-        self.client = self._process("client", *python, HERE / "clients.py", client, url, self.directory, jobs)
-
-    def admin(self, path: str, method: str = "GET") -> str:
-        return requests.request(method, f"http://127.0.0.1:{self._admin_port}{path}", timeout=WAIT_TIMEOUT_SECONDS).text
-
-    def metric(self, name: str) -> float:
-        return next(
-            float(line.split()[1]) for line in self.admin("/metrics").splitlines() if line.startswith(f"{name} ")
-        )
-
-    def count(self, pattern: str) -> int:
-        return len(list(self.directory.glob(pattern)))
-
-    def wait(self, condition: Callable[[], bool], what: str) -> None:
-        wait_until(condition, WAIT_TIMEOUT_SECONDS, f"{what} (logs: {self.directory})")
-
-    def wait_for_files(self, pattern: str, count: int = 1) -> None:
-        self.wait(lambda: self.count(pattern) == count or not self.client.alive, f"{count} files named {pattern}")
-        assert self.count(pattern) == count, self.client.log.read_text()
-
-    def drain(self, jobs: int, *, within_seconds: float = QUIET_SECONDS) -> float:
-        """Check that a drain waits for the jobs but not for idle streams. Return the background work that it saw."""
-        self.admin("/drain", "POST")
-        with ThreadPoolExecutor() as threads:
-            drained = threads.submit(self.admin, "/drained")
-            time.sleep(RUNS_ONLY_DRAIN_SECONDS)
-            waited, work = not drained.done(), self.metric("agent_background_work")
-            (self.directory / "release").touch()
-            assert waited, "the drain ended before the jobs"
-            assert drained.result(within_seconds) == "drained\n"
-        self.agent.kill()
-        assert self.count("finished-*") == jobs
-        self.wait_for_files("received")
-        return work
-
-    def _is_ready(self) -> bool:
-        try:
-            return self.admin("/readyz") == "ok\n"
-        except requests.ConnectionError:
-            return False
-
-    def _process(self, name: str, *argv: object) -> Process:
-        process = Process(list(map(str, argv)), self.directory / f"{name}.log", cwd=self.directory)
-        process.start()
-        self._stack.callback(process.kill)
-        return process
-
-
-@pytest.fixture
-def pod(tmp_path: Path) -> Iterator[Pod]:
-    with ExitStack() as stack:
-        yield Pod(tmp_path, stack)
+__all__ = ["pod"]
 
 
 @pytest.mark.parametrize(
@@ -99,8 +19,8 @@ def pod(tmp_path: Path) -> Iterator[Pod]:
     [
         ("mcp", "mcp-elicitation", WORKERS),
         ("a2a", "a2a-cancel", WORKERS),
-        ("adk", "adk-control", WORKERS),
-        ("langgraph", "langgraph-control", 2 * WORKERS),  # creating a thread is a run too
+        ("adk", "adk-control", 2 * WORKERS),  # creating a session is a run while the pod has no long runs
+        ("langgraph", "langgraph-control", 2 * WORKERS),  # so is creating a thread
     ],
 )
 def test_control_messages_pass_while_all_workers_are_busy(pod: Pod, server: str, client: str, runs: int) -> None:
@@ -136,7 +56,7 @@ def test_adk_runs_are_limited_counted_and_drained(pod: Pod) -> None:
     pod.wait(lambda: pod.metric("agent_queue_depth") == jobs - WORKERS, "the other runs are queued")
     assert pod.metric("agent_inflight_requests") == WORKERS
     pod.drain(jobs, within_seconds=WAIT_TIMEOUT_SECONDS)
-    assert pod.metric('agent_requests_total{status="success"}') == jobs
+    assert pod.metric('agent_requests_total{status="success"}') == 2 * jobs  # with the sessions, which came first
 
 
 def test_a_drain_waits_for_a_silent_run_that_a_langgraph_command_started(pod: Pod) -> None:
