@@ -10,7 +10,7 @@ import pytest
 
 from agentscaler.gate.fair_queue import FairQueue
 from agentscaler_runtime import RejectedError
-from agentscaler_runtime.limiter import RETURN_SECONDS, WorkerLimiter
+from agentscaler_runtime.limiter import WorkerLimiter
 from agentscaler_runtime.metrics import Metrics
 from agentscaler_runtime.quick_lane import CONNECTIONS_PER_SAMPLE, FAMILY_GUESSES, MAX_KINDS, REFUSED_GUESSES
 from agentscaler_runtime.run_queue import Admission
@@ -42,9 +42,9 @@ class Pod:
     def metric(self, name):
         return self.metrics.registry.get_sample_value(f"agent_{name}")
 
-    def send(self, kind, seconds, *, family=0, can_idle=False, client="", status=200, upload=0.0):
+    def send(self, kind, seconds, *, client="", status=200, upload=0.0, **signature):
         """Return a task whose result is the time that the request has waited, or None if it was rejected."""
-        timed = self.limiter.lane.request(Signature(hash(kind), family, can_idle=can_idle), client)
+        timed = self.limiter.lane.request(Signature(hash(kind), **signature), client)
         admission = Admission(movable=True, client=client, timed=timed)
         self._tasks.append(asyncio.create_task(self._serve(admission, seconds, status, upload)))
         return self._tasks[-1]
@@ -246,6 +246,30 @@ def test_guesses_do_not_feed_the_queue_to_an_agent_that_refuses_them():
     play(scenario())
 
 
+def test_a_pod_without_room_for_an_extra_run_makes_no_guess_about_a_prompt():
+    async def scenario():
+        pod = Pod(1, extra_runs=0)
+        await pod.fill(1, 10)
+        await pod.send("summarize", 10, has_prompt=True)
+        assert pod.most == 1
+
+    play(scenario())
+
+
+def test_several_kinds_that_turn_slow_together_leave_a_place_for_a_stop():
+    async def scenario():
+        pod = Pod(2)
+        await pod.fill(2)
+        for kind in "abc":
+            await pod.send(kind, 0.1)
+        for kind in "abc" * 5:
+            pod.send(kind, 60)
+        await asyncio.sleep(5)
+        assert await pod.send("stop", 0.01) == 0
+
+    play(scenario())
+
+
 def test_idle_connections_open_at_once_and_calls_keep_to_the_limit():
     async def scenario():
         pod = Pod(2)
@@ -271,20 +295,20 @@ def test_one_idle_connection_does_not_let_in_a_burst_of_calls():
     play(scenario())
 
 
-def test_runs_with_slow_uploads_keep_to_the_limit_while_runs_end():
+def test_runs_with_slow_uploads_take_few_places():
     async def scenario():
         pod = Pod(2)
         await asyncio.gather(*(pod.send("transcribe", 6, upload=2) for _ in range(12)))
-        assert pod.most == 2
+        assert pod.most == 2 + FAMILY_GUESSES
 
     play(scenario())
 
 
-def test_a_completed_upload_does_not_wait_for_ever_for_the_run_that_took_its_worker():
+def test_a_completed_upload_does_not_wait_for_the_run_that_took_its_worker():
     async def scenario():
         pod = Pod(1)
         upload = pod.send("run", 5, upload=5)
         await pod.fill(1)
-        assert await upload == pytest.approx(RETURN_SECONDS, abs=0.3)
+        assert await upload == 0
 
     play(scenario())

@@ -86,7 +86,11 @@ def test_damaged_bodies_raise_nothing() -> None:
 @pytest.mark.parametrize(
     "path",
     [
-        "/api/threads/t/stream/events",
+        "/threads/t/runs/r/cancel",
+        "/runs/cancel",
+        "/api/store/items/search",
+        "/threads/t/history",
+        "/apps/a/users/u/sessions",
         "/v1/tasks/t:cancel",
         "/gradio_api/stream/e",
         "/socket.io/",

@@ -27,7 +27,7 @@ def call(method: str = "tools/call", **params: object) -> object:
         ("/chat/c1", "/chat/c1/stop"),
         ("/jobs/7:run", "/jobs/7:cancel"),
         ("/chat?action=send", "/chat?action=stop"),
-        ({"session": "a", "prompt": "Hi"}, {"session": "a", "action": "stop"}),
+        ({"session": "a", "prompt": "Hi"}, {"session": "a", "approved": True}),
         ({"type": "threads.create"}, {"type": "threads.list"}),
         ({"input": "Hi", "background": False}, {"input": "Hi", "background": True}),
         ({"query": "mutation { ask }"}, {"query": "mutation { rename }"}),

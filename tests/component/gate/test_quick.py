@@ -8,9 +8,14 @@ import asyncio
 import pytest
 from aiohttp import web
 
+from agentscaler.gate.inbound.upload import Upload
 from agentscaler.gate.peers.affinity import LOCAL_RUNS
 from agentscaler_runtime.kinds import QUICK_SECONDS
-from tests.support.gate.peers_stage import Stage, eventually, stage  # noqa: F401 - fixture
+from agentscaler_runtime.limiter import WorkerLimiter
+from agentscaler_runtime.metrics import Metrics
+from agentscaler_runtime.run_queue import Admission
+from agentscaler_runtime.signature import Signature
+from tests.support.gate.peers_stage import Pod, Stage, eventually, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
@@ -36,22 +41,36 @@ async def test_the_first_stop_reaches_its_full_pod_although_a_peer_is_free(stage
     assert not [name for name in await metrics(stage.client, a) if "secret" in name or "who" in name]
 
 
-@pytest.mark.parametrize("headers", [{}, {"Content-Length": "8"}], ids=["chunked", "sized"])
-async def test_a_slow_upload_gives_up_its_worker_and_waits_for_one_at_its_end(stage: Stage, headers) -> None:
-    [pod] = await stage.group("a")
-    pod.agent.work = lambda request: (pod.agent.back if request.body_exists else pod.agent.busy)(request)
-    upload = pod.later("/work", data=slow_body(rest := asyncio.Event()), headers=headers)
-    await eventually(lambda: pod.agent.running == 1)
+async def three_uploads_and_a_run(pod: Pod, headers=None):
+    """Complete more uploads than can get a place, while a run of their kind has the only worker."""
+
+    async def work(request: web.Request) -> web.Response:
+        bodies.append(body := await request.read())
+        if len(bodies) <= 3:
+            await pod.agent.release.wait()
+        return web.Response(body=body)
+
+    pod.agent.work, bodies, rest = work, [], asyncio.Event()
+    uploads = [pod.later("/work", data=slow_body(rest), headers=headers) for _ in range(3)]
+    await eventually(lambda: pod.agent.running == 3)
     await pod.reaches(IN_FLIGHT, 0)
     run = pod.later("/work")
-    await eventually(lambda: pod.agent.running == 2)
+    await eventually(lambda: bodies)
     rest.set()
-    await pod.reaches(QUEUED, 1)
-    assert not upload.done()
+    return [run, *uploads], bodies
+
+
+@pytest.mark.parametrize("headers", [{}, {"Content-Length": "8"}], ids=["chunked", "sized"])
+async def test_a_slow_upload_gives_up_its_worker_and_its_end_keeps_to_the_bound(stage: Stage, headers) -> None:
+    [pod] = await stage.group("a")
+    requests, bodies = await three_uploads_and_a_run(pod, headers)
+    await pod.reaches(IN_FLIGHT, 3)
+    await eventually(lambda: len(bodies) == 3)
+    assert await pod.value(QUEUED) == 1
     pod.agent.release.set()
-    assert ((await run).status, (await upload).text) == (200, "halfrest")
-    await pod.reaches('agent_requests_total{status="success"}', 2)
-    assert (await pod.value("agent_queue_wait_seconds_count"), await pod.value(IN_FLIGHT)) == (2, 0)
+    assert [each.text for each in await asyncio.gather(*requests)] == ["", *["halfrest"] * 3]
+    await pod.reaches('agent_requests_total{status="success"}', 4)
+    assert (await pod.value("agent_queue_wait_seconds_count"), await pod.value(IN_FLIGHT)) == (4, 0)
 
 
 async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_abandoned_one(stage: Stage) -> None:
@@ -94,15 +113,15 @@ async def test_a_kind_of_subscription_that_the_agent_finishes_is_a_run(stage: St
     assert (await pod.request("/echo", json=chat)).status == 504  # an idle connection has no timeout
 
 
-async def test_the_run_timeout_pauses_while_an_upload_waits_for_a_worker(stage: Stage) -> None:
-    [pod] = await stage.group("a", "--run-timeout-seconds=5")
-    pod.agent.work = lambda request: (pod.agent.back if request.body_exists else pod.agent.busy)(request)
-    upload = pod.later("/work", data=slow_body(rest := asyncio.Event()))
-    await eventually(lambda: pod.agent.running == 1)
-    run = pod.later("/work")
-    await eventually(lambda: pod.agent.running == 2)
-    rest.set()
-    assert ((await run).status, (await upload).text) == (504, "halfrest")
+async def test_the_run_timeout_pauses_while_an_upload_waits_for_a_worker() -> None:
+    limiter = WorkerLimiter(0, 0, Metrics(of_process=False), may_start=lambda _: limiter.limit > 0)
+    timed = limiter.lane.request(Signature(1))
+    upload = Upload(limiter, Admission(timed=timed), timed)
+    upload.slowed()
+    asyncio.get_running_loop().call_later(0.3, limiter.resize, 1)
+    async with asyncio.timeout(0.1) as upload.timeout:
+        await upload.completed()
+        assert (limiter.running, upload.timeout.when() is None) == (1, False)
 
 
 async def test_a_pod_with_room_moves_only_known_long_runs_and_none_after_a_request_names_state(stage: Stage) -> None:

@@ -17,7 +17,9 @@ from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
-one_worker = pytest.mark.parametrize("gate", [(*ONE_WORKER, "--queue-size=1")], indirect=True, ids=["one_worker"])
+one_worker = pytest.mark.parametrize(
+    "gate", [(*ONE_WORKER, "--run-path=/chat", "--queue-size=1")], indirect=True, ids=["one_worker"]
+)
 
 
 async def connection_header(session: ClientSession, url: str, method: str = "POST") -> tuple[int, str | None]:

@@ -117,7 +117,19 @@ class Pod(Gate):
             directory,
             *ONE_WORKER,
             *always_runs(
-                "who", "busy", "waits", "health", "flaky", "mcp", "jobs", "cut", "drops", "fails", "headers", "flood"
+                "who",
+                "chat",
+                "busy",
+                "waits",
+                "health",
+                "flaky",
+                "mcp",
+                "jobs",
+                "cut",
+                "drops",
+                "fails",
+                "headers",
+                "flood",
             ),
         )
         self.agent = PodServer(directory.name)

@@ -10,10 +10,11 @@ from agentscaler_runtime.socket_activity import IDLE_SECONDS
 
 QUICK_SECONDS: Final = 1.0
 """A request is *overdue* after this time. A kind is *quick* if its requests take less on average."""
-SETTLE_SECONDS: Final = IDLE_SECONDS + 1.0
+SETTLE_SECONDS: Final = IDLE_SECONDS + 3.0
 """What a connection that can idle gets in addition: the silence that shows it, and time to send a first screen."""
 WARM_UP_SECONDS: Final = 5.0
-"""A kind is tried again if its only request took less than this. A first request often loads code or connects."""
+"""A kind is tried again if its only request took less than this. A first request often loads code or connects.
+The same holds for connections at any time, because a burst of them slows down their first screens."""
 SAMPLES: Final = 10
 
 
@@ -45,7 +46,7 @@ class Kind:
     @property
     def may_be_quick(self) -> bool:
         """Whether a guess is worth it: the kind is new, or one of its latest requests was quick."""
-        bound = WARM_UP_SECONDS if len(self.seconds) == 1 else QUICK_SECONDS
+        bound = WARM_UP_SECONDS if len(self.seconds) == 1 or self.signature.can_idle else QUICK_SECONDS
         return not self.overdue and min(self.seconds, default=0.0) < bound
 
     @property

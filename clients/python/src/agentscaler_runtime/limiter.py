@@ -19,8 +19,6 @@ _RETRY_QUEUE_FULL_SECONDS = 1.0
 _QUICK_QUEUE = 100
 """The room for quick requests in a queue that is full of runs."""
 QUEUE_SECONDS = 30.0
-RETURN_SECONDS = 10.0
-"""If no run starts for this long, one completed upload takes a place. It can hold a thread that the runs wait for."""
 
 
 class HandedOverError(Exception):
@@ -260,12 +258,11 @@ class WorkerLimiter:
     def _serve_returning(self) -> None:
         for timed, waiter in list(self._returning.items()):
             waited_seconds = self._clock() - waiter.arrived_at
-            is_stalled = min(waited_seconds, self._clock() - self._started_at) >= RETURN_SECONDS
             if self._takes_worker(waiter.arrived_at, waits=True):
                 self._start()
                 self._becomes_run(self._aside.pop(timed).admission, waited_seconds)
                 waiter.turn.set_result(None)
-            elif self.lane.admits(timed.kind) or (is_stalled and self.lane.has_place(timed.kind, 1)):
+            elif self.lane.admits_upload(timed.kind):
                 self._pass(timed, waiter)
             if waiter.turn.done():
                 del self._returning[timed]

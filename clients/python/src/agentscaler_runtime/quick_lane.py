@@ -5,7 +5,8 @@ a service whose requests are all quick. A request of a kind that is not known to
 because a pod's first stop or approval is likely to come when the pod is full.
 
 Invariant: a request keeps its place until it ends or has a worker. Wrong guesses of any sort therefore exceed the limit
-by at most `places`. Neither one kind nor all guesses together get the last place.
+by at most `places`. The last place is for a kind without a request in the agent, so kinds that turn slow leave it
+free.
 
 A connection of a kind that falls idle at once needs no place, because the messages of open connections have no limit
 either. Its bound is `CONNECTIONS_PER_SAMPLE` times `SAMPLES` for each kind.
@@ -130,15 +131,16 @@ class QuickLane:
             kind = self.kinds[signature.key] = Kind(signature)
         return Timed(self, kind, client)
 
-    def has_place(self, kind: Kind, most: int) -> bool:
-        """Return whether a place is free, and a kind has fewer than `most` of them."""
-        return len(self._placed) < self.places and sum(each.kind is kind for each in self._placed) < most
+    def admits_upload(self, kind: Kind) -> bool:
+        """Return whether a completed upload may pass, even a long one. It can hold a thread that runs wait for."""
+        few = sum(each.kind is kind for each in self._placed) < FAMILY_GUESSES
+        return self.admits(kind) or (few and len(self._placed) < self.places - 1)
 
     def admits(self, kind: Kind) -> bool:
         """Return whether a request may pass now."""
         if kind.signature.can_idle and kind.is_quick:
             return kind.running < CONNECTIONS_PER_SAMPLE * len(kind.seconds) and self._clock() >= kind.paused_until
-        if not self._is_open_to(kind) or not self.has_place(kind, self.places - 1):
+        if not self._is_open_to(kind) or len(self._placed) >= self.places - bool(kind.running):
             return False
         return kind.is_quick or (not kind.running and self._may_guess(kind, self._placed))
 
@@ -228,7 +230,8 @@ class QuickLane:
         guesses = [each.kind.signature.family for each in placed if each.is_guess]
         if not kind.may_be_quick or self._clock() < self._refused_until[0]:
             return False
-        return len(guesses) < max(self.extra_runs, 1) and guesses.count(kind.signature.family) < FAMILY_GUESSES
+        most = max(self.extra_runs, 0 if kind.signature.has_prompt else 1)  # a likely run needs room for one
+        return len(guesses) < most and guesses.count(kind.signature.family) < FAMILY_GUESSES
 
 
 def _enter(request: Timed, phase: Phase) -> None:

@@ -10,7 +10,9 @@ from agentscaler_runtime.signature import Signature
 _CONTROL_ROUTES = re.compile(
     r"(?:"
     r"/tasks/[^/]+(:cancel|:subscribe|/pushNotificationConfigs)"  # A2A over HTTP+JSON, as its JSON-RPC methods
-    r"|/threads/[^/]+/stream/events"  # a subscription of LangGraph Server, which stays open
+    # LangGraph Server and Agent Development Kit (ADK). These can wait for a run, an embedding or a remote store.
+    r"|/runs(/[^/]+)?/cancel|/store/items/search|/threads/[^/]+/(history|stream/events)"
+    r"|/apps/[^/]+/users/[^/]+/sessions(/[^/]+(/artifacts|/rewind)?)?"
     r"|/gradio_api/stream/[^/]+(/close)?|/socket\.io"  # the packets of an open connection, including its heartbeats
     r")/?\Z"
 )

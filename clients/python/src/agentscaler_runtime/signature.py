@@ -18,6 +18,10 @@ _SELECTORS: Final = frozenset({"method", "operationName", "operation", "type", "
 _MODES: Final = ("background", "blocking", "returnImmediately", "task", "requestState")
 """The members with which OpenAI's API, A2A and MCP ask for an early response, or continue a call. Other options make no
 new kind, because each new kind can cost a wrong guess."""
+_PROMPTS: Final = frozenset(
+    {"prompt", "message", "messages", "input", "inputs", "contents", "query", "question", "text"}
+)
+"""The usual names of a prompt. A request without one, such as `{"stop": true}`, is of another kind than the runs."""
 _GRAPHQL: Final = re.compile(r"\s*+(?:(query|mutation|subscription)[\s\w]*+(?:\([^)]*+\)\s*+)?)?\{\s*+(\w+)")
 _TOOL: Final = re.compile(rb'"params"\s*:\s*\{\s*"name"\s*:\s*"([^"]*)')
 
@@ -30,12 +34,14 @@ class Signature(NamedTuple):
         family: The same for kinds that may differ only in an ID that was not recognized.
         names_operation: Whether the request selects one of several operations of its path.
         can_idle: Whether the request is a WebSocket or a subscription, which stays open without work.
+        has_prompt: Whether the request looks like a run before anything is measured.
     """
 
     key: int
     family: int = 0
     names_operation: bool = False
     can_idle: bool = False
+    has_prompt: bool = False
 
 
 def route_of(path: str) -> str:
@@ -65,8 +71,10 @@ def of_request(method: str, route: str, query: str, header: Callable[[str], str 
     if action := header("next-action"):  # Next.js sends all server actions of a page to one path
         names["action"] = action
     operation, segments = frozenset(names.items()), route.split("/")
-    key, family = hash((method, route, operation, *_modes(members))), hash((*segments[:2], len(segments), operation))
-    return Signature(key, family, bool(names), "subscription" in names)
+    has_prompt = not names and not _PROMPTS.isdisjoint(members)
+    key = hash((method, route, operation, has_prompt, *_modes(members)))
+    family = hash((*segments[:2], len(segments), operation))
+    return Signature(key, family, bool(names), "subscription" in names, has_prompt)
 
 
 def _operation_names(members: Mapping[str, Any], body: bytes) -> dict[str, str]:

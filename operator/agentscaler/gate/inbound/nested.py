@@ -28,8 +28,8 @@ MIN_STALL_SECONDS, MAX_STALL_SECONDS = 20.0, 120.0
 """Between these, the stall time is twice the longest recent run. The maximum needs a run that matches a call."""
 REPEAT_SECONDS: Final = 2.0
 """The stall time after an extra run, until a run ends without help. Each run above the limit doubles it."""
-REJECT_SECONDS: Final = 300.0
-"""The shortest stall before a rejection."""
+REJECT_SECONDS: Final = 660.0
+"""The shortest stall before a rejection. The SDKs of most providers end a healthy, silent call before that."""
 REFUSED_SECONDS: Final = 1800.0
 """How long no extra run starts after the agent has refused one."""
 _SILENT_SECONDS: Final = 5.0

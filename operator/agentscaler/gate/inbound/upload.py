@@ -1,6 +1,6 @@
 """An upload holds no worker while the agent only waits for its client.
 
-The body keeps flowing to the agent, but its end waits for a worker, so the work itself keeps to the limit.
+The body keeps flowing to the agent, but its end needs a worker or a place, so the work itself keeps to the bound.
 """
 
 from __future__ import annotations
