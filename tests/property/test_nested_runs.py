@@ -149,7 +149,7 @@ def test_a_pod_full_of_long_calls_rejects_at_most_one_run(runs, gap_seconds, ans
     async def scenario() -> None:
         pod, tasks = Pod(4, extra_runs=0, calls_are_answered=answered), []
         for _ in range(runs):
-            tasks.append(asyncio.create_task(pod.serve(thinks(600))))
+            tasks.append(asyncio.create_task(pod.serve(thinks(2 * REJECT_SECONDS))))
             await asyncio.sleep(gap_seconds)
         assert (await asyncio.gather(*tasks)).count(False) == rejected
 

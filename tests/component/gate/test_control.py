@@ -44,8 +44,10 @@ async def test_control_traffic_passes_unchanged_and_work_waits(
         busy = asyncio.create_task(http_client.post(f"{gate.url}/back", json=call))
         await eventually(lambda: server.running == 1)
         del server.back
-        runs = [asyncio.create_task(echo(each)) for each in (call, {"prompt": large})]
-        await metric(http_client, gate, "agent_queue_depth", 2)
+        runs = []
+        for each in (call, {"prompt": large}):  # in this order, the call has no run of another kind to pass
+            runs.append(asyncio.create_task(echo(each)))
+            await metric(http_client, gate, "agent_queue_depth", len(runs))
         assert await echo({"jsonrpc": "2.0", "id": 2, "method": "GetTask"}, expect=True)
         assert await echo({"result": large, "jsonrpc": "2.0", "id": 0})
         assert await echo({}, "/tasks/t:cancel")

@@ -120,10 +120,10 @@ async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: 
     try:
         await (site := web.TCPSite(runner, "127.0.0.1", b.listen_port)).start()
         await stage.start([a], pods)
-        await a.occupy()
+        await a.occupy_with("/plain", call := {"jsonrpc": "2.0", "id": 1, "method": "run", "params": {}})
         runs = []
         for name in ("first", "second"):
-            runs.append(a.later(f"/plain?{name}", json={"jsonrpc": "2.0", "id": 1, "method": name, "params": {}}))
+            runs.append(a.later(f"/plain?{name}", json=call | {"id": name}))
             await a.reaches("agent_queue_depth", len(runs))
         may_accept.set()
         await a.reaches('agent_peer_offers_total{outcome="accepted"}', 1)
@@ -133,7 +133,7 @@ async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: 
         await runner.cleanup()
     a.agent.release.set()
     first, _ = await asyncio.gather(*runs)
-    assert first.text == 'POST {"jsonrpc": "2.0", "id": 1, "method": "first", "params": {}}'
+    assert first.text == 'POST {"jsonrpc": "2.0", "id": "first", "method": "run", "params": {}}'
     assert [each.query_string for each in a.agent.seen[1:]] == ["first", "second"]
     assert not any(each.body_exists for each in offers)
     assert await a.value("agent_queue_wait_seconds_count") == 3

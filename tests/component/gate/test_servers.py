@@ -87,7 +87,7 @@ async def test_curl_gets_the_413_of_a_node_agent_that_closes_early(tmp_path: Pat
 
 @needs_node_and_curl
 async def test_clients_accept_a_status_line_that_starts_while_they_are_queued(tmp_path: Path) -> None:
-    gate, upload = Gate(tmp_path, "--workers=1"), tmp_path / "upload"
+    gate, upload = Gate(tmp_path, "--workers=1", "--run-path=/*", "--run-path=/"), tmp_path / "upload"
     upload.write_bytes(bytes(5_000_000))
     async with running(gate, uvicorn(gate)) as session, session.post(f"{gate.url}/stream") as first:
         curl = ["curl", "--silent", "--noproxy", "*", "--header", "Expect:", "--data-binary", f"@{upload}", gate.url]

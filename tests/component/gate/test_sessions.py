@@ -49,7 +49,7 @@ async def test_an_mcp_session_survives_a_scale_out(stage: Stage) -> None:
 async def test_a_run_of_a_session_waits_for_its_pod_while_others_are_free(stage: Stage) -> None:
     a, b = await stage.group("ab")
     session = await initialize(a)
-    await a.occupy()
+    await a.occupy_with("/mcp", CALL)
     runs = [each.later("/mcp", json=CALL, headers=session) for each in (a, b)]
     await a.reaches("agent_queue_depth", 2)
     assert (await a.request("/who")).text == "b"  # a run without a session passes them
@@ -92,7 +92,7 @@ async def test_messages_of_a_legacy_sse_session_reach_its_stream(stage: Stage) -
     async with stage.client.get(f"{a.url}/sse") as stream:
         target = (await stream.content.readuntil(b"\n\n")).split()[-1].decode()
         assert await a.value("agent_sessions") == 1
-        await a.occupy()
+        await a.occupy_with("/messages", CALL)
         long_call = {"method": "tools/call", "params": {"a": "x" * 40_000}, "id": 1, "jsonrpc": "2.0"}
         calls = [a.later(target, json=CALL), b.later(target, json=long_call)]
         await a.reaches("agent_queue_depth", 2)
@@ -183,7 +183,7 @@ async def test_a_cancellation_removes_the_queued_call_that_it_names(stage: Stage
     [a] = stage.create("a")
     await stage.start([a], [])
     session, other = await initialize(a), await initialize(a)
-    await a.occupy()
+    await a.occupy_with("/mcp", CALL)
     named = ((session, 1), (session, 2), (other, 1))
     canceled, *kept = [a.later("/mcp", json=CALL | {"id": number}, headers=each) for each, number in named]
     await a.reaches("agent_queue_depth", 3)
@@ -192,7 +192,7 @@ async def test_a_cancellation_removes_the_queued_call_that_it_names(stage: Stage
     assert ((await canceled).status, await a.value("agent_queue_depth")) == (202, 2)
     a.agent.release.set()
     assert [each.status for each in await asyncio.gather(*kept)] == [200, 200]
-    assert a.agent.count("/mcp") == 2 + 1 + len(kept)
+    assert a.agent.count("/mcp") == 2 + 1 + 1 + len(kept)
 
 
 @pytest.mark.parametrize("path", ["/stateless", "/stateless?events"])
@@ -206,7 +206,7 @@ async def test_tasks_and_request_states_of_a_stateless_mcp_server_reach_their_po
     state = (await send(a, "tools/call", name="requestState"))["requestState"]
     task = (await send(a, "tools/call", name="taskId"))["taskId"]
     assert (await a.value("agent_background_work"), await a.value("agent_sessions")) == (1, 0)
-    await a.occupy()
+    await a.occupy_with("/stateless", CALL | {"params": {"requestState": state}})
     for method in ("tasks/update", "tasks/get"):
         assert [bool(await send(each, method, taskId=task)) for each in (a, b)] == [True, True]
     assert await a.value("agent_background_work") == 0

@@ -150,6 +150,15 @@ class Pod(Gate):
         await eventually(lambda: self.agent.count("/busy") > before)
         return run
 
+    async def occupy_with(self, path: str, message: object) -> None:
+        """Keep the worker busy with a JSON-RPC call, so that other calls of its kind cannot pass as quick requests."""
+        await self.reaches("agent_inflight_requests", 0)
+        before = self.agent.count(path)
+        setattr(self.agent, path[1:], self.agent.busy)
+        self.later(path, json=message)
+        await eventually(lambda: self.agent.count(path) > before)
+        delattr(self.agent, path[1:])
+
     async def value(self, name: str) -> float:
         return (await metrics(self._client, self))[name]
 
