@@ -267,14 +267,15 @@ async def opencode_permissions() -> None:
 
 
 async def use_each_pod(urls: tuple[str, ...], use: Callable[[str, str], Awaitable[None]]) -> None:
-    """Run three clients per pod, first on new gates and then on gates that have timed the requests."""
-    for turn in ("new", "known"):
+    """Run three clients per pod, three times, because a gate keeps the first five runs of a kind in any case."""
+    for turn in range(3):
         Path("release").unlink(missing_ok=True)
-        clients = asyncio.gather(*(use(url, f"{turn}-{number}") for number, url in enumerate(urls * 3)))
-        await until(lambda: count(f"started-{turn}-*") == 3 * len(urls) or clients.done())  # noqa: B023
-        await asyncio.sleep(LONG_SECONDS)
-        release()
-        await clients
+        async with asyncio.TaskGroup() as clients:
+            for number, url in enumerate(urls * 3):  # a burst could delay the scout's reply, which pauses the trial
+                clients.create_task(use(url, f"{turn}-{number}"))
+                await until(Path(f"started-{turn}-{number}").exists)
+            await asyncio.sleep(LONG_SECONDS)
+            release()
 
 
 async def a2a_polls(binding: str, mode: str, *urls: str) -> None:

@@ -28,6 +28,8 @@ class Pod:
         self.agent_port, self.port, self._admin_port = free_port(), free_port(), free_port()
         self.url, self.agent_url = f"http://127.0.0.1:{self.port}", f"http://127.0.0.1:{self.agent_port}"
         self.admin_url = f"http://127.0.0.1:{self._admin_port}"
+        self.settings = directory / f"settings-{self.port}"
+        self.settings.mkdir()
 
     def start(self, server: str, client: str, jobs: int) -> None:
         python = python_command(server, self.directory)
@@ -41,7 +43,7 @@ class Pod:
             "gate",
             *(sys.executable, "-m", "agentscaler", "gate", f"--agent={self.agent_url}"),
             *(f"--listen=127.0.0.1:{self.port}", f"--admin=127.0.0.1:{self._admin_port}"),
-            *(f"--settings-dir={self.directory}", *gate_options),
+            *(f"--settings-dir={self.settings}", *gate_options),
         )
 
     def wait_until_ready(self) -> None:

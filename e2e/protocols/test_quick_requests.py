@@ -121,12 +121,12 @@ def test_a_page_opens_without_a_free_worker(pod: Pod, scenario: str) -> None:
 )
 def test_the_scout_separates_no_client_from_its_state(tmp_path: Path, server: str, scenario: str) -> None:
     tuning = {"generation": 1, "workers": {"maxConcurrent": 16, "trialConcurrent": 12}}
-    (tmp_path / "tuning.json").write_text(json.dumps(tuning))
     python = python_command(server, tmp_path)
     with ExitStack() as stack:
         first, *_ = pods = [Pod(tmp_path, stack) for _ in range(3)]
         peers = "--peers=" + ",".join(f"127.0.0.1:{each.port}" for each in pods)
         for each in pods:
+            (each.settings / "tuning.json").write_text(json.dumps(tuning))
             each.serve([*python, HERE / "servers.py", server, each.agent_port], peers)
         for each in pods:
             each.wait_until_ready()

@@ -143,10 +143,7 @@ def test_lfx_executes_one_run_at_a_time_and_a_failed_stream_counts_as_a_success(
     assert '"event": "error"' in pod.send(f"{flow}/stream", {"input_value": REFUSED}).result().text
     pod.wait_for_metric(SUCCESSES, 1)
 
-    # The failed stream was quick, so the next one would pass the queue if it came last.
-    runs = [pod.send(f"{flow}/{route}", {"input_value": "hello"}) for route in ("run", "stream")]
-    pod.wait_for_metric("agent_inflight_requests", WORKERS)
-    runs.append(pod.send(f"{flow}/run", {"input_value": "hello"}))
+    runs = [pod.send(f"{flow}/{route}", {"input_value": "hello"}) for route in ("run", "stream", "run")]
     pod.wait_for_metric("agent_queue_depth", len(runs) - WORKERS)
     pod.wait(lambda: pod.model.calls, "a model call")
     pod.drain()

@@ -48,7 +48,7 @@ async def expect(admin_url: str, *, running: int, queued: int) -> None:
         raise AssertionError(f"the running and queued runs are {exported()}, not {running, queued}") from None
 
 
-async def fill(admin_url: str, run: Run) -> list[asyncio.Future[object]]:
+async def fill(admin_url: str, run: Run) -> list[asyncio.Task[object]]:
     """Start one long run for each worker."""
     runs = [asyncio.ensure_future(run(name)) for name in NAMES]
     await until(lambda: count("started-run-*") == WORKERS or any(each.done() for each in runs))
