@@ -137,14 +137,13 @@ async def adk_runs() -> None:
             return (await http.request(method, path, json=body or None)).raise_for_status()
 
         async def run(name: str) -> None:
+            await send("POST", f"{sessions}/{name}")
             message = {"role": "user", "parts": [{"text": name}]}
             path = "/run_sse" if int(name) % 2 else "/run"
             response = await send("POST", path, appName="jobs", userId="u", sessionId=name, newMessage=message)
             assert f'"done {name}"' in response.text, response.text
 
         sessions = "/apps/jobs/users/u/sessions"
-        for name in NAMES:
-            await send("POST", f"{sessions}/{name}")
         runs = asyncio.gather(*map(run, NAMES))
         if SCENARIO == "adk-control":
             await all_started()

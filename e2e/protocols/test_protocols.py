@@ -19,8 +19,8 @@ __all__ = ["pod"]
     [
         ("mcp", "mcp-elicitation", WORKERS),
         ("a2a", "a2a-cancel", WORKERS),
-        ("adk", "adk-control", 2 * WORKERS),  # creating a session is a run while the pod has no long runs
-        ("langgraph", "langgraph-control", 2 * WORKERS),  # so is creating a thread
+        ("adk", "adk-control", WORKERS),
+        ("langgraph", "langgraph-control", 2 * WORKERS),  # creating a thread is a run too
     ],
 )
 def test_control_messages_pass_while_all_workers_are_busy(pod: Pod, server: str, client: str, runs: int) -> None:
@@ -56,7 +56,7 @@ def test_adk_runs_are_limited_counted_and_drained(pod: Pod) -> None:
     pod.wait(lambda: pod.metric("agent_queue_depth") == jobs - WORKERS, "the other runs are queued")
     assert pod.metric("agent_inflight_requests") == WORKERS
     pod.drain(jobs, within_seconds=WAIT_TIMEOUT_SECONDS)
-    assert pod.metric('agent_requests_total{status="success"}') == 2 * jobs  # with the sessions, which came first
+    assert pod.metric('agent_requests_total{status="success"}') == jobs
 
 
 def test_a_drain_waits_for_a_silent_run_that_a_langgraph_command_started(pod: Pod) -> None:
