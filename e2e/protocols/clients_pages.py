@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager
 import aiohttp
 import socketio
 from playwright.async_api import async_playwright
-from workers import NAMES, QUEUED, TIMEOUT_SECONDS, busy, expect, fill, metric, release, until
+from workers import LONG_SECONDS, NAMES, QUEUED, TIMEOUT_SECONDS, busy, expect, fill, metric, release, until
 
 URL, ADMIN, SCENARIO, AGENT = sys.argv[1:]
 LABELS = {URL: "with the gate", AGENT: "without the gate"}
@@ -142,6 +142,7 @@ async def chainlit_reconnect(http: aiohttp.ClientSession) -> None:
     depths = await open_tabs(URL)
     falling = {each for each in depths[depths.index(max(depths)) :] if each}
     assert len(falling) <= 3, f"the queue emptied in batches: {depths}"
+    await asyncio.sleep(2 * LONG_SECONDS)  # until the tabs are idle, which no gauge shows for those that are no runs
     await expect(ADMIN, running=0, queued=0)
     assert not any(await open_tabs(URL)), "tabs were queued although the gate has seen that they are idle"
 
