@@ -80,6 +80,9 @@ class Tab:
 
     async def open(self) -> None:
         await self.post("/set-session-cookie", json={"session_id": self.id})
+        await self.connect()
+
+    async def connect(self) -> None:
         auth = {"sessionId": self.id, "clientType": "webapp", "userEnv": "{}"}
         await self.socket.connect(
             self._url, socketio_path="/ws/socket.io", transports=["websocket"], auth=auth, wait_timeout=20
@@ -125,10 +128,10 @@ async def chainlit(http: aiohttp.ClientSession) -> None:
 async def chainlit_reconnect(http: aiohttp.ClientSession) -> None:
     """Open 60 tabs at once, as after a rollout. They must not open in batches that each wait for idle workers."""
 
-    async def open_tabs(url: str) -> list[float]:
+    async def open_tabs(url: str, start: Callable[[Tab], Awaitable[None]] = Tab.open) -> list[float]:
         """Return the queue depths that the gate exported meanwhile."""
         started, depths = time.monotonic(), []
-        tabs = asyncio.gather(*(Tab(http, url).open() for _ in range(60)))
+        tabs = asyncio.gather(*(start(Tab(http, url)) for _ in range(60)))
         await asyncio.sleep(0.2)
         await Tab(http, url).post("/login", data=USER)
         print(f"Login {LABELS[url]}: {time.monotonic() - started - 0.2:.2f} s")
@@ -144,7 +147,8 @@ async def chainlit_reconnect(http: aiohttp.ClientSession) -> None:
     assert len(falling) <= 3, f"the queue emptied in batches: {depths}"
     await asyncio.sleep(2 * LONG_SECONDS)  # until the tabs are idle, which no gauge shows for those that are no runs
     await expect(ADMIN, running=0, queued=0)
-    assert not any(await open_tabs(URL)), "tabs were queued although the gate has seen that they are idle"
+    # Only the sockets, because the workers limit a burst of quick POST requests in a pod without runs.
+    assert not any(await open_tabs(URL, Tab.connect)), "sockets were queued although their kind is known to be idle"
 
 
 async def main() -> None:
