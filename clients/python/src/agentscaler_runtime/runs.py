@@ -38,13 +38,13 @@ class Runs:
         """Return whether a request is a run. A WebSocket is matched only by path, because its method is always GET."""
         if not socket and method not in self.methods:
             return False
-        if not any(_pattern(each).fullmatch(path) for each in self.paths):
+        if not _any_of(*self.paths).fullmatch(path):
             return False
         return socket or _CONTROL_ROUTES.search(path) is None or self.lists(path)
 
     def lists(self, path: str) -> bool:
         """Return whether a path matches a pattern that does not end in `*`."""
-        return any(not each.endswith("*") and _pattern(each).fullmatch(path) for each in self.paths)
+        return _listed(*self.paths).fullmatch(path) is not None
 
     def measures(self, path: str, signature: Signature) -> bool:
         """Return whether the duration of a selected request's kind decides if it is a run."""
@@ -52,5 +52,11 @@ class Runs:
 
 
 @cache
-def _pattern(path: str) -> re.Pattern[str]:
-    return re.compile(".*".join(map(re.escape, path.split("*"))), re.DOTALL)
+def _any_of(*paths: str) -> re.Pattern[str]:
+    patterns = [".*".join(map(re.escape, each.split("*"))) for each in paths]
+    return re.compile("|".join(patterns) if patterns else "(?!)", re.DOTALL)
+
+
+@cache
+def _listed(*paths: str) -> re.Pattern[str]:
+    return _any_of(*(each for each in paths if not each.endswith("*")))
