@@ -61,9 +61,10 @@ def test_server_actions_differ_by_their_header() -> None:
 
 def test_a_listed_path_is_measured_only_for_named_operations() -> None:
     subscription = {"query": "subscription Inbox($id: ID!) { inbox(id: $id) }"}
-    requests = [signature(each) for each in ({"prompt": "Hi"}, subscription, call(name="lookup"))]
+    requests = [signature(each) for each in ({"type": "text", "prompt": "Hi"}, subscription, call(name="lookup"))]
     assert [each.can_idle for each in requests] == [False, True, False]
     assert [Runs(paths=("/*", "/")).measures("/", each) for each in requests] == [False, False, True]
+    assert [each.has_prompt for each in requests] == [True, False, False]
     assert all(Runs().measures("/", each) for each in requests)
 
 

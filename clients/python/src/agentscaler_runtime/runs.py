@@ -48,7 +48,9 @@ class Runs:
 
     def measures(self, path: str, signature: Signature) -> bool:
         """Return whether the duration of a selected request's kind decides if it is a run."""
-        return (signature.names_operation and not signature.can_idle) or not self.lists(path)
+        return not self.lists(path) or (
+            signature.names_operation and not signature.has_prompt and not signature.can_idle
+        )
 
 
 @cache

@@ -19,7 +19,7 @@ _MODES: Final = ("background", "blocking", "returnImmediately", "task", "request
 """The members with which OpenAI's API, A2A and MCP ask for an early response, or continue a call. Other options make no
 new kind, because each new kind can cost a wrong guess."""
 _PROMPTS: Final = frozenset(
-    {"prompt", "message", "messages", "input", "inputs", "contents", "query", "question", "text"}
+    {"prompt", "message", "messages", "input", "inputs", "content", "contents", "query", "question", "text"}
 )
 """The usual names of a prompt. A request without one, such as `{"stop": true}`, is of another kind than the runs."""
 _GRAPHQL: Final = re.compile(r"\s*+(?:(query|mutation|subscription)[\s\w]*+(?:\([^)]*+\)\s*+)?)?\{\s*+(\w+)")
@@ -71,7 +71,7 @@ def of_request(method: str, route: str, query: str, header: Callable[[str], str 
     if action := header("next-action"):  # Next.js sends all server actions of a page to one path
         names["action"] = action
     operation, segments = frozenset(names.items()), route.split("/")
-    has_prompt = not names and not _PROMPTS.isdisjoint(members)
+    has_prompt = names.keys() <= _SELECTORS and not _PROMPTS.isdisjoint(members)  # a GraphQL query is no prompt
     key = hash((method, route, operation, has_prompt, *_modes(members)))
     family = hash((*segments[:2], len(segments), operation))
     return Signature(key, family, bool(names), "subscription" in names, has_prompt)
