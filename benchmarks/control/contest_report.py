@@ -32,6 +32,10 @@ def judge(contests: Sequence[Contest]) -> list[Line]:
         percent = 100 * lost / len(contests)
         text = f"{TITLE}, {arm}: at most {most} % lose to the HPA"
         lines.append(Line(text=text, measured=f"{percent:.1f} % ({lost} of {len(contests)})", met=percent <= most))
+    unpooled = [x for x in contests if x.agent.load.quick_calls and not x.agent.variant.model.quick_calls_use_pool]
+    lost = sum("quick" in each.losses(Arm.TOLD) for each in unpooled)
+    text = f"{TITLE}, told: none loses on quick calls that do not need the agent's pool"
+    lines.append(Line(text=text, measured=f"{lost} of {len(unpooled)}", met=not lost))
     excess = max(each.excess_failures(Arm.UNTOLD) for each in contests)
     text = f"{TITLE}, untold: failed runs at most {EXCESS_POINTS:g} point above the HPA's on every agent"
     lines.append(Line(text=text, measured=f"{excess:.1f} points", met=excess <= EXCESS_POINTS))

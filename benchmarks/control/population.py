@@ -38,7 +38,7 @@ MIN_RUNS = 100
 """Long runs that a load should have at its peak rate, so that its p95 means something."""
 LONGEST = 5.0
 """No run needs more than this multiple of the mean run time."""
-GATE_QUEUE_SIZE = 100
+GATE_QUEUE_SIZE, GATE_LANE_PLACES = 100, 4
 
 
 class Kind(StrEnum):
@@ -94,7 +94,7 @@ class Agent:
     @property
     def without_gate(self) -> Variant:
         """The same pods behind a plain Service, without a worker limit."""
-        model = replace(self.variant.model, workers=MAX_WORKERS, queue_size=inf)
+        model = replace(self.variant.model, workers=MAX_WORKERS, queue_size=inf, lane_places=0)
         return replace(self.variant, routing=Routing.RANDOM, peers=False, model=model)
 
     def operator(self, *, told: bool) -> tuple[Variant, Policy]:
@@ -212,6 +212,7 @@ def _model(rng: Random, kind: Kind, capacity: float, run_seconds: float) -> Serv
         start_up_p95_seconds=40.0,
         quick_seconds=QUICK_SECONDS,
         queue_size=GATE_QUEUE_SIZE,
+        lane_places=GATE_LANE_PLACES,
         has_probe=rng.random() < 0.5,
     )
     if kind not in POOLS:

@@ -80,6 +80,7 @@ def test_all_arms_get_the_same_requests_and_the_hpa_has_no_gate() -> None:
     )
     bare = cases[-1].variant
     assert (bare.routing, bare.model.queue_size, bare.model.workers) == (Routing.RANDOM, inf, 512)
+    assert [case.variant.model.lane_places for case in cases] == [4, 4, 0]
 
 
 @pytest.mark.parametrize(
@@ -107,12 +108,21 @@ def test_the_report_counts_losses_by_kind_and_checks_the_targets() -> None:
     assert [(line.measured, line.met) for line in contest_report.judge(contests)] == [
         ("50.0 % (1 of 2)", False),
         ("0.0 % (0 of 2)", True),
+        ("0 of 0", True),
         ("1.5 points", False),
         ("0.50 x", True),
     ]
     assert "| pool | 1 | 1 (failed 1) | 1.00 | 1.00 | 0 | 1.00 | 1.00 |" in contest_report.markdown(contests)
     [loss] = contest_report.losers(contests)
     assert loss.startswith(f"untold [failed] p95 40/40 s, failed 1.5/0.0 %, pods 4.0/4.0: {first(Kind.POOL).seed} pool")
+
+
+def test_the_target_for_quick_calls_leaves_out_those_that_need_the_pool() -> None:
+    hpa = replace(ROW, long_p95_seconds=40, quick_p95_seconds=0.2, mean_pods=4)
+    rows = {Arm.UNTOLD: [hpa], Arm.TOLD: [replace(hpa, quick_p95_seconds=5)], Arm.HPA: [hpa]}
+    agents = {(x.load.quick_calls > 0, x.variant.model.quick_calls_use_pool): x for x in AGENTS}.values()
+    [line] = (x for x in contest_report.judge([Contest(each, rows) for each in agents]) if "quick" in x.text)
+    assert (len(agents), line.measured, line.met) == (4, "1 of 1", False)
 
 
 def test_every_arm_scales_a_new_service_out() -> None:

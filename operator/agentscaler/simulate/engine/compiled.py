@@ -26,6 +26,7 @@ _CACHED = (
     "draws.py",
     "memory.py",
     "overload.py",
+    "lane.py",
     "routing.py",
     "breaker.py",
     "caches.py",

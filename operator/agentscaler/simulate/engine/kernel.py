@@ -9,14 +9,13 @@ from agentscaler.simulate.engine.breaker import admits, breaker_state
 from agentscaler.simulate.engine.caches import shrink_cache
 from agentscaler.simulate.engine.cohorts import change_horizon, scrape_cohorts
 from agentscaler.simulate.engine.compiled import compiled, inlined
+from agentscaler.simulate.engine.lane import AS_RUN, TAKE_PLACE, WAIT, may_use_lane, runs_in, treatment
 from agentscaler.simulate.engine.lifecycle import conclude, pass_time, share_dependency
 from agentscaler.simulate.engine.memory import reported_memory
 from agentscaler.simulate.engine.overload import accepted_concurrency, queue_room
-from agentscaler.simulate.engine.pods import note_wait, outage_share, pod_event, start_run
-from agentscaler.simulate.engine.routing import NO_POD, REJECT, ready_pods, route
-from agentscaler.simulate.engine.state import State
-
-SHARED = c.MAX_PODS
+from agentscaler.simulate.engine.pods import note_wait, outage_share, pod_event, start_request, start_run
+from agentscaler.simulate.engine.routing import NO_POD, REJECT, ready_pods, receiving_pod, route
+from agentscaler.simulate.engine.state import SHARED, State
 
 
 @inlined
@@ -38,7 +37,7 @@ def push(s: State, q: int, r: int) -> None:
     if after < 0:
         s.queue_tail[q] = r
     s.queue_length[q] += 1
-    s.ints[c.QUEUED_N] += 1
+    s.ints[c.QUEUED_N] += q < c.LANE_QUEUES
 
 
 @inlined
@@ -47,7 +46,7 @@ def pop(s: State, q: int) -> int:
     r = s.queue_head[q]
     s.queue_head[q] = s.behind[r]
     s.queue_length[q] -= 1
-    s.ints[c.QUEUED_N] -= 1
+    s.ints[c.QUEUED_N] -= q < c.LANE_QUEUES
     return int(r)
 
 
@@ -82,7 +81,7 @@ def give_up(s: State, q: int, t: float) -> None:
 def serve_own(s: State, p: int, t: float) -> None:
     """Start requests from a pod's own queue while it has free workers."""
     while s.queue_length[p] > 0 and s.pod_ints[p, c.STATUS] == c.READY:
-        if s.pod_ints[p, c.BUSY] >= s.ints[c.WORKERS]:
+        if runs_in(s, p) >= s.ints[c.WORKERS]:
             return
         r = pop(s, p)
         if admits(s, p, t):
@@ -103,12 +102,39 @@ def serve(s: State, t: float) -> None:
         r = pop(s, SHARED)
         if p == REJECT:
             refuse(s, r, t)
-        elif s.pod_ints[p, c.BUSY] < s.ints[c.WORKERS]:
+        elif runs_in(s, p) < s.ints[c.WORKERS]:
             start_run(s, p, r, t)
         elif s.queue_length[p] < s.constants[c.QUEUE_SIZE] or s.queue_length[p] < queue_room(s, ready_pods(s), t):
             push(s, p, r)
         else:
             overflow(s, r)
+
+
+@inlined
+def submit(s: State, r: int, t: float) -> None:
+    """Start or queue request `r` as a run, unless the queue is full."""
+    queued, size = s.queue_length[SHARED], s.constants[c.QUEUE_SIZE]
+    if queued >= size and queued >= queue_room(s, ready_pods(s), t) * ready_pods(s):
+        overflow(s, r)
+        return
+    push(s, SHARED, r)
+    serve(s, t)
+
+
+@compiled
+def serve_lane(s: State, p: int, t: float) -> None:
+    """Pass on the quick calls that have reached pod `p`, until one has to wait for a place."""
+    q = c.LANE_QUEUES + p
+    while s.queue_length[q] > 0:
+        how = treatment(s, p, t) if s.pod_ints[p, c.STATUS] == c.READY and admits(s, p, t) else AS_RUN
+        if t - s.arrival[s.queue_head[q]] > s.constants[c.GIVE_UP_AFTER]:
+            give_up(s, q, t)
+        elif how == WAIT:
+            return
+        elif how == AS_RUN:
+            submit(s, pop(s, q), t)
+        else:
+            start_request(s, p, pop(s, q), t, how == TAKE_PLACE)
 
 
 @compiled
@@ -133,7 +159,7 @@ def scrape(s: State, t: float) -> None:
             continue
         pass_time(s, p, t)
         scrape_cohorts(s, p, t)
-        runs = s.pod_ints[p, c.BUSY]
+        runs = runs_in(s, p)
         pods += 1
         busy += runs
         if s.pod_ints[p, c.STATUS] == c.READY:
@@ -192,12 +218,12 @@ def arrive(s: State, t: float) -> None:
     """Process the arrival of the next request."""
     r = s.ints[c.ARRIVED]
     s.ints[c.ARRIVED] += 1
-    queued, size = s.queue_length[SHARED], s.constants[c.QUEUE_SIZE]
-    if queued >= size and queued >= queue_room(s, ready_pods(s), t) * ready_pods(s):
-        overflow(s, r)
-        return
-    push(s, SHARED, r)
-    serve(s, t)
+    p = receiving_pod(s, r, t) if may_use_lane(s, r) else NO_POD
+    if p < 0:
+        submit(s, r, t)
+    else:
+        push(s, c.LANE_QUEUES + p, r)
+        serve_lane(s, p, t)
 
 
 @inlined
@@ -237,6 +263,8 @@ def _on_pod_event(s: State, p: int, t: float) -> None:
     if s.ints[c.QUEUED_N] > 0:
         serve_own(s, p, t)
         serve(s, t)
+    if s.queue_length[c.LANE_QUEUES + p] > 0:
+        serve_lane(s, p, t)
 
 
 @compiled

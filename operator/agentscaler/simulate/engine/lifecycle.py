@@ -9,6 +9,7 @@ from agentscaler.simulate.engine.breaker import reset_breaker
 from agentscaler.simulate.engine.caches import clear_cache
 from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.draws import pod_draw
+from agentscaler.simulate.engine.lane import next_overdue
 from agentscaler.simulate.engine.memory import reset_memory, take_samples
 from agentscaler.simulate.engine.overload import PROBE_SECONDS, answer_probes, contend
 from agentscaler.simulate.engine.routing import drop_connections
@@ -75,7 +76,8 @@ def plan(s: State, p: int) -> None:
         for e in range(c.SLOT_TIMES):
             first = min(first, s.slot_times[p, k, e])
     s.pods[p, c.NEXT] = s.pods[p, c.SEEN] + max(first - s.pods[p, c.CLOCK], 0.0) / s.pods[p, c.SPEED]
-    s.pods[p, c.NEXT] = min(s.pods[p, c.NEXT], s.pods[p, c.WARMS_AT])
+    s.pods[p, c.OVERDUE_AT] = next_overdue(s, p) if s.pod_ints[p, c.LANE_CALLS] > 0 else np.inf
+    s.pods[p, c.NEXT] = min(s.pods[p, c.NEXT], s.pods[p, c.WARMS_AT], s.pods[p, c.OVERDUE_AT])
     s.pods[p, c.ABANDON_AT] = np.inf
     if s.constants[c.TIMEOUT] < np.inf and s.pod_ints[p, c.BUSY] > 0:
         arrived = s.arrival[s.slot_ints[p, oldest_run(s, p, False), c.REQUEST]]
@@ -105,6 +107,7 @@ def free_slot(s: State, p: int, k: int) -> None:
     """Remove run `k` from the pod."""
     last = s.pod_ints[p, c.BUSY] - 1
     s.pods[p, c.MEM] -= s.slot_mem[p, k]
+    s.pod_ints[p, c.LANE_CALLS] -= s.slot_ints[p, k, c.IN_LANE]
     if s.slot_ints[p, k, c.POOLED] == 0:
         s.pod_ints[p, c.UNPOOLED] -= 1
     elif s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
@@ -157,6 +160,7 @@ def _begin(s: State, p: int, t: float) -> None:
     s.pod_ints[p, c.BUSY] = 0
     s.pod_ints[p, c.UNCOUNTED] = 0
     s.pod_ints[p, c.REFUSALS] = 0
+    s.pod_ints[p, c.TIMED_CALLS] = 0
     s.pod_ints[p, c.BUSY_SCRAPED] = UNKNOWN
     s.pod_ints[p, c.BUSY_BEFORE] = UNKNOWN
     s.pods[p, c.READY_AT] = t + s.start_up[s.ints[c.STARTS] % len(s.start_up)]

@@ -182,6 +182,8 @@ class ServiceModel:
     """Requests of at most this duration are quick calls."""
     quick_calls_use_pool: bool = False
     """Otherwise they need no place in the pool, and put no load on the resource, the dependency or the provider."""
+    lane_places: int = 0
+    """Quick calls that a gate passes at a time beside its workers. 0: every quick call is a run."""
     resource: Resource = Resource.CPU
     resource_share: float = 0.0
     """Share of its duration for which a single run holds `resource`. Runs slow down gradually as it gets busy."""

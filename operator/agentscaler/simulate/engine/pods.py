@@ -9,6 +9,7 @@ from agentscaler.simulate.engine.breaker import record_call
 from agentscaler.simulate.engine.caches import look_up
 from agentscaler.simulate.engine.cohorts import note_admission
 from agentscaler.simulate.engine.compiled import compiled, inlined
+from agentscaler.simulate.engine.lane import may_use_lane, note_duration, overdue_at
 from agentscaler.simulate.engine.lifecycle import (
     become_ready,
     conclude,
@@ -125,13 +126,48 @@ def _enter_agent(s: State, p: int, k: int, t: float) -> None:
         s.slot_times[p, k, c.END] = s.pods[p, c.CLOCK] + (s.service[r] if outcome == c.OK else REFUSAL_SECONDS)
 
 
+@inlined
+def _count_start(s: State, p: int, wait: float, t: float) -> None:
+    note_wait(s, wait)
+    note_start(s, t)
+    s.counters[p, c.STARTED] += 1
+
+
+@inlined
+def _count_end(s: State, p: int, seconds: float, fate: int) -> None:
+    bucket = np.searchsorted(c.BOUNDS, seconds)
+    s.counters[p, c.COMPLETED] += 1
+    s.counters[p, c.DURATION_SUM] += seconds
+    s.counters[p, c.DURATION + bucket] += 1
+    s.counters[p, c.SUCCESS_DURATION + bucket if fate in (c.DONE, c.DECLINED) else c.ERRORS] += 1
+
+
 @compiled
+def _leave_lane(s: State, p: int, t: float) -> None:
+    """Turn the overdue calls in the pod's quick lane into runs."""
+    pass_time(s, p, t)
+    for k in range(s.pod_ints[p, c.BUSY]):
+        r = s.slot_ints[p, k, c.REQUEST]
+        if s.slot_ints[p, k, c.IN_LANE] == 1 and overdue_at(s, r) <= t:
+            s.slot_ints[p, k, c.IN_LANE] = 0
+            s.pod_ints[p, c.LANE_CALLS] -= 1
+            _count_start(s, p, np.float64(s.wait[r]), t)
+
+
+@inlined
 def start_run(s: State, p: int, r: int, t: float) -> None:
     """Give request `r` a worker of pod `p`."""
+    start_request(s, p, r, t, bool(np.False_))  # For a literal, numba would compile the function a second time.
+
+
+@compiled
+def start_request(s: State, p: int, r: int, t: float, in_lane: bool) -> None:
+    """Give request `r` a worker of pod `p`, or a place in its quick lane."""
     pass_time(s, p, t)
     wait = t - s.arrival[r]
     s.wait[r] = wait
-    note_wait(s, wait)
+    if not in_lane:
+        _count_start(s, p, wait, t)
     if wait > s.constants[c.LATE_AFTER]:
         s.ints[c.LATE] += 1
         if not s.doomed[r]:
@@ -139,12 +175,11 @@ def start_run(s: State, p: int, r: int, t: float) -> None:
     s.fate[r] = c.RUNNING
     s.ints[c.RUNNING_N] += 1
     s.ints[c.SENT_N] += 1
-    s.counters[p, c.STARTED] += 1
     k = s.pod_ints[p, c.BUSY]
     s.pod_ints[p, c.BUSY] = k + 1
     note_admission(s, p, r)
-    note_start(s, t)
-    s.slot_ints[p, k, c.REQUEST] = r
+    s.pod_ints[p, c.LANE_CALLS] += in_lane
+    s.slot_ints[p, k, c.REQUEST], s.slot_ints[p, k, c.IN_LANE] = r, in_lane
     _enter_agent(s, p, k, t)
     trial = s.pod_ints[p, c.BREAKER] != c.CLOSED and s.slot_ints[p, k, c.POOLED] == 1  # Other runs make no call.
     if trial:
@@ -179,10 +214,10 @@ def end_run(s: State, p: int, k: int, t: float, fate: int) -> None:
     """End run `k` with this fate, and pass its place in the agent's pool to the next run."""
     r = s.slot_ints[p, k, c.REQUEST]
     seconds = t - s.arrival[r]
-    bucket = np.searchsorted(c.BOUNDS, seconds)
-    s.counters[p, c.COMPLETED] += 1
-    s.counters[p, c.DURATION_SUM] += seconds
-    s.counters[p, c.DURATION + bucket] += 1
+    if s.slot_ints[p, k, c.IN_LANE] == 0:
+        _count_end(s, p, seconds, fate)
+    if may_use_lane(s, r):
+        note_duration(s, p, seconds - s.wait[r])
     s.world[c.BUSY_SECONDS] += seconds - s.wait[r]
     if fate == c.DONE:
         s.fate[r] = c.DONE
@@ -190,7 +225,6 @@ def end_run(s: State, p: int, k: int, t: float, fate: int) -> None:
         s.ints[c.DONE_N] += 1
     else:
         conclude(s, r, fate)
-    s.counters[p, c.SUCCESS_DURATION + bucket if fate in (c.DONE, c.DECLINED) else c.ERRORS] += 1
     s.pods[p, c.PAGE_CACHE_MB] += s.constants[c.PAGE_CACHE_PER_RUN]
     close_if_queued(s, p, r)
     free_slot(s, p, k)
@@ -268,6 +302,8 @@ def pod_event(s: State, p: int, t: float) -> None:
     if t >= s.pods[p, c.WARMS_AT]:
         pass_time(s, p, t)
         s.pods[p, c.WARMS_AT] = np.inf
+    elif t >= s.pods[p, c.OVERDUE_AT]:
+        _leave_lane(s, p, t)
     elif t >= s.pods[p, c.ABANDON_AT]:
         _abandon(s, p, t)
     else:

@@ -9,6 +9,7 @@ from agentscaler.simulate.engine.breaker import admits
 from agentscaler.simulate.engine.caches import holds
 from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.draws import next_draw, pod_draw, request_draw
+from agentscaler.simulate.engine.lane import runs_in
 from agentscaler.simulate.engine.state import State
 
 NO_POD, REJECT = -1, -2
@@ -27,7 +28,7 @@ def _least_loaded(s: State, t: float, queued: bool) -> int:
         if not admits(s, p, t):
             continue
         admitting = True
-        load = s.pod_ints[p, c.BUSY] + (s.queue_length[p] if queued else 0)
+        load = runs_in(s, p) + (s.queue_length[p] if queued else 0)
         if load < lowest and (queued or load < s.ints[c.WORKERS]):
             best, lowest = p, load
     return REJECT if best == NO_POD and ready and not admitting else best
@@ -69,12 +70,12 @@ def _scout(s: State, t: float) -> int:
 def _among_peers(s: State, least: int, r: int, t: float) -> int:
     """Return the pod that starts request `r`: the scout, the random pod that receives it, or the least loaded one."""
     p = _random_ready(s, request_draw(s, r))
-    runs, preferred = s.pod_ints[p, c.BUSY], s.ints[c.PREFERRED_RUNS]
+    runs, preferred = runs_in(s, p), s.ints[c.PREFERRED_RUNS]
     full = runs >= s.ints[c.WORKERS] or not admits(s, p, t)
-    chosen = least if full or s.pod_ints[least, c.BUSY] < preferred <= runs else p
+    chosen = least if full or runs_in(s, least) < preferred <= runs else p
     if s.ints[c.TRIAL_RUNS] > 0 and t == s.arrival[r]:
         scout = _scout(s, t)
-        if s.pod_ints[scout, c.BUSY] < min(s.ints[c.TRIAL_RUNS], s.ints[c.WORKERS]) and admits(s, scout, t):
+        if runs_in(s, scout) < min(s.ints[c.TRIAL_RUNS], s.ints[c.WORKERS]) and admits(s, scout, t):
             chosen = scout
     if chosen != p:
         s.counters[chosen, c.SHARED_RUNS] += 1
@@ -117,10 +118,18 @@ def _session_pod(s: State, default: int, r: int, t: float) -> int:
     """Return the pod that caches the request's session if it has a free worker, and `default` otherwise."""
     for j in range(s.ints[c.LIVE]):
         p = s.live[j]
-        free = s.pod_ints[p, c.STATUS] == c.READY and s.pod_ints[p, c.BUSY] < s.ints[c.WORKERS]
+        free = s.pod_ints[p, c.STATUS] == c.READY and runs_in(s, p) < s.ints[c.WORKERS]
         if free and holds(s, p, r) and admits(s, p, t):
             return int(p)
     return default
+
+
+@inlined
+def receiving_pod(s: State, r: int, t: float) -> int:
+    """Return the pod whose gate receives request `r` from the load balancer, `NO_POD` or `REJECT`."""
+    if s.constants[c.ROUTING] == c.ROUTE_LEAST_LOADED:
+        return _least_loaded(s, t, True)
+    return _connected_pod(s, r) if s.constants[c.ROUTING] == c.ROUTE_PINNED else _random_ready(s, request_draw(s, r))
 
 
 @inlined
@@ -132,7 +141,7 @@ def route(s: State, r: int, t: float) -> int:
         if p >= 0 and s.constants[c.PEERS] > 0:
             p = _among_peers(s, p, r, t)
     else:
-        p = _random_ready(s, request_draw(s, r)) if routing == c.ROUTE_RANDOM else _connected_pod(s, r)
+        p = receiving_pod(s, r, t)
         # A Service does not know about circuit breakers, so it does not try another pod.
         if p != NO_POD and not admits(s, p, t):
             p = REJECT

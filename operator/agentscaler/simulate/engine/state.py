@@ -12,6 +12,12 @@ Ints = NDArray[np.int64]
 
 MAX_PODS: Final = 1024
 MAX_WORKERS: Final = 512
+"""Maximum number of requests in one pod, including those in its quick lane."""
+SHARED: Final = MAX_PODS
+LANE_QUEUES: Final = SHARED + 1
+"""The index of the shared queue, and of the queue for the quick lane of pod 0."""
+DURATIONS_KEPT: Final = 10
+"""Number of quick calls whose duration a gate remembers."""
 CACHE_PLACES: Final = 12_000_000
 """Capacity of all pods' caches together, in items. Further pods get no cache."""
 CALL_WINDOW: Final = 512
@@ -69,8 +75,9 @@ CLOSED, HALF_OPEN, OPEN = range(3)
     WARMS_AT,  # Infinite once the pod is warm.
     PROBE_AT,
     REFUSED_AT,
+    OVERDUE_AT,  # When the oldest call in the quick lane becomes a run.
     POD_FLOATS,
-) = range(25)
+) = range(26)
 
 # Pods, integers.
 (
@@ -96,14 +103,16 @@ CLOSED, HALF_OPEN, OPEN = range(3)
     POD_IMAGE,
     REFUSALS,
     ENDED_SINCE_REFUSAL,
+    LANE_CALLS,  # The requests among BUSY that are in the quick lane.
+    TIMED_CALLS,
     POD_INTS,
-) = range(23)
+) = range(25)
 
 # Times of a running request on its pod's clock.
 REPLY, PEAK_ON, PEAK_OFF, END, SLOT_TIMES = range(5)
 
 # Integers of a running request.
-REQUEST, OUTCOME, TRIAL, POOLED, SLOT_INTS = range(5)
+REQUEST, OUTCOME, TRIAL, POOLED, IN_LANE, SLOT_INTS = range(6)
 
 # Counters that each pod exports.
 COMPLETED, ERRORS, CALLS_SENT, CALLS_429, CALLS_5XX, CALLS_TIMEOUT, CPU_SECONDS, DURATION_SUM, STARTED = range(9)
@@ -256,8 +265,10 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     COLD_SECONDS,
     COLD_PACE,
     QUEUE_SIZE,
+    QUICK_SECONDS,
+    LANE_PLACES,
     CONSTANTS,
-) = range(50)
+) = range(52)
 
 # Settings of a breaker. A window of 0 seconds counts the last `MIN_CALLS` calls instead.
 THRESHOLD, OPEN_FOR, WINDOW, MIN_CALLS, TRIALS, BREAKER_FIELDS = range(6)
@@ -314,10 +325,12 @@ class State(NamedTuple):
     slot_mem: Floats
     call_times: Floats
     call_bad: NDArray[np.uint8]
+    quick_durations: Floats
+    """Ring buffer of the durations of each pod's last quick calls."""
     queue_head: Ints
     queue_tail: Ints
     queue_length: Ints
-    """One queue for each pod, and the shared one at the end."""
+    """One queue for each pod, then the shared one, then one for the quick lane of each pod."""
     live: Ints
     """Indexes of the existing pods, oldest first."""
     world: Floats
@@ -388,9 +401,10 @@ def empty(
         slot_mem=np.zeros((pods, MAX_WORKERS)),
         call_times=np.zeros((pods, CALL_WINDOW)),
         call_bad=np.zeros((pods, CALL_WINDOW), np.uint8),
-        queue_head=np.full(pods + 1, -1, np.int64),
-        queue_tail=np.full(pods + 1, -1, np.int64),
-        queue_length=np.zeros(pods + 1, np.int64),
+        quick_durations=np.zeros((pods, DURATIONS_KEPT)),
+        queue_head=np.full(LANE_QUEUES + pods, -1, np.int64),
+        queue_tail=np.full(LANE_QUEUES + pods, -1, np.int64),
+        queue_length=np.zeros(LANE_QUEUES + pods, np.int64),
         live=np.zeros(pods, np.int64),
         world=world,
         ints=np.zeros(WORLD_INTS, np.int64),

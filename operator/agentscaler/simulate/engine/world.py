@@ -82,9 +82,10 @@ class World:
             connections=variant.connections,
         )
         self.warm_up_pod_seconds = 0.0
+        self._max_workers = c.MAX_WORKERS - variant.model.lane_places
         self._scale_in = SCALE_IN[scale_in]
         ints, world = self.state.ints, self.state.world
-        ints[c.WORKERS] = ints[c.NEW_WORKERS] = variant.model.workers
+        ints[c.WORKERS] = ints[c.NEW_WORKERS] = min(variant.model.workers, self._max_workers)
         ints[c.PREFERRED_RUNS] = ints[c.NEW_PREFERRED_RUNS] = c.MAX_WORKERS
         world[c.HORIZON] = world[c.NEW_HORIZON] = DEFAULT_HORIZON_SECONDS
         self.breaker = breaker
@@ -147,7 +148,7 @@ class World:
             float(s.world[c.NEW_CACHE_MB]) if orders.cache_bytes is None else orders.cache_bytes / MEGABYTE,
         )
         if new != (int(s.ints[c.NEW_WORKERS]), self.breaker, float(s.world[c.NEW_CACHE_MB])):
-            s.ints[c.NEW_WORKERS] = min(new[0], c.MAX_WORKERS)
+            s.ints[c.NEW_WORKERS] = min(new[0], self._max_workers)
             s.world[c.NEW_CACHE_MB] = new[2]
             self.breaker = new[1]
             if self.breaker is not None:
@@ -230,3 +231,4 @@ def _describe_agent(values: Floats, model: ServiceModel) -> None:
     values[c.SLOW_POD_SHARE], values[c.SLOW_POD_PACE] = model.slow_pod_share, model.slow_pod_speed
     values[c.COLD_SECONDS], values[c.COLD_PACE] = model.cold_seconds, model.cold_speed
     values[c.QUEUE_SIZE] = model.queue_size
+    values[c.QUICK_SECONDS], values[c.LANE_PLACES] = model.quick_seconds, model.lane_places
