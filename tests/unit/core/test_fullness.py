@@ -283,6 +283,16 @@ def test_quick_calls_that_bypass_the_pool_do_not_hide_its_ceiling():
     assert ceiling_after(exports_quick=True) == 4
 
 
+@pytest.mark.parametrize(("signals", "ceiling"), [({"peer_links": 12}, None), ({}, 4)])
+def test_fewer_quick_calls_in_the_fullest_pod_are_no_ceiling_if_gates_move_runs(signals, ceiling):
+    world, quick = loop(), (Level(4, 30, 180.0), Level(16, 10, 60.0))
+    both = (Level(4, 40, 180.0 + 10.0), Level(16, 40, 60.0 + 30.0))
+    for _ in range(20):
+        cohort = Cohort(world.now, world.now + 15, both, 1440.0 + 46.0, quick, 1440.0)
+        world.tick(replace(observe(world.now + 15, **signals), cohort=cohort, counts_cohorts=True), seconds=15)
+    assert world.state.capacity.ceiling == ceiling
+
+
 def test_quick_calls_do_not_shorten_the_horizon():
     buckets = ((0.05, 0.9), (60.0, 0.9), (120.0, 1.0))
     observation = replace(observe(service_time=9.0), service_buckets=buckets, counts_cohorts=True)
