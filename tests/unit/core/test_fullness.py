@@ -204,11 +204,15 @@ def test_the_service_is_planned_for_the_proven_runs_and_only_the_scout_tries_mor
     assert (decision.preferred_runs, decision.trial_runs, decision.settings.replicas) == (16, 26, 4)
 
 
-@pytest.mark.parametrize("missing", ["peer_links", "probe_rate"], ids=["no shared queue", "earlier gates"])
-def test_without_a_scout_the_service_tries_one_pod_fewer(missing):
+@pytest.mark.parametrize(
+    "signals",
+    [{"peer_links": Health.EMPTY}, {"probe_rate": Health.EMPTY}, {"shared_run_rate": 0.0}],
+    ids=["no shared queue", "earlier gates", "no run moves"],
+)
+def test_without_a_scout_the_service_tries_one_pod_fewer(signals):
     world = loop(proven=16.0, replicas=20)
     for _ in range(40):
-        pods = hold(world, 1, runs=120 / world.target.replicas, **{missing: Health.EMPTY}).settings.replicas
+        pods = hold(world, 1, runs=120 / world.target.replicas, **signals).settings.replicas
         world.target = replace(world.target, replicas=pods, ready_replicas=pods)
     assert pods == 7, "8 pods would keep 120 runs within 16 per pod"
 

@@ -63,14 +63,21 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
     trusted, current, ready = trusted_runs(ctx), ctx.current.replicas, ctx.serving_pods
     load = max(min(each.lasting, each.load) if each.jumped else each.lasting for each in ctx.state.work)
     need = replicas_for(load, trusted)
-    # Gates have a scout since the version in which they began to count probes.
-    if ctx.value(SignalName.PEER_LINKS) is None or ctx.value(SignalName.PROBE_RATE) is None:
+    if not _has_scout(ctx):
         need = max(need - 1, replicas_for(load, SEPARATE_STEP * trusted)) if _may_try(ctx) else need
     else:  # as for the workers, scale-in leaves twice the headroom of scale-out, so that noise moves no pods
         spare = min(turnover * sqrt(load), load / 4)
         need = max(replicas_for(load + spare, trusted), min(replicas_for(load + 2 * spare, trusted), current))
     forecast = replicas_for(ctx.state.work[-1].lasting, _next_step(trusted))
     return min(max(need, forecast), max(GROWTH * ready, ready + MIN_ADDED, current))
+
+
+def _has_scout(ctx: DecisionContext) -> bool:
+    """Return whether gates send runs to a scout. They send none in a service that may keep state in memory."""
+    # Gates have a scout since the version in which they began to count probes.
+    if ctx.value(SignalName.PEER_LINKS) is None or ctx.value(SignalName.PROBE_RATE) is None:
+        return False
+    return ctx.serving_pods <= 1 or ctx.value(SignalName.SHARED_RUN_RATE) != 0
 
 
 def _may_try(ctx: DecisionContext) -> bool:
