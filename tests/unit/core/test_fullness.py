@@ -297,6 +297,15 @@ def test_fewer_quick_calls_in_the_fullest_pod_are_no_ceiling_if_gates_move_runs(
     assert world.state.capacity.ceiling == ceiling
 
 
+def test_quick_calls_that_slow_down_show_a_ceiling_if_gates_move_runs():
+    world, quick = loop(), (Level(4, 30, 180.0), Level(16, 30, 138.0))
+    both = (Level(4, 40, 180.0 + 10.0), Level(16, 40, 138.0 + 10.0))
+    for _ in range(20):
+        cohort = Cohort(world.now, world.now + 15, both, 1725.0 + 26.0, quick, 1725.0)
+        world.tick(replace(observe(world.now + 15, peer_links=12), cohort=cohort, counts_cohorts=True), seconds=15)
+    assert world.state.capacity.ceiling == 4
+
+
 def test_quick_calls_do_not_shorten_the_horizon():
     buckets = ((0.05, 0.9), (60.0, 0.9), (120.0, 1.0))
     observation = replace(observe(service_time=9.0), service_buckets=buckets, counts_cohorts=True)

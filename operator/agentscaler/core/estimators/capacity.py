@@ -201,8 +201,8 @@ def _with_curves(ctx: DecisionContext, old: Capacity, cohort: Cohort) -> Capacit
     """Update both curves. Quick calls hide a ceiling if they bypass the pool, and reveal it if they wait there."""
     before = old.curve if curve.is_usable(old.curve) else curve.assumed(old.proven_concurrency, old.ceiling)
     # Gates move runs to the scout, but not quick calls. With its smaller share of those, the scout would seem slow.
-    has_peers = ctx.value(SignalName.PEER_LINKS) is not None
-    pairs = [(before, curve.update(before, cohort.without_quick_runs() if has_peers else cohort))]
+    apart = bool(cohort.quick) and ctx.value(SignalName.PEER_LINKS) is not None
+    pairs = [(before, curve.update(before, cohort.only_quick_runs() if apart else cohort))]
     if curve.is_usable(old.long_curve) or cohort.quick:
         long = old.long_curve if curve.is_usable(old.long_curve) else Curve(before.scores)
         pairs.append((long, curve.update(long, cohort.without_quick_runs())))

@@ -56,6 +56,10 @@ class Cohort:
             self.quick_squares + later.quick_squares,
         )
 
+    def only_quick_runs(self) -> Cohort:
+        """Return the runs that `without_quick_runs` leaves out."""
+        return Cohort(self.start, self.end, self.quick, self.quick_squares)
+
     def without_quick_runs(self) -> Cohort:
         """Return the runs that take most of the worker time."""
         levels = _sum(self.levels, self.quick, -1.0)
