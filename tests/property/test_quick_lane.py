@@ -215,8 +215,8 @@ def test_one_long_run_does_not_hide_an_overload_of_quick_requests():
     play(scenario())
 
 
-@pytest.mark.parametrize("durations", [[2], [0.01, 60]], ids=["cold start", "outlier"])
-def test_one_slow_request_does_not_make_a_kind_wait(durations):
+@pytest.mark.parametrize("durations", [[2], [0.01, 60], [0.01] * 10 + [8] * 12], ids=["cold start", "outlier", "stall"])
+def test_a_passing_slowness_does_not_make_a_kind_wait(durations):
     async def scenario():
         pod = Pod(2)
         await pod.fill(2)

@@ -28,6 +28,7 @@ class Kind:
         waiting: How many wait to start.
         running: How many the agent is executing.
         overdue: How many of those are overdue.
+        was_quick: Whether all of a full set of durations have ever been quick.
         paused_until: Until then, they do not start above the limit, because the agent has refused one there.
     """
 
@@ -36,6 +37,7 @@ class Kind:
     waiting: int = 0
     running: int = 0
     overdue: int = 0
+    was_quick: bool = False
     paused_until: float = -math.inf
 
     @property
@@ -45,14 +47,22 @@ class Kind:
 
     @property
     def may_be_quick(self) -> bool:
-        """Whether a guess is worth it: the kind is new, or one of its latest requests was quick."""
+        """Whether a guess is worth it: the kind is new, or has been quick.
+
+        A stall of the agent makes every kind slow. Without guesses, a full pod would not see that it is over.
+        """
         bound = WARM_UP_SECONDS if len(self.seconds) == 1 or self.signature.can_idle else QUICK_SECONDS
-        return not self.overdue and min(self.seconds, default=0.0) < bound
+        return not self.overdue and (self.was_quick or min(self.seconds, default=0.0) < bound)
 
     @property
     def keeps_workers(self) -> bool:
         """Whether a quick request could wait long for the workers that this kind has or gets."""
         return bool(self.overdue) or self.signature.can_idle or not self.is_quick
+
+    def record(self, seconds: float) -> None:
+        """Record the duration of a request."""
+        self.seconds.append(seconds)
+        self.was_quick = self.was_quick or (len(self.seconds) == SAMPLES and max(self.seconds) < QUICK_SECONDS)
 
     def stop_idling(self) -> None:
         """Note that the agent has finished a subscription of this kind. Its silence was work, so it is a plain run."""

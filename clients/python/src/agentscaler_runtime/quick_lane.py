@@ -211,7 +211,7 @@ class QuickLane:
         now, kind, status = self._clock(), request.kind, request.status
         seconds = kind.work_seconds(now - request.started_at)
         if seconds >= QUICK_SECONDS or (status is not None and status < 400):  # a quick error proves nothing
-            kind.seconds.append(seconds)
+            kind.record(seconds)
         elif status in (429, 503) and is_full and request.phase is Phase.PASSING:
             kind.paused_until = now + (REFUSED_GUESS_SECONDS if request.is_guess else PAUSE_SECONDS)
             if request.is_guess:
