@@ -39,7 +39,7 @@ class Admission(NamedTuple):
 
     def of_run(self, route: str, client: str, context: object, timed: Timed | None = None) -> "Admission":
         """Return this admission with what the proxy knows about one run."""
-        return Admission(*self[:5], route, client, context, timed)
+        return self._replace(route=route, client=client, context=context, timed=timed)
 
 
 ORDINARY: Final = Admission()
