@@ -225,6 +225,21 @@ def test_a_passing_slowness_does_not_make_a_kind_wait(durations):
     play(scenario())
 
 
+def test_steady_quick_calls_pass_again_within_seconds_of_a_stall():
+    async def scenario():
+        pod, calls = Pod(2), []
+        await pod.fill(10)
+        for number in range(200):
+            calls.append(pod.send("lookup", 8 if 50 <= number < 54 else 0.05))  # those in the agent hang
+            await asyncio.sleep(0.2)
+        waits = await asyncio.gather(*calls)
+        assert None not in waits
+        assert max(waits[65:]) > 1
+        assert set(waits[150:]) == {0}
+
+    play(scenario())
+
+
 def test_quick_errors_do_not_make_a_kind_quick():
     async def scenario():
         pod = Pod(2)

@@ -69,6 +69,7 @@ class Kind:
         if self.signature.can_idle:
             self.signature = self.signature._replace(can_idle=False)
             self.seconds.clear()
+            self.was_quick = False
 
     def work_seconds(self, open_seconds: float) -> float:
         """Return the part of a request's time that counts as its duration."""
