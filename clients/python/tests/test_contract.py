@@ -43,6 +43,9 @@ def test_every_series_is_exported_from_the_start() -> None:
     for name, (kind, _, labels, at_start, _) in rows().items():
         family = families[name]
         assert family.type == kind, name
+        if at_start == "absent":
+            assert not family.samples, name
+            continue
         label, allowed = label_values(labels)
         seen: dict[str | None, set[str]] = {}
         for each in family.samples:

@@ -152,6 +152,8 @@ class _Gate:
     async def start_inbound(self, agent: Agent, address: Address) -> tuple[Inbound, Group | None]:
         options, stack, runtime, registry = self.options, self.stack, self.runtime, self.runtime.metrics.registry
         await stack.enter_async_context(agent)
+        runtime.metrics.open_calls.count = self.work.background.calls_of_runs
+        runtime.metrics.open_calls.is_up = lambda: agent.listens
         await stack.enter_async_context(bypass.watched(options.agent, registry))
         identity = ascii((address, options.agent, options.peers, options.settings_dir))
         journal = Journal(identity) if options.peers else None

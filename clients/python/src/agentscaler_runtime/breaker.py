@@ -109,7 +109,8 @@ class CircuitBreaker(Circuit):
         """
         epoch = self._take_call()
         try:
-            result = await func()
+            with self._metrics.open_calls.call():
+                result = await func()
         except Exception as error:
             kind = None
             try:

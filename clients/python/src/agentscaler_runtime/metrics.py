@@ -17,6 +17,7 @@ from prometheus_client.registry import Collector
 from agentscaler_runtime.cohort_metrics import CohortCollector, SharedCohortCounters
 from agentscaler_runtime.cohorts import Cohorts
 from agentscaler_runtime.memory import resident_bytes
+from agentscaler_runtime.open_calls import OpenCalls
 from agentscaler_runtime.settings import MeasurementSettings
 
 CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4
@@ -45,6 +46,7 @@ class Metrics:
     Attributes:
         registry: The registry that holds the metrics.
         cohorts: The source of the cohort counters.
+        open_calls: The source of the counters of open calls. Only their series do not exist from the start.
     """
 
     def __init__(self, registry: CollectorRegistry | None = None, *, of_process: bool = True) -> None:
@@ -111,6 +113,7 @@ class Metrics:
             self.upstream_calls.labels(outcome)
         for kind in ("429", "5xx", "timeout"):
             self.upstream_errors.labels(kind)
+        self.open_calls = OpenCalls(self.registry)
         self.cohorts = Cohorts(MeasurementSettings().horizon_seconds)
         self.registry.register(CohortCollector(self.cohorts))
         self._shared_cohorts = None if self._shared is None else SharedCohortCounters(self.cohorts, self._shared)

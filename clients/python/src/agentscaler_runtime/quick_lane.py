@@ -123,6 +123,11 @@ class QuickLane:
         # A copy, because a metrics server may read from another thread.
         return sum(each.waiting for each in list(self._present) if each.waiting and self.expects_place(each))
 
+    @property
+    def is_passing(self) -> bool:
+        """Whether a request has a place and has not become a run."""
+        return any(each.phase is Phase.PASSING for each in self._placed)
+
     def request(self, signature: Signature, client: str = "") -> Timed:
         """Return a new request of a kind."""
         try:

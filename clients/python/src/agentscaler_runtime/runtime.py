@@ -22,6 +22,7 @@ from agentscaler_runtime.errors import CircuitOpenError, RejectedError, RejectRe
 from agentscaler_runtime.limiter import WorkerLimiter
 from agentscaler_runtime.memory import MemoryBudget, MemoryGate, cgroup_budget, give_back, resident_bytes
 from agentscaler_runtime.metrics import Metrics, shared_directory
+from agentscaler_runtime.open_calls import is_in_run
 from agentscaler_runtime.pod import Pod, joined
 from agentscaler_runtime.provider import Provider
 from agentscaler_runtime.quick_lane import Timed
@@ -282,12 +283,15 @@ class Runtime:
         reservation_of_run.set(reservation)
         run = Run(wait_seconds, admission.timed)
         admitted = self.metrics.cohorts.start(self._running_elsewhere, wait_seconds)
-        status, timed = "error", admission.timed
+        status, timed, is_open, outer_run = "error", admission.timed, True, is_in_run.get()
+        is_in_run.set(lambda: is_open)
         self._limiter.lane.untimed_runs += timed is None
         try:
             yield run
             status = "error" if run.failed else "success"
         finally:
+            is_open = False
+            is_in_run.set(outer_run)
             reservation_of_run.set(outer)
             self.breaker.cancel_reservation(reservation)
             self._limiter.lane.untimed_runs -= timed is None
@@ -461,6 +465,8 @@ class Runtime:
         running = self._limiter.running + self._running_elsewhere
         self._gate.measure(running)
         self._limiter.tick()
+        # The calls of a quick request cannot be told from those of runs, so the time in which one passes is left out.
+        self.metrics.open_calls.sample(0 if self._limiter.lane.is_passing else self.running, self._running_elsewhere)
         self.metrics.refresh()
         self.metrics.share_cohorts()
         shut_since = self._gate.shut_since

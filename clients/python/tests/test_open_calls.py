@@ -1,0 +1,55 @@
+"""The counters of open provider calls."""
+
+import asyncio
+from pathlib import Path
+
+from prometheus_client import CollectorRegistry
+
+from agentscaler_runtime import Runtime
+from agentscaler_runtime.open_calls import WARM_UP_SECONDS, OpenCalls
+
+
+class Sampled:
+    def __init__(self) -> None:
+        self.now, self.registry = 0.0, CollectorRegistry()
+        self.calls = OpenCalls(self.registry, lambda: self.now)
+        self.calls.sample(0)
+
+    def spend(self, seconds: float, runs: int, calls: int, elsewhere: int = 0) -> list[tuple[str, float]]:
+        """Return the level and the value of each series, with those of the runs first."""
+        self.now += seconds
+        self.calls.count = lambda: calls
+        self.calls.sample(runs, elsewhere)
+        samples = (each for family in self.registry.collect() for each in family.samples)
+        return [(each.labels["concurrency"], each.value) for each in samples if each.name.endswith("_total")]
+
+
+def test_time_counts_at_the_level_of_the_pod_after_the_warm_up() -> None:
+    pod = Sampled()
+    assert pod.spend(WARM_UP_SECONDS, 7, 4) == []
+    assert pod.spend(2, 7, 4) == [("8", 14), ("8", 8)]
+    assert pod.spend(5, 0, 4) == [("8", 14), ("8", 8)]
+    assert pod.spend(1, 2, 0, elsewhere=500) == [("8", 14), ("128", 2), ("8", 8), ("128", 0)]
+
+
+def test_an_agent_that_has_never_called_has_no_series() -> None:
+    assert Sampled().spend(2 * WARM_UP_SECONDS, 7, 0) == []
+
+
+def test_the_warm_up_begins_when_the_agent_is_up() -> None:
+    pod = Sampled()
+    pod.calls.is_up = lambda: pod.now > 100
+    assert pod.spend(100, 1, 1) == pod.spend(WARM_UP_SECONDS, 1, 1) == []
+    assert pod.spend(1, 1, 1)
+
+
+async def test_only_the_calls_of_open_runs_count(tmp_path: Path) -> None:
+    async with Runtime(settings_directory=tmp_path) as runtime, runtime.provider("outside").call():
+        count, done = runtime.metrics.open_calls.count, asyncio.Event()
+        async with runtime.run(), runtime.provider("inside").call():
+            outlasting = asyncio.create_task(runtime.breaker.call(done.wait))
+            await asyncio.sleep(0)
+            assert count() == 2
+        assert count() == 0
+        done.set()
+        await outlasting
