@@ -38,6 +38,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             {"sizing.trial.trusted_replicas": Returns(1)},
             (_POOL_BURST, _RANDOM_POOLS),
         ),
+        Ablation("open provider calls", {"estimators.knee.update": Argument(0)}, (_RANDOM_ASYNC, _RANDOM_POOLS)),
         Ablation("the scout", {"sizing.trial.trial_runs": Returns(None)}, (_RANDOM_ASYNC,)),
         Ablation(
             "the direct signs of a full pod", {"estimators.fullness.learn_fullness": Argument(1)}, (_RANDOM_FULL,)

@@ -21,7 +21,7 @@ from agentscaler.simulate.engine.model import Variant
 from agentscaler.simulate.policies import make
 from agentscaler.simulate.run import Case, prepare, simulate
 from agentscaler.simulate.score import Row
-from benchmarks.control.loads import AnyLoad, calls, draw
+from benchmarks.control.loads import AnyLoad, calls, draw, steps
 
 PROCESSES = 2
 FOLDER = Path(agentscaler.__file__).parent
@@ -140,7 +140,7 @@ def rows_of(group: Group) -> list[Row]:
 
 def case_of(group: Group) -> Case:
     """Return the workload and its clairvoyant cost, which is cached separately because variants share it."""
-    trace = draw(group.load, group.seed)
+    trace = replace(draw(group.load, group.seed), steps=steps() if group.variant.calls else None)
     case = prepare(trace, group.variant, group.seed, calls(), reference=False)
     if not group.clairvoyant:
         return case

@@ -22,16 +22,20 @@ and p95 are geometric means of the ratios to the HPA. One agent can lose for sev
 LOSING_PERCENT = {Arm.UNTOLD: 10, Arm.TOLD: 2}
 EXCESS_POINTS = 1.0
 COST_RATIO = 0.8
+SEEN, UNSEEN, LONG = "calls seen", "calls unseen", ", runs of a minute or more"
+GROUP_PERCENT = {SEEN: 12, SEEN + LONG: 15}
 
 
 def judge(contests: Sequence[Contest]) -> list[Line]:
     """Check the targets."""
     lines = []
-    for arm, most in LOSING_PERCENT.items():
-        lost = sum(bool(each.losses(arm)) for each in contests)
-        percent = 100 * lost / len(contests)
-        text = f"{TITLE}, {arm}: at most {most} % lose to the HPA"
-        lines.append(Line(text=text, measured=f"{percent:.1f} % ({lost} of {len(contests)})", met=percent <= most))
+    targets = [(f"{arm}", arm, contests, most) for arm, most in LOSING_PERCENT.items()]
+    targets += [(f"untold, {name}", Arm.UNTOLD, _groups(contests)[name], most) for name, most in GROUP_PERCENT.items()]
+    for name, arm, found, most in (each for each in targets if each[2]):
+        lost = sum(bool(each.losses(arm)) for each in found)
+        percent = 100 * lost / len(found)
+        text = f"{TITLE}, {name}: at most {most} % lose to the HPA"
+        lines.append(Line(text=text, measured=f"{percent:.1f} % ({lost} of {len(found)})", met=percent <= most))
     unpooled = [x for x in contests if x.agent.load.quick_calls and not x.agent.variant.model.quick_calls_use_pool]
     lost = sum("quick" in each.losses(Arm.TOLD) for each in unpooled)
     text = f"{TITLE}, told: none loses on quick calls that do not need the agent's pool"
@@ -44,12 +48,19 @@ def judge(contests: Sequence[Contest]) -> list[Line]:
     return [*lines, Line(text=text, measured=f"{cost:.2f} x", met=cost <= COST_RATIO)]
 
 
+def _groups(contests: Sequence[Contest]) -> dict[str, list[Contest]]:
+    """Group the agents by whether their provider calls are seen, and by the length of their runs."""
+    seen, unseen = ([x for x in contests if bool(x.agent.variant.calls) is each] for each in (True, False))
+    long_seen, long_unseen = ([x for x in each if x.agent.load.run_seconds >= 60] for each in (seen, unseen))
+    return {SEEN: seen, SEEN + LONG: long_seen, UNSEEN: unseen, UNSEEN + LONG: long_unseen}
+
+
 def markdown(contests: Sequence[Contest]) -> str:
-    """Render one row for each kind of agent, and one for all."""
+    """Render one row for each kind of agent, for each group, and for all."""
     heads = ["kind", "agents", *(f"{arm}: {name}" for arm in LOSING_PERCENT for name in ("lose", "pods", "p95"))]
     lines = [table_row(heads), table_row(["---"] * len(heads))]
     kinds = {kind.value: [each for each in contests if each.agent.kind is kind] for kind in Kind}
-    for name, found in (kinds | {"all": list(contests)}).items():
+    for name, found in (kinds | _groups(contests) | {"all": list(contests)}).items():
         if found:
             lines.append(table_row([name, str(len(found)), *(x for arm in LOSING_PERCENT for x in _cells(found, arm))]))
     return "\n".join(lines)

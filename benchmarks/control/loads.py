@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+import csv
+import gzip
 from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+
+import numpy as np
 
 from agentscaler.simulate.engine.state import Floats
 from agentscaler.simulate.engine.workload import measured_calls
@@ -11,6 +17,7 @@ from agentscaler.simulate.traces.recording import Trace
 from agentscaler.simulate.traces.suite import Load
 from benchmarks.control.natures import Nature
 from benchmarks.control.profiles import Profile
+from benchmarks.traces.sessions import MAX_TOOL_SECONDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,3 +49,16 @@ def draw(load: AnyLoad, seed: int) -> Trace:
 def calls() -> Floats | None:
     folder = suite.folder()
     return None if folder is None else measured_calls(folder)
+
+
+def steps() -> Floats | None:
+    """Return the tool waits and call times of the recorded coding agents, in their order."""
+    folder = suite.folder()
+    return None if folder is None or calls() is None else _steps(folder)
+
+
+@cache
+def _steps(folder: Path) -> Floats:
+    with gzip.open(folder / "agent_calls.csv.gz", "rt") as file:
+        rows = [row for row in csv.DictReader(file) if row["kind"] == "tool" and row["sub"] == "0"]
+    return np.array([(min(float(row["think_s"]), MAX_TOOL_SECONDS), float(row["api_s"])) for row in rows])

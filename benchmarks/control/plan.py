@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from agentscaler.simulate.engine.model import MemoryDistribution, Routing, StartUp, Variant, Workers
 from benchmarks.control.bars import Bar
 from benchmarks.control.cells import Entry
+from benchmarks.control.population import CODING
 
 OURS = Entry("agentscaler", "agentscaler")
 FIXED_BREAKER = Entry("agentscaler, fixed breaker", "agentscaler-fixed-breaker")
@@ -66,6 +67,13 @@ PARTS = (
         headline=True,
     ),
     Part("shared-free", "Shared queue, free workers", FREE, (OURS, HPA_BY_HAND, HPA), Bar(cost=0.66), headline=True),
+    Part(
+        "shared-calls",
+        "Shared queue, free workers, visible calls",
+        replace(FREE, calls=CODING),
+        (OURS,),
+        Bar(cost=0.66),
+    ),
 )
 MORE = (
     Part(

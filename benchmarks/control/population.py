@@ -10,7 +10,9 @@ from random import Random
 from agentscaler.api.spec import parse_spec
 from agentscaler.core.model.policy import Policy
 from agentscaler.policy.resolve import resolve
+from agentscaler.simulate.engine.call_sequence import SHORT_RUN_SECONDS
 from agentscaler.simulate.engine.model import (
+    Calls,
     Dependency,
     Refusal,
     Resource,
@@ -39,6 +41,7 @@ MIN_RUNS = 100
 LONGEST = 5.0
 """No run needs more than this multiple of the mean run time."""
 GATE_QUEUE_SIZE, GATE_LANE_PLACES = 100, 4
+CHAT, CODING, RESEARCH = Calls(), Calls(tool_seconds=20, replays=True), Calls(tool_seconds=4, fan_out_share=0.4)
 
 
 class Kind(StrEnum):
@@ -95,7 +98,7 @@ class Agent:
     def without_gate(self) -> Variant:
         """The same pods behind a plain Service, without a worker limit."""
         model = replace(self.variant.model, workers=MAX_WORKERS, queue_size=inf, lane_places=0)
-        return replace(self.variant, routing=Routing.RANDOM, peers=False, model=model)
+        return replace(self.variant, routing=Routing.RANDOM, peers=False, calls=None, model=model)
 
     def operator(self, *, told: bool) -> tuple[Variant, Policy]:
         """Return the service and the policy of a manifest. If `told`, it states the capacity of the first image."""
@@ -120,11 +123,13 @@ class Agent:
         parts = (
             f"{self.seed} {self.kind}" + (f" of {capacities}" if self.capacities[0] < inf else ""),
             variant.dependency and f"serves {variant.dependency.concurrency}",
+            variant.dependency and variant.dependency.is_provider and "as the provider",
             f"{self.shape} up to {peak:.0f} runs of {load.run_seconds:.0f} s",
             "shareQueue" if variant.peers else "plain Service",
             model.cpu_limit_cores < inf and f"CPU limit {model.cpu_limit_cores:g}",
             model.has_probe and ("probe in pool" if model.probes_use_pool else "probe"),
             load.quick_calls and ("quick calls in pool" if model.quick_calls_use_pool else "quick calls"),
+            *_described(variant.calls),
             model.quota_share and "quota",
             model.slow_pod_share and "slow pods",
             model.cold_seconds and "cold pods",
@@ -162,7 +167,29 @@ def agent(seed: int) -> Agent:
         pool = round(capacities[1]) if kind in POOLS else None
         share = 1 / capacities[1] if kind in RESOURCES else model.resource_share
         variant = replace(variant, rollout=Rollout(rng.uniform(0.4, 0.6) * seconds, pool, share))
-    return Agent(seed, kind, capacities, shape, load, variant)
+    return Agent(seed, kind, capacities, shape, load, _with_calls(rng, variant, run_seconds))
+
+
+def _with_calls(rng: Random, variant: Variant, run_seconds: float) -> Variant:
+    """Draw how runs call their provider. A third of the agents have no `gate.providers`."""
+    if rng.random() < 1 / 3:
+        return variant
+    calls = replace(
+        rng.choice((CHAT, CODING, RESEARCH)),
+        set_up_seconds=rng.choice((0.0, 0.0, 3.0)) * min(run_seconds / SHORT_RUN_SECONDS, 1.0),
+        silent_share=rng.choice((0.0, 0.0, 0.2)),
+        wave_factor=rng.choice((1.0, 1.0, 1.7)),
+        wave_seconds=rng.uniform(300, 1200),
+    )
+    dependency = variant.dependency and replace(variant.dependency, is_provider=rng.random() < 0.5)
+    return replace(variant, calls=calls, dependency=dependency)
+
+
+def _described(calls: Calls | None) -> tuple[object, ...]:
+    if calls is None:
+        return ("calls unseen",)
+    style = "coding" if calls.replays else "research" if calls.fan_out_share else "chat"
+    return style, calls.silent_share and "runs without calls", calls.wave_factor > 1 and "varying provider"
 
 
 def _log_uniform(rng: Random, low: float, high: float) -> float:

@@ -8,6 +8,7 @@ from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.open_calls import CallLevel
 from agentscaler.core.model.policy import (
     Behavior,
     BreakerPolicy,
@@ -118,8 +119,9 @@ def observations(draw: st.DrawFn, now: float) -> Observation:
     met = sorted(random.sample(LEVELS, random.randrange(6)))
     levels = tuple(Level(each, runs := random.uniform(0, load) + 1, runs * random.uniform(0, 7)) for each in met)
     cohort = Cohort(now - random.uniform(0, 60), now, levels, random.uniform(0, 50 * load))
+    calls = tuple(CallLevel(each, random.uniform(0, 60 * each), random.uniform(0, 100)) for each in met)
     counted = random.choice([True, True, False, None])
-    return Observation(now, signals, cohort=cohort if counted else None, counts_cohorts=counted)
+    return Observation(now, signals, cohort=cohort if counted else None, counts_cohorts=counted, calls=calls)
 
 
 @st.composite

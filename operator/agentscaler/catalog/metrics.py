@@ -61,6 +61,9 @@ class CohortMetrics:
     quick_log_speed: Metric
     quick_squares: Metric
     """The same three counters for the quick runs alone. Not all pods export them."""
+    run_seconds: Metric
+    call_seconds: Metric
+    """The counters of open calls, which are read in the same windows. A level has series once it has been reached."""
 
 
 OF_PEERS: Final = frozenset(

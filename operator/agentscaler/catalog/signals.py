@@ -70,6 +70,8 @@ CONTRACT: Final = Metrics(
         counter("agent_cohort_quick_runs_total"),
         counter("agent_cohort_quick_log_speed_total"),
         counter("agent_cohort_quick_log_speed_squares_total"),
+        counter("agent_open_run_seconds_total"),
+        counter("agent_open_call_seconds_total"),
     ),
     memory=(gauge("container_memory_working_set_bytes", *_REAL_CONTAINERS), gauge("process_resident_memory_bytes")),
     cpu=(counter("container_cpu_usage_seconds_total", *_REAL_CONTAINERS), counter("process_cpu_seconds_total")),

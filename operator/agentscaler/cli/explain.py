@@ -13,7 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.catalog.signals import CATALOGUE, ESSENTIAL
-from agentscaler.cli.explain_capacity import capacity_rows, curve_chart
+from agentscaler.cli.explain_capacity import calls_chart, capacity_rows, curve_chart, unseen_calls_rows
 from agentscaler.cli.formatting import (
     DASH,
     age,
@@ -214,6 +214,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
         "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
         "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e), *_queue(e), *_provider(e)]),
         "Learned": _labelled(_learned(e, e.state)) if e.state is not None else [],
+        "Open provider calls by concurrency": calls_chart(e.state.capacity) if e.state is not None else [],
         "Run time by concurrency": curve_chart(e.state.capacity) if e.state is not None else [],
         TITLE: size_lines(e.size) if e.size is not None else [],
         "Conditions": [_conditions(e, full=full)],
@@ -319,7 +320,8 @@ def _learned(e: Explanation, state: ControllerState) -> list[tuple[str, str]]:
     """Describe what the operator has measured about the service."""
     startup, footprint = state.startup, state.footprint
     default = "" if startup.seen_at else " (assumed; no pod start has been measured yet)"
-    rows = [("Memory per run", _run_memory(footprint.run_bytes))]
+    rows = list(unseen_calls_rows(state.capacity, {each.limit for each in e.limits or ()}))
+    rows.append(("Memory per run", _run_memory(footprint.run_bytes)))
     if footprint.run_bytes and footprint.excess_bytes >= max(footprint.run_bytes, _MIN_SPIKE_BYTES):
         rows.append(("Memory spike", f"up to {format_bytes(footprint.excess_bytes)} more than expected in one pod"))
     if state.pod_limit.most_workers < PodLimit.most_workers:

@@ -516,7 +516,7 @@ class Collector:
                 pods = leaving.get(request.uid, NO_DEPARTURES)
                 seen = continuity.without_gap(seen, request.required, pods_left=pods.listed <= pods.terminating)
             if found := counted.get(request.uid):
-                seen = replace(seen, cohort=found.cohort, counts_cohorts=found.counts_cohorts)
+                seen = replace(seen, cohort=found.cohort, counts_cohorts=found.counts_cohorts, calls=found.calls)
             observations[request.uid] = seen
         return observations
 

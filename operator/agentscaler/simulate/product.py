@@ -13,6 +13,7 @@ from agentscaler.core.estimators.capacity import lowest_ceiling
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.open_calls import CallLevel
 from agentscaler.core.model.policy import (
     BreakerPolicy,
     CachePolicy,
@@ -28,6 +29,7 @@ from agentscaler.core.model.settings import Breaker
 from agentscaler.core.model.state import ControllerState, Sample, Startup
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.simulate.engine import state as c
+from agentscaler.simulate.engine.call_sequence import CALL_MEDIAN_SECONDS
 from agentscaler.simulate.engine.model import MEGABYTE, RESILIENCE4J, Variant, Workers
 from agentscaler.simulate.engine.scrape import COUNTERS, View
 from agentscaler.simulate.engine.state import Floats
@@ -135,6 +137,8 @@ class Agentscaler:
         self._has_peers, self._has_rollout = variant.has_peers, variant.rollout is not None
         self._counted: tuple[Floats, Floats] | None = None
         self._counted_at = 0.0
+        self._sees_calls = variant.calls is not None
+        self._call_counters = [np.zeros((len(LEVELS), c.CALL_COUNTERS))] * 2
 
     def _with_overrides(self, policy: Policy) -> Policy:
         if not self.tune_breaker:
@@ -235,7 +239,17 @@ class Agentscaler:
         # As in a cluster, it is unknown whether the pods have the counters while none of them reports.
         counts = None if busy is None else bool(self.counts_cohorts)
         cohort = self._cohort(view, now) if self.counts_cohorts else None
-        return Observation(self.epoch + now, signals, self._buckets, cohort=cohort, counts_cohorts=counts)
+        calls = self._calls(view) if self._sees_calls else ()
+        if calls:  # the kernel counts only the first call of a run
+            ending = sum(each.call_seconds for each in calls) / self.interval_seconds / CALL_MEDIAN_SECONDS
+            fresh(SignalName.UPSTREAM_CALL_RATE, signals[SignalName.UPSTREAM_CALL_RATE].value or ending)
+        return Observation(self.epoch + now, signals, self._buckets, cohort=cohort, counts_cohorts=counts, calls=calls)
+
+    def _calls(self, view: View) -> tuple[CallLevel, ...]:
+        """Return the increase of the counters of open calls, one pass late."""
+        old, new = self._call_counters
+        self._call_counters = [new, view.call_counters()]
+        return tuple(CallLevel(level, *row) for level, row in zip(LEVELS, (new - old).tolist(), strict=True) if row[0])
 
     def _cohort(self, view: View, now: float) -> Cohort | None:
         """Return the increase of the cohort counters since the previous pass."""

@@ -5,8 +5,9 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler.core.model import cohort
+from agentscaler.core.model import cohort, open_calls
 from agentscaler_runtime import MeasurementSettings, cohorts
+from agentscaler_runtime.open_calls import WARM_UP_SECONDS
 from tests.support.gate.peers_stage import Stage, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
@@ -19,6 +20,7 @@ SQUARES = "agent_cohort_log_speed_squares_total"
 def test_the_runtime_and_the_core_agree_on_the_constants() -> None:
     assert (cohorts.LEVELS, cohorts.MAX_SPEED) == (cohort.LEVELS, cohort.MAX_SPEED)
     assert cohorts.QUICK_SPEED == cohort.QUICK_SPEED
+    assert open_calls.WARM_UP_SECONDS == WARM_UP_SECONDS
     assert MeasurementSettings().horizon_seconds == cohort.DEFAULT_HORIZON_SECONDS
 
 

@@ -12,6 +12,7 @@ from aiohttp import web
 
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.open_calls import CallLevel
 from agentscaler.signals.cohort_reader import MAX_WINDOWS
 from agentscaler.signals.collector import Collector
 from harness.prometheus import Prometheus
@@ -71,6 +72,18 @@ def add_quick_pod(stage: Stage, pod: str, count: Count = steady, level: str = "2
                 )
 
 
+def add_calls(stage: Stage, pod: str, level: int, count: Count = steady) -> None:
+    """Add the counters of a level at which the pod has one open call."""
+    labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod, "concurrency": str(level)}
+    for name, factor in (("run", level), ("call", 1)):
+        stage.series(
+            f"agent_open_{name}_seconds_total",
+            labels,
+            lambda offset, factor=factor: (seconds := count(PAST - offset)) and float(factor * seconds),
+            first=PAST,
+        )
+
+
 BAD_QUICK: Final[dict[str, dict[str, Any]]] = {
     "quick-nan": {"log_speed": nan},
     "quick-falling": {"runs": -1},
@@ -98,6 +111,11 @@ def url() -> Iterator[str]:
     add_pod(stage, pod_name("two", number=1))
     for workload, count in SPOILED.items():
         add_pod(stage, pod_name(workload, number=1), count)
+        add_calls(stage, pod_name(workload), 2)
+        add_calls(stage, pod_name(workload), 8, SPOILED["new"])
+        add_calls(stage, pod_name(workload, number=1), 4, count)
+    add_calls(stage, pod_name("two"), 2)
+    add_calls(stage, pod_name("two"), 4, lambda ago: ago)
     add_pod(stage, pod_name("mixed"))
     add_quick_pod(stage, pod_name("mixed", number=1))
     add_quick_pod(stage, pod_name("mixed", number=2), SPOILED["overtaken"])
@@ -143,6 +161,15 @@ async def test_pods_are_summed_by_level(signals: Collector) -> None:
 @pytest.mark.parametrize("workload", [*SPOILED, "removed"])
 async def test_pod_with_a_reset_or_without_one_end_is_left_out(signals: Collector, workload: str) -> None:
     assert (await observe(signals, workload)).cohort == ONE_POD
+
+
+@pytest.mark.parametrize("workload", SPOILED)
+async def test_open_calls_include_a_new_level_but_no_new_or_reset_pod(signals: Collector, workload: str) -> None:
+    assert (await observe(signals, workload)).calls == (CallLevel(2, 30.0, 15.0), CallLevel(8, 80.0, 10.0))
+
+
+async def test_a_falling_counter_makes_the_open_calls_unknown(signals: Collector) -> None:
+    assert (await observe(signals, "two")).calls == ()
 
 
 async def test_quick_runs_come_from_the_pods_that_count_them_and_had_no_reset(signals: Collector) -> None:

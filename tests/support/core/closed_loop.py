@@ -23,6 +23,7 @@ from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, MAX_S
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.leak import PodMemory
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.open_calls import WARM_UP_SECONDS, CallLevel
 from agentscaler.core.model.policy import QuantileObjective
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
@@ -32,6 +33,8 @@ from agentscaler_runtime.cohorts import MAX_WAIT_SHARE
 MIB, EPOCH, HOUR = 2**20, 1_800_000_000.0, 3600.0
 BUCKETS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 120, 300, 600)
 QUEUE_LENGTH, LATE_SECONDS = 100, 5.0
+STEP_SECONDS = 23.0
+"""The duration of a provider call and the tool call after it."""
 
 
 @dataclass
@@ -64,6 +67,8 @@ class Agent:
     """Share of the runs that fail for reasons of their own, which only the metrics show."""
     image: str = "agent:1"
     counts_cohorts: bool = True
+    calling: float = 0.0
+    """Share of its time in which a run that makes progress has a provider call open; 0 if the calls are unseen."""
 
 
 @dataclass(slots=True, eq=False)
@@ -286,6 +291,10 @@ class Service:
             return
         progress = self.step * min(shared_speed, min(agent.cores, agent.cpu_limit or inf) / (busy * agent.cpu))
         self._counters["cpu"] += busy * agent.cpu * progress
+        if agent.calling and pod.running and self.now > pod.ready + WARM_UP_SECONDS:
+            sums = self._calls[LEVELS[min(bisect_left(LEVELS, len(pod.running)), len(LEVELS) - 1)]]
+            sums[0] += self.step * len(pod.running)
+            sums[1] += progress * sum(run.remaining / STEP_SECONDS % 1 < agent.calling for run in runs[:busy])
         for run in runs[:busy]:
             run.remaining -= progress
         rest, counters = self.step / 2, self._counters
@@ -358,6 +367,7 @@ class Service:
     def _start_cohort(self) -> None:
         self._cohort_start, self._squares = self.epoch + self.now, 0.0
         self._speeds: dict[int, list[float]] = defaultdict(list)
+        self._calls: dict[int, list[float]] = defaultdict(lambda: [0.0, 0.0])
 
     def _decide(self) -> None:
         now, agent = self.now, self.agent
@@ -447,7 +457,8 @@ class Service:
         now, counts = self.epoch + self.now, self.agent.counts_cohorts
         levels = tuple(Level(level, float(len(each)), sum(each)) for level, each in sorted(self._speeds.items()))
         cohort = Cohort(self._cohort_start, now, levels, self._squares) if counts else None
-        return Observation(now, signals, buckets, (), self._rate_window, cohort, counts)
+        calls = tuple(CallLevel(level, *sums) for level, sums in sorted(self._calls.items()))
+        return Observation(now, signals, buckets, (), self._rate_window, cohort, counts, calls)
 
     def _rate(self, name: Any, window: float) -> float:
         scrapes = ceil(max(window, self._rate_window) / self.scrape)

@@ -4,7 +4,8 @@
 
 Invariant: the service is planned only for the trusted runs. Pods admit more, so the evidence keeps coming.
 
-`fullness` and `curve` find ceilings, and `proof` raises the proven concurrency.
+`knee` finds both from open provider calls. Run times are slower, but need no visible calls: `curve` finds ceilings, and
+`proof` raises the proven concurrency. `fullness` finds ceilings from direct signs.
 """
 
 from __future__ import annotations
@@ -12,13 +13,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import StrEnum
 from itertools import repeat
-from math import ceil, inf, sqrt
+from math import ceil, exp, inf, sqrt
 from typing import NamedTuple
 
-from agentscaler.core.estimators import cohorts, curve, fullness, proof, provider
+from agentscaler.core.estimators import cohorts, curve, fullness, knee, proof, provider
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
+from agentscaler.core.model.open_calls import WARM_UP_SECONDS
 from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.state import RECENT_SECONDS, Capacity, Curve, Sample
 from agentscaler.core.model.values import last_result, replace
@@ -35,6 +37,8 @@ PAUSE_HORIZONS, PAUSE_GROWTH, MAX_PAUSE_SECONDS = 4.0, 3.0, 6 * 3600.0
 """Trials stop for this many horizons when they confirm a ceiling or runs fail. Each further pause is longer."""
 DOUBT_SECONDS = 45.0
 """The shortest time between two reductions of the assumption, in which new pods can show their effect."""
+CALLS_SECONDS, MIXED_CALLS_SECONDS = 1800.0, 20.0
+"""The evidence from open calls fades over the first time, or over the second while it may come from old pods."""
 FAILED_RUNS = 1.5
 """Trials stop if this many runs fail in the metrics window, beyond twice the usual share."""
 
@@ -44,6 +48,7 @@ class Source(StrEnum):
 
     TOLD = "told"
     ASSUMED = "assumed"
+    CALLS = "calls"
     PROOF = "proof"
     CURVE = "curve"
     REFUSALS = "refusals"
@@ -70,6 +75,8 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
     """Yield the ceiling that each kind of evidence shows."""
     if capacity.accepted is not None and 1 <= capacity.accepted.value < inf:
         yield Ceiling(int(capacity.accepted.value), int(capacity.accepted.value), Source.REFUSALS)
+    if found := capacity.knee.ceiling:
+        yield Ceiling(found, ceil(STEP * found) + 1, Source.CALLS)
     # Both signs can have other causes than runs, so they yield to run times: CPU use in part, and probes wholly.
     proven, cpu, probes = capacity.proven_concurrency, capacity.cpu.full_at, capacity.probes.full_at
     if cpu is not None and 0 < cpu < inf:
@@ -105,6 +112,7 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
     default = min(proven + proof.chance(capacity.proof, proven) * (DEFAULT_WORKERS - proven), DEFAULT_WORKERS)
     assumed = capacity.assumed_concurrency or (0 if told else default)
     lower = (
+        Known(capacity.knee.runs, Source.CALLS),
         Known(proven, Source.PROOF),
         Known(told, Source.TOLD),
         Known(ceil(assumed), Source.ASSUMED),
@@ -112,6 +120,7 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
     )
     upper = [Known(each.runs, each.source) for each in ceilings(capacity)]
     upper += [] if capacity.ceiling else [Known(each, Source.CURVE) for each in suspected_ceilings(capacity)]
+    upper += [Known(capacity.knee.runs, Source.CALLS)] if capacity.knee.is_suspected else []
     found = min([*upper, max(lower, key=lambda each: each.runs)], key=lambda each: each.runs)
     bounded = max(min(found.runs, policy.usual_max if policy.mode is Mode.AUTO else found.runs), policy.min, 1)
     is_default = found.runs >= bounded and policy.usual_max < policy.max
@@ -133,15 +142,21 @@ def ceiling(ctx: DecisionContext) -> int | None:
 
 
 def worker_cap(ctx: DecisionContext) -> int | None:
-    """Return the most workers that the ceilings allow, or None if there is no ceiling."""
-    return min((each.admitted for each in ceilings(ctx.state.capacity)), default=None)
+    """Return the most workers that the ceilings allow, or None if there is no ceiling.
+
+    Runs without calls may only be in long tools. They are therefore held back only while other pods can take them.
+    """
+    found = (x for x in ceilings(ctx.state.capacity) if x.source is not Source.CALLS or fullness.can_add_pods(ctx))
+    return min((each.admitted for each in found), default=None)
 
 
 def most_workers(ctx: DecisionContext) -> int:
     """Return the maximum workers while pods can be added. Runs that pile up because they are slow are no burst."""
     policy, capacity = ctx.policy.workers, ctx.state.capacity
     is_burst = ctx.state.backlog is None and any(each.queued for each in ctx.state.work)
-    runs = max(capacity.proven_concurrency, capacity.assumed_concurrency or 0.0) if is_burst else 0.0
+    runs = (
+        max(capacity.proven_concurrency, capacity.knee.runs, capacity.assumed_concurrency or 0.0) if is_burst else 0.0
+    )
     return int(min(max(policy.usual_max, BURST_FACTOR * runs), policy.max))
 
 
@@ -149,7 +164,7 @@ def has_no_slack(ctx: DecisionContext) -> bool:
     """Return whether pods are planned for all the runs that they can serve, as with a pool of known size."""
     found, policy = lowest_ceiling(ctx.state.capacity), ctx.policy.workers
     if found is not None and ceiling(ctx):
-        return found.source in {Source.CURVE, Source.REFUSALS}
+        return found.source in {Source.CALLS, Source.CURVE, Source.REFUSALS}
     return policy.mode is Mode.AUTO and policy.initial == policy.max
 
 
@@ -168,7 +183,7 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
         capacity = _with_proof(ctx, _with_curves(ctx, capacity, cohort), cohort.without_quick_runs())
     if counted is not None:
         capacity = replace(capacity, counted=counted, horizon_seconds=cohorts.horizon(ctx) if counted else None)
-    capacity = _with_doubts(ctx, capacity)
+    capacity = _with_doubts(ctx, _with_calls(ctx, capacity))
     if _fails_unusually(ctx) and not is_paused(capacity, ctx.now):
         capacity = _paused(ctx, capacity)
         if not provider.is_failing(ctx):  # the agent may have changed, so old evidence must not outvote new evidence
@@ -195,6 +210,19 @@ def _complete_cohort(ctx: DecisionContext, capacity: Capacity) -> Cohort | None:
     if cohort is None or not cohort.levels or cohort.start < capacity.mixed_until:
         return None
     return cohort if cohorts.is_complete(ctx, cohort) else None
+
+
+def _with_calls(ctx: DecisionContext, old: Capacity) -> Capacity:
+    running = ctx.amount(SignalName.IN_FLIGHT)
+    # Held calls and the pauses between retries say nothing about the pod.
+    if provider.is_failing(ctx) or not (ctx.observation.calls or (running and old.knee.runs)):
+        return old
+    is_mixed = ctx.now < old.mixed_until + 2 * WARM_UP_SECONDS
+    keep = exp(-ctx.elapsed / (MIXED_CALLS_SECONDS if is_mixed else CALLS_SECONDS))
+    new = knee.update(old.knee, ctx.observation.calls, keep)
+    # Pods whose calls are no longer seen could never disprove a ceiling.
+    is_lost = running > new.runs and not is_mixed and not knee.has_calls(new)
+    return replace(old, knee=replace(new, runs=0, ceiling=None) if is_lost else new)
 
 
 def _with_curves(ctx: DecisionContext, old: Capacity, cohort: Cohort) -> Capacity:
@@ -323,9 +351,10 @@ def _for_image(ctx: DecisionContext) -> Capacity:
         proven_concurrency=min(old.proven_concurrency, 1.0),
         proof=(),
         assumed_concurrency=assumed if assumed > (ctx.policy.workers.initial or DEFAULT_WORKERS) else None,
-        mixed_until=mixed_until if old.curve.points or old.mixed_until else 0.0,
+        mixed_until=mixed_until if old.curve.points or old.knee.levels or old.mixed_until else 0.0,
         curve=Curve(),
         long_curve=Curve(),
+        knee=replace(old.knee, runs=old.knee.ceiling or int(old.knee.runs / STEP)),
         pause=None,
         accepted_seconds=0.0,
     )

@@ -59,7 +59,7 @@ def _unloaded_seconds(ctx: DecisionContext) -> float:
     """Return the latency without the waiting that is measured or still plausible."""
     capacity, mean = ctx.state.capacity, _concurrency(ctx)
     busy = mean + NOISE_SIGMAS * sqrt(mean)  # what the slowest few percent of the runs meet
-    harmless = ceiling(ctx) or (max(capacity.proven_concurrency, 1.0) if capacity.counted else busy)
+    harmless = ceiling(ctx) or (max(capacity.proven_concurrency, capacity.knee.runs, 1.0) if capacity.counted else busy)
     slowdown = busy / harmless if busy > harmless else 1.0
     return (ctx.amount(SignalName.LATENCY) - ctx.amount(SignalName.QUEUE_WAIT)) / slowdown
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from agentscaler.core.model.cohort import Cohort
+from agentscaler.core.model.open_calls import CallLevel
 
 RATE_SECONDS = 60.0
 """The window of the shortest rates."""
@@ -138,6 +139,8 @@ class Observation:
     """The newest cohort, which may repeat or overlap an earlier one; None if it is unknown."""
     counts_cohorts: bool | None = None
     """Whether any pod exports the cohort counters; None if that is unknown."""
+    calls: tuple[CallLevel, ...] = ()
+    """The increase of the counters of open calls since the last pass, in ascending order; empty if it is unknown."""
 
     def plausible(self) -> Observation:
         """Return the observation with absurdly large signals marked Invalid, and absurdly small ones set to zero."""

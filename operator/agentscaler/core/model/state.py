@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.leak import NO_CLIMB, Climb, Leak, Replacement
+from agentscaler.core.model.open_calls import NO_CALLS, Knee
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.usage import UNMEASURED, Usage
 from agentscaler.core.model.values import replace
@@ -206,6 +207,7 @@ class Capacity:
     curve: Curve = Curve()
     long_curve: Curve = Curve()
     """The curve without the quick runs. It is empty until there have been some."""
+    knee: Knee = NO_CALLS
     pause: Sample | None = None
     """When trials of a higher concurrency last stopped, and for how many seconds."""
     accepted: Sample | None = None

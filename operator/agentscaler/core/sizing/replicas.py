@@ -35,7 +35,7 @@ from agentscaler.core.model.values import last_result, replace
 from agentscaler.core.model.wording import counted
 from agentscaler.core.sizing.proposal import Proposal, replicas_for
 from agentscaler.core.sizing.trial import trusted_replicas
-from agentscaler.core.sizing.workers import background_runs_per_pod, effective_workers, planned_runs
+from agentscaler.core.sizing.workers import background_runs_per_pod, effective_workers, lasting_workers, planned_runs
 
 RESERVE, RESERVE_WITHOUT_QUEUE = 0.03, 0.12
 """Scale-out starts when spare capacity is less than this share of the load. The first value makes fewer runs late,
@@ -199,7 +199,7 @@ def slots(ctx: DecisionContext, work: Work) -> float:
 
 def _for_separate_queues(ctx: DecisionContext, work: Work) -> float:
     """Return the slots at which each pod keeps the queue-wait objective on its own, or 0 if the pods share a queue."""
-    concurrency = safe_concurrency(ctx, effective_workers(ctx, ctx.current.workers))
+    concurrency = safe_concurrency(ctx, lasting_workers(ctx, ctx.current.workers))
     return 0.0 if concurrency is None else work.lasting / concurrency * planned_runs(ctx, ctx.current.workers)
 
 

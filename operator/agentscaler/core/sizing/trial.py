@@ -1,7 +1,8 @@
 """Sizing below any ceiling: the service keeps the pods for the trusted runs, and one pod's worth of it tries more.
 
 With a shared queue, one pod, the scout, takes new runs first, up to the next step. Without one, the load balancer fills
-all pods alike, so the service runs with one pod fewer instead.
+all pods alike, so the service runs with one pod fewer instead. If its calls are seen, a mistake shows soon, so all
+its pods may be somewhat fuller.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ def trial_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     # Slow probes can have other causes than runs, so they stop the trial only if run times agree.
     is_doubted = is_doubtful(capacity.proof, capacity.proven_concurrency)
     tested = {Source.CURVE} if is_doubted else {Source.CURVE, Source.PROBES}
+    tested |= set() if capacity.knee.is_certain else {Source.CALLS}
     direct = (each.runs for each in ceilings(capacity) if each.source not in tested)
     step = ceil(STEP * trusted) if capacity.ceiling else _next_step(trusted)
     is_proven = capacity.proven_concurrency >= trusted and not capacity.ceiling and not is_doubted
@@ -64,7 +66,11 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
     load = max(min(each.lasting, each.load) if each.jumped else each.lasting for each in ctx.state.work)
     need = replicas_for(load, trusted)
     if not _has_scout(ctx):
-        need = max(need - 1, replicas_for(load, SEPARATE_STEP * trusted)) if _may_try(ctx) else need
+        need = (
+            max(1 if ctx.state.capacity.knee.runs else need - 1, replicas_for(load, SEPARATE_STEP * trusted))
+            if _may_try(ctx)
+            else need
+        )
     else:  # as for the workers, scale-in leaves twice the headroom of scale-out, so that noise moves no pods
         spare = min(turnover * sqrt(load), load / 4)
         need = max(replicas_for(load + spare, trusted), min(replicas_for(load + 2 * spare, trusted), current))
@@ -84,8 +90,11 @@ def _may_try(ctx: DecisionContext) -> bool:
     """Return whether most of the trusted runs are proven, and nothing speaks against more."""
     capacity = ctx.state.capacity
     runs, source = known(capacity, ctx.policy.workers, ctx.applied_workers)
-    is_doubted = source is Source.CURVE or is_doubtful(capacity.proof, capacity.proven_concurrency)
-    return not is_doubted and capacity.proven_concurrency >= runs / 2 and not is_paused(capacity, ctx.now)
+    if capacity.knee.runs:
+        shown, is_doubted = float(capacity.knee.runs), capacity.knee.is_suspected
+    else:
+        shown, is_doubted = capacity.proven_concurrency, is_doubtful(capacity.proof, capacity.proven_concurrency)
+    return shown >= runs / 2 and not (is_doubted or source is Source.CURVE or is_paused(capacity, ctx.now))
 
 
 def _next_step(runs: int) -> int:

@@ -75,6 +75,12 @@ def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
     return min(found, ceiling(ctx) or found)
 
 
+def lasting_workers(ctx: DecisionContext, workers: int | None) -> int:
+    """Return the effective workers without those for a burst. Pods that left for them would be needed again at once."""
+    found, policy = effective_workers(ctx, workers), ctx.policy.workers
+    return min(found, policy.usual_max) if policy.mode is Mode.AUTO else found
+
+
 def _reported_workers(ctx: DecisionContext, workers: int | None) -> int:
     policy, reported = ctx.policy.workers, ctx.value(SignalName.WORKER_LIMIT)
     fixed = policy.mode is Mode.OFF or (policy.mode is Mode.RECOMMEND and ctx.policy.replicas.mode is Mode.AUTO)
@@ -89,7 +95,7 @@ def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
     The memory reserve for a large run never goes below `workers.initial`. It is based on a single pod, and OOM kills
     show whether that value is too high.
     """
-    each, policy = effective_workers(ctx, workers), ctx.policy.workers
+    each, policy = lasting_workers(ctx, workers), ctx.policy.workers
     each = each if ctx.state.capacity.counted else min(each, trusted_runs(ctx))
     fits = fit_with_outlier(ctx) if policy.mode is Mode.AUTO else None
     return each if fits is None else min(each, max(fits, policy.initial or DEFAULT_WORKERS, policy.min))

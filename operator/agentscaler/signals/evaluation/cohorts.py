@@ -8,16 +8,20 @@ from math import isfinite, log
 from typing import Final, NamedTuple
 
 from agentscaler.core.model.cohort import LEVELS, MAX_SPEED, QUICK_SPEED, Cohort, Level
+from agentscaler.core.model.observation import MAX_VALUE
+from agentscaler.core.model.open_calls import CallLevel
 from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.evaluation.rows import MALFORMED, Key
 from agentscaler.signals.query.cohorts import (
+    CALL_SECONDS,
     EXPORTING,
     LEVEL,
     LOG_SPEED,
     QUICK_LOG_SPEED,
     QUICK_RUNS,
     QUICK_SQUARES,
+    RUN_SECONDS,
     RUNS,
     SQUARES,
 )
@@ -35,10 +39,11 @@ class _Sums(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Counted:
-    """The fields `cohort` and `counts_cohorts` of one observation."""
+    """The fields `cohort`, `counts_cohorts` and `calls` of one observation."""
 
     cohort: Cohort | None
     counts_cohorts: bool
+    calls: tuple[CallLevel, ...] = ()
 
 
 def parse(
@@ -56,10 +61,21 @@ def parse(
     except MALFORMED:
         return {}
     return {
-        key: Counted(_cohort(rows, start, end) if pods else None, bool(pods))
+        key: Counted(_cohort(rows, start, end) if pods else None, bool(pods), _calls(rows))
         for key, rows in found.items()
         if (pods := rows.get((EXPORTING, ""))) is not None
     }
+
+
+def _calls(rows: _Rows) -> tuple[CallLevel, ...]:
+    """Return the increase of the counters of open calls, or nothing if one of them has fallen or is absurd."""
+    if not all(0 < value < MAX_VALUE for (row, _), value in rows.items() if row in {RUN_SECONDS, CALL_SECONDS}):
+        return ()
+    return tuple(
+        CallLevel(level, seconds, rows.get((CALL_SECONDS, str(level)), 0.0))
+        for level in LEVELS
+        if (seconds := rows.get((RUN_SECONDS, str(level)), 0.0)) > _ROUNDING
+    )
 
 
 def _cohort(rows: _Rows, start: float, end: float) -> Cohort | None:

@@ -21,6 +21,8 @@ SQUARES: Final = "cohortSquares"
 QUICK_RUNS: Final = "cohortQuickRuns"
 QUICK_LOG_SPEED: Final = "cohortQuickLogSpeed"
 QUICK_SQUARES: Final = "cohortQuickSquares"
+RUN_SECONDS: Final = "openRunSeconds"
+CALL_SECONDS: Final = "openCallSeconds"
 EXPORTING: Final = "cohortPods"
 """Row for each object with a scraped pod: the number of pods that export the counters."""
 
@@ -28,6 +30,7 @@ EXPORTING: Final = "cohortPods"
 @lru_cache(maxsize=32)  # Most passes have the same window, and building the text takes milliseconds.
 def increase(m: CohortMetrics, d: Dialect, seconds: int) -> str:
     """Build the query for the window of `seconds` that ends at the evaluation time. An increase of 0 has no row."""
+    pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)}"
 
     def before(metric: Metric, keep: str) -> str:
         return d.merged(f"{d.select(metric)} offset {seconds}s", keep=keep)
@@ -35,6 +38,12 @@ def increase(m: CohortMetrics, d: Dialect, seconds: int) -> str:
     def grown(row: str, metric: Metric, keep: str) -> str:
         # Duplicate scrapes are merged at each end. Their highest increase would count some runs in two windows.
         return tagged(row, f"({d.merged(d.select(metric), keep=keep)} - {before(metric, keep)} != 0)")
+
+    def grown_from_zero(row: str, metric: Metric) -> str:
+        # A series that was missing is new only if its pod was scraped then.
+        now = d.merged(d.select(metric), keep=LEVEL)
+        is_new = f"{now} and on ({pod}) {before(m.squares, '')}"
+        return tagged(row, f"(({now} - {before(metric, LEVEL)} or {is_new}) != 0)")
 
     # Compared by pod and not by series, because a pod of a StatefulSet returns with another address.
     # The squares alone do not show a reset of a pod whose runs all had the speed 1.
@@ -51,9 +60,10 @@ def increase(m: CohortMetrics, d: Dialect, seconds: int) -> str:
             grown(QUICK_RUNS, m.quick_runs, LEVEL),
             grown(QUICK_LOG_SPEED, m.quick_log_speed, LEVEL),
             grown(QUICK_SQUARES, m.quick_squares, ""),
+            grown_from_zero(RUN_SECONDS, m.run_seconds),
+            grown_from_zero(CALL_SECONDS, m.call_seconds),
         ]
     )
-    pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)}"
     sums = d.per_object("sum", d.with_object(f"({rows}) unless on ({pod}) ({reset})"), keep=f"{SIGNAL},{LEVEL}")
     exporting = d.per_object("count", d.per_pod(d.select(m.squares)))
     scraped = d.per_object("count", d.per_pod(f"{d.select(UP)} == 1"))

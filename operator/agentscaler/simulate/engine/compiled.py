@@ -31,6 +31,7 @@ _CACHED = (
     "breaker.py",
     "caches.py",
     "cohorts.py",
+    "open_calls.py",
     "lifecycle.py",
     "pods.py",
     "kernel.py",

@@ -36,6 +36,11 @@ def note_duration(s: State, p: int, seconds: float) -> None:
     """Record how long the agent took for a quick call, in the lane or as a run."""
     s.quick_durations[p, s.pod_ints[p, c.TIMED_CALLS] % c.DURATIONS_KEPT] = seconds
     s.pod_ints[p, c.TIMED_CALLS] += 1
+    if s.pod_ints[p, c.WAS_QUICK] == 0 and s.pod_ints[p, c.TIMED_CALLS] >= c.DURATIONS_KEPT:
+        longest = 0.0
+        for n in range(c.DURATIONS_KEPT):
+            longest = max(longest, s.quick_durations[p, n])
+        s.pod_ints[p, c.WAS_QUICK] = longest < OVERDUE_SECONDS
 
 
 @inlined
@@ -76,7 +81,7 @@ def treatment(s: State, p: int, t: float) -> int:
     has_long = calls < s.pod_ints[p, c.BUSY] or _holds_long_run(s, p) or _holds_long_run(s, c.SHARED)
     if not has_long or s.pod_ints[p, c.BUSY] >= c.MAX_WORKERS:
         return AS_RUN
-    excess_seconds, any_quick = 0.0, False
+    excess_seconds, any_quick = 0.0, s.pod_ints[p, c.WAS_QUICK] == 1
     for n in range(min(s.pod_ints[p, c.TIMED_CALLS], c.DURATIONS_KEPT)):
         excess_seconds += s.quick_durations[p, n] - OVERDUE_SECONDS
         any_quick = any_quick or s.quick_durations[p, n] < OVERDUE_SECONDS

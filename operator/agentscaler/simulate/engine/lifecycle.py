@@ -11,6 +11,7 @@ from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.draws import pod_draw
 from agentscaler.simulate.engine.lane import next_overdue
 from agentscaler.simulate.engine.memory import reset_memory, take_samples
+from agentscaler.simulate.engine.open_calls import count_open_calls
 from agentscaler.simulate.engine.overload import PROBE_SECONDS, answer_probes, contend
 from agentscaler.simulate.engine.routing import drop_connections
 from agentscaler.simulate.engine.state import State
@@ -41,8 +42,10 @@ def conclude(s: State, r: int, fate: int) -> None:
 
 @inlined
 def pass_time(s: State, p: int, t: float) -> None:
-    """Advance the pod's own clock, its CPU counter, its memory samples and its probes to `t`."""
+    """Advance the pod's own clock, its counters, its memory samples and its probes to `t`."""
     passed = t - s.pods[p, c.SEEN]
+    if s.constants[c.CALL_GRID] > 0 and passed > 0:
+        count_open_calls(s, p, passed)
     s.pods[p, c.CLOCK] += passed * s.pods[p, c.SPEED]
     cores = s.pods[p, c.CPU] * s.world[c.DEPENDENCY_SPEED] + s.pods[p, c.RESOURCE_BUSY] * s.constants[c.RESOURCE_CORES]
     s.counters[p, c.CPU_SECONDS] += passed * min(cores, s.constants[c.CPU_LIMIT])
@@ -161,6 +164,7 @@ def _begin(s: State, p: int, t: float) -> None:
     s.pod_ints[p, c.UNCOUNTED] = 0
     s.pod_ints[p, c.REFUSALS] = 0
     s.pod_ints[p, c.TIMED_CALLS] = 0
+    s.pod_ints[p, c.WAS_QUICK] = 0
     s.pod_ints[p, c.BUSY_SCRAPED] = UNKNOWN
     s.pod_ints[p, c.BUSY_BEFORE] = UNKNOWN
     s.pods[p, c.READY_AT] = t + s.start_up[s.ints[c.STARTS] % len(s.start_up)]

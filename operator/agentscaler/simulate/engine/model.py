@@ -90,6 +90,27 @@ class Dependency:
     """The limit applies only between these two times."""
     collapse: float = 0.0
     """Above the limit, throughput falls with this power of the overload. With 1, twice the runs halve it."""
+    is_provider: bool = False
+    """Whether runs wait for it with an open call, as for a model server. Otherwise it is like a database."""
+
+
+@dataclass(frozen=True, slots=True)
+class Calls:
+    """How a run alternates between provider calls and tool waits. This does not change its duration."""
+
+    tool_seconds: float = 0.7
+    """The typical wait between two calls."""
+    replays: bool = False
+    """Whether the waits and calls are those of recorded coding agents, if the trace collection is available."""
+    fan_out_share: float = 0.0
+    """Share of the steps that make several calls in parallel."""
+    silent_share: float = 0.0
+    """Share of the runs that make no call."""
+    set_up_seconds: float = 0.0
+    """Time before a run's first step."""
+    wave_factor: float = 1.0
+    wave_seconds: float = 600.0
+    """The duration of calls rises and falls by this factor, with this period."""
 
 
 class Resource(StrEnum):
@@ -295,6 +316,8 @@ class Variant:
     growth: Growth | None = None
     dependency: Dependency | None = None
     rollout: Rollout | None = None
+    calls: Calls | None = None
+    """None: the pods do not count open calls, like a gate without `providers`."""
     first_replicas: int | None = None
     """The ready pods at the start. None: enough for the first minutes of the load."""
     warm_up_seconds: float = 0.0

@@ -169,6 +169,10 @@ class View:
         """
         return np.add.reduceat(self._s.cohorts[c.QUICK_RUNS if quick else c.ALL_RUNS], _LEVEL_STARTS)
 
+    def call_counters(self) -> Floats:
+        """Return the current counters of open calls of all pods, with one row for each of the `LEVELS`."""
+        return np.add.reduceat(self._s.open_calls, _LEVEL_STARTS)
+
     @property
     def live(self) -> LiveStats | None:
         """Per-second statistics, for a policy that reads its own proxies."""

@@ -105,8 +105,9 @@ CLOSED, HALF_OPEN, OPEN = range(3)
     ENDED_SINCE_REFUSAL,
     LANE_CALLS,  # The requests among BUSY that are in the quick lane.
     TIMED_CALLS,
+    WAS_QUICK,  # Whether all of a full set of durations have ever been quick.
     POD_INTS,
-) = range(25)
+) = range(26)
 
 # Times of a running request on its pod's clock.
 REPLY, PEAK_ON, PEAK_OFF, END, SLOT_TIMES = range(5)
@@ -124,6 +125,9 @@ POD_COUNTERS = SUCCESS_DURATION + N_BUCKETS
 # Cohort counters: runs, and the sums of the logarithms of their speeds and of the squares of those.
 COHORT_RUNS, COHORT_LOGS, COHORT_SQUARES, COHORT_COUNTERS = range(4)
 ALL_RUNS, QUICK_RUNS, COHORT_KINDS = range(3)
+
+# Counters of open provider calls.
+RUN_SECONDS, CALL_SECONDS, CALL_COUNTERS = range(3)
 
 # Counters of the deployment's queue.
 REJECTED_BREAKER, REJECTED, WAIT_SUM, QUEUE_WAIT = range(4)
@@ -267,8 +271,14 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     QUEUE_SIZE,
     QUICK_SECONDS,
     LANE_PLACES,
+    CALL_GRID,  # The seconds between two values of `State.call_sums`; 0 if the calls are unseen.
+    CALL_FACTOR,
+    SET_UP_SECONDS,
+    SILENT_SHARE,
+    UNCOUNTED_SECONDS,
+    DEPENDENCY_IS_PROVIDER,
     CONSTANTS,
-) = range(52)
+) = range(58)
 
 # Settings of a breaker. A window of 0 seconds counts the last `MIN_CALLS` calls instead.
 THRESHOLD, OPEN_FOR, WINDOW, MIN_CALLS, TRIALS, BREAKER_FIELDS = range(6)
@@ -343,6 +353,10 @@ class State(NamedTuple):
     """Sums of the pods' counters, as far as Prometheus has scraped them."""
     cohorts: Floats
     """The scraped cohort counters of all pods, for all runs and for quick ones, with a row for each `met`."""
+    call_sums: Floats
+    """See `CallSequence`."""
+    open_calls: Floats
+    """The counters of open calls of all pods, with a row for each number of runs in a pod."""
     rows: Floats
     """Ring buffer of the latest scrapes."""
     seconds: Floats
@@ -356,6 +370,7 @@ def empty(
     outages: tuple[Floats, Floats, Floats],
     *,
     draws: Floats,
+    call_sums: Floats,
     connections: int,
 ) -> State:
     """Create the state at time 0, without pods.
@@ -366,6 +381,7 @@ def empty(
         start_up: seconds that the n-th start of a pod takes.
         outages: begin, end and share of failing calls of each outage.
         draws: uniform random numbers, of shape (2, DRAWS).
+        call_sums: the sums of a `CallSequence`.
         connections: number of keep-alive connections.
     """
     n, pods = len(requests["arrival"]), MAX_PODS
@@ -414,6 +430,8 @@ def empty(
         queue_counters=np.zeros(QUEUE_COUNTERS),
         totals=np.zeros(POD_COUNTERS),
         cohorts=np.zeros((COHORT_KINDS, MAX_WORKERS + 1, COHORT_COUNTERS)),
+        call_sums=call_sums,
+        open_calls=np.zeros((MAX_WORKERS + 1, CALL_COUNTERS)),
         rows=np.zeros((rows, ROW)),
         seconds=np.zeros(SECONDS_KEPT),
     )

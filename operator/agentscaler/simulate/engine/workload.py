@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from math import ceil, log
 from pathlib import Path
@@ -11,6 +11,7 @@ from zlib import crc32
 
 import numpy as np
 
+from agentscaler.simulate.engine.call_sequence import CallSequence, draw_sequence
 from agentscaler.simulate.engine.model import Z90, Z95, ServiceModel, StartUp, Variant, _normal
 from agentscaler.simulate.engine.state import Floats
 from agentscaler.simulate.traces.recording import Trace
@@ -54,6 +55,7 @@ class Workload:
     start_up: Floats
     phase: float
     """Offset of decisions and scrapes against the trace, from 0 to 1."""
+    call_sequence: CallSequence = field(default_factory=CallSequence)
 
     def __len__(self) -> int:
         return len(self.requests["arrival"])
@@ -113,6 +115,9 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         **_looked_up(trace),
         "doomed": ((fail < outages.share_at(arrival)) | (1.0 - fail < model.quota_share)).astype(np.uint8),
     }
+    sequence, long = CallSequence(), service[service > model.quick_seconds]
+    if variant.calls is not None and len(long):
+        sequence = draw_sequence(variant.calls, float(long.mean()), stream(11), trace.steps)
     return Workload(
         name=trace.name,
         seed=seed,
@@ -121,6 +126,7 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         outages=outages,
         start_up=_start_ups(variant, stream(8)),
         phase=float(stream(9).random()),
+        call_sequence=sequence,
     )
 
 

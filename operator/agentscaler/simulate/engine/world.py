@@ -9,6 +9,7 @@ from zlib import crc32
 import numpy as np
 
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, MAX_SPEED, QUICK_SPEED
+from agentscaler.core.model.open_calls import WARM_UP_SECONDS
 from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM, begin, count_pods, resize
@@ -79,8 +80,10 @@ class World:
             workload.start_up,
             (outages.begin, outages.end, outages.share),
             draws=np.random.default_rng([workload.seed, crc32(workload.name.encode()), 10]).random((2, c.DRAWS)),
+            call_sums=workload.call_sequence.sums,
             connections=variant.connections,
         )
+        self.state.constants[c.CALL_GRID] = workload.call_sequence.grid_seconds
         self.warm_up_pod_seconds = 0.0
         self._max_workers = c.MAX_WORKERS - variant.model.lane_places
         self._scale_in = SCALE_IN[scale_in]
@@ -108,6 +111,8 @@ class World:
         """Run the simulation up to the given time."""
         if self.variant.growth is not None:
             self.state.constants[c.MEM_RUN] = self.variant.model.run_mb * self.variant.growth.at(self.now)
+        if self.variant.calls is not None:
+            self.state.constants[c.CALL_FACTOR] = self.workload.call_sequence.factor(self.variant.calls, self.now)
         if self.now < self.variant.warm_up_seconds <= until:
             self._advance(float(self.variant.warm_up_seconds))
             self.warm_up_pod_seconds = self.billed_seconds()
@@ -216,6 +221,10 @@ def _constants(variant: Variant) -> Floats:
     if (dependency := variant.dependency) is not None:
         values[c.DEPENDENCY_LIMIT], values[c.DEPENDENCY_COLLAPSE] = dependency.concurrency, dependency.collapse
         values[c.DEPENDENCY_FROM], values[c.DEPENDENCY_UNTIL] = dependency.begin_seconds, dependency.end_seconds
+        values[c.DEPENDENCY_IS_PROVIDER] = float(dependency.is_provider)
+    if (calls := variant.calls) is not None:
+        values[c.SET_UP_SECONDS], values[c.SILENT_SHARE] = calls.set_up_seconds, calls.silent_share
+        values[c.UNCOUNTED_SECONDS] = WARM_UP_SECONDS
     values[c.CALLS_PER_MINUTE], values[c.TOKENS_PER_MINUTE] = variant.calls_per_minute, variant.tokens_per_minute
     _describe_agent(values, model)
     return values

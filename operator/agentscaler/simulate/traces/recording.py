@@ -53,6 +53,7 @@ class Trace:
         output_tokens: tokens of the response.
         session: the session of each request.
         blocks: prompt blocks, for a block cache.
+        steps: recorded pairs of a tool wait and a call time, in seconds. They belong to no particular request.
     """
 
     name: str
@@ -64,6 +65,7 @@ class Trace:
     output_tokens: Floats | None = None
     session: Ints | None = None
     blocks: Blocks | None = None
+    steps: Floats | None = None
 
     def __len__(self) -> int:
         return len(self.arrivals_seconds)

@@ -1,0 +1,96 @@
+"""A pod's capacity from its open provider calls."""
+
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from agentscaler.core.estimators import knee
+from agentscaler.core.model.open_calls import CallLevel, Knee
+from agentscaler.stored import stored_memory
+from tests.support.core.closed_loop import Agent, Service
+from tests.support.effort import seeds
+
+RUNS = {2: 2, 4: 4, 6: 6, 8: 7.5, 12: 11.5, 16: 14.5, 24: 22.5, 32: 28.5}
+LONG = Agent(seconds=900, sigma=0.1, timeout=4000, grace=4000, calling=0.85)
+
+
+def after(calls, levels=RUNS, old=None, passes=4):
+    """Return the estimate after a pod has spent some passes at each level."""
+    found = old or Knee()
+    for level in levels:
+        for _ in range(passes):
+            found = knee.update(found, (CallLevel(level, 15 * RUNS[level], 15 * calls(RUNS[level])),), 0.99)
+    return found
+
+
+@pytest.mark.parametrize("per_run", [0.3, 0.9, 1.6])
+@pytest.mark.parametrize("pool", [4, 6])
+def test_calls_that_stop_rising_are_a_ceiling(pool, per_run):
+    assert after(lambda runs: per_run * min(runs, pool)).ceiling == pool
+
+
+@pytest.mark.parametrize(
+    "calls",
+    [
+        pytest.param(lambda runs: 0.9 * runs, id="chat"),
+        pytest.param(lambda runs: 0.1 * runs, id="long tools"),
+        pytest.param(lambda runs: runs * (0.4 if runs < 10 else 0.9), id="the provider slows down"),
+        pytest.param(lambda runs: max(min(5 * runs, 20), runs), id="runs stop fanning out"),
+    ],
+)
+def test_runs_that_keep_calling_have_no_ceiling(calls):
+    found = after(calls)
+    assert (found.ceiling, found.is_suspected) == (None, False)
+
+
+def test_a_few_embeddings_say_nothing():
+    found = after(lambda _: 0.2)
+    assert (found.runs, found.ceiling) == (0, None)
+
+
+def test_a_single_level_never_makes_a_ceiling_certain():
+    found = after(lambda _: 1.0, [32], passes=100)
+    assert (found.ceiling, found.is_suspected) == (None, True)
+
+
+@pytest.mark.parametrize("pool", [6, inf])
+def test_conclusions_outlast_their_evidence(pool):
+    day = after(lambda runs: 0.9 * min(runs, pool))
+    night = after(lambda runs: 0.9 * runs, [2], day, passes=1000)
+    assert len(night.levels) == 1
+    assert (night.runs, night.ceiling, night.is_certain) == (day.runs, day.ceiling, False)
+
+
+def service(seed, rate, most=20, **agent):
+    spec = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"max": most}}}
+    return Service(replace(LONG, **agent), spec, rate=lambda _: rate, pods=1, seed=seed, step=1.0)
+
+
+@pytest.mark.parametrize("seed", seeds(3))
+def test_a_pool_is_found_before_any_run_has_ended_and_outlasts_a_restart(seed):
+    pool = service(seed, 0.15, pool=6).run(400)
+    assert not pool.ended
+    assert pool.state.capacity.knee.ceiling == pytest.approx(6, rel=0.34)
+    pool.state = stored_memory.decode(stored_memory.encode(pool.state))
+    assert pool.run(30).workers <= 13
+
+
+@pytest.mark.parametrize("seed", seeds(3))
+def test_visible_calls_save_the_pods_that_long_runs_get_for_lack_of_proof(seed):
+    seen, unseen = (service(seed, 0.2, calling=each).run(500).figures().max_pods for each in (0.85, 0.0))
+    assert seen <= 4
+    assert unseen >= 8
+
+
+def test_a_ceiling_holds_back_no_run_if_no_pod_can_be_added():
+    full = service(0, 0.1, most=1, pool=6).run(400)
+    assert full.state.capacity.knee.ceiling
+    assert full.workers >= 64
+
+
+def test_a_ceiling_ends_if_a_release_hides_the_calls():
+    pool = service(0, 0.15, pool=6).run(400)
+    pool.agent.image, pool.agent.calling = "agent:2", 0.0
+    assert pool.run(30).state.capacity.knee.ceiling
+    assert pool.run(600).state.capacity.knee.ceiling is None
