@@ -194,3 +194,16 @@ async def test_a_budget_whose_pods_are_gone_goes_with_its_option(stage):
     stage.start()
     await stage.tick(3)
     assert not budgets(stage)
+
+
+async def test_the_budget_of_an_older_operator_is_converted_and_expects_only_the_protected_pods(stage):
+    busy, _ = await with_budget(stage)
+    path = POD_DISRUPTION_BUDGETS.path(stage.namespace, "agentscaler-protection-one")
+    stage.merge(path, {"spec": {"minAvailable": None, "maxUnavailable": 0}})
+    healthy = {
+        "observedGeneration": stage.get(path)["metadata"]["generation"] + 1,
+        "currentHealthy": 1,
+        "desiredHealthy": 1,
+    }
+    await stage.until(lambda: healthy.items() <= stage.get(path)["status"].items(), "a budget that is met")
+    assert eviction(stage, busy) == 429

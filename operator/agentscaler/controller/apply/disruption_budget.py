@@ -104,7 +104,8 @@ async def _write(api: KubeApi, record: AgentDeploymentRecord, live: Body | None,
         return live is not None
     spec = {
         "selector": {"matchExpressions": [{"key": UID_LABEL, "operator": "In", "values": uids}]},
-        "maxUnavailable": 0,
+        # With `maxUnavailable: 0`, Kubernetes would expect all replicas in the budget, and report it as violated.
+        "minAvailable": len(uids),
         "unhealthyPodEvictionPolicy": "AlwaysAllow",
     }
     if live is None:
@@ -123,7 +124,8 @@ async def _write(api: KubeApi, record: AgentDeploymentRecord, live: Body | None,
             owned = {"metadata": {"ownerReferences": [owner_of(record)]}}
             await api.patch(path, owned, field_manager=PROTECTION_MANAGER)
     if live["spec"] != spec:
-        await api.patch(path, {"spec": spec}, field_manager=PROTECTION_MANAGER)
+        # Version 0.3 wrote `maxUnavailable`, and a budget cannot have both fields.
+        await api.patch(path, {"spec": {**spec, "maxUnavailable": None}}, field_manager=PROTECTION_MANAGER)
     return is_orphan or live["spec"] != spec
 
 
