@@ -38,7 +38,7 @@ from agentscaler.cli.pod_size import print_size, size_json, size_of
 from agentscaler.cli.replay import replay
 from agentscaler.cli.run import LogFormat, run_operator
 from agentscaler.cli.simulate import TakesSeveralValues, simulate
-from agentscaler.cli.status import row, signal_table, table
+from agentscaler.cli.status import row, signal_table, stalled_lines, table
 from agentscaler.cli.status_watch import Frame, frame, watch
 from agentscaler.gate import command as gate_command
 
@@ -160,6 +160,9 @@ def status(
             if output is not Output.JSON:
                 _print_status(objects, place, with_signals=name is not None)  # first, because the operator may be slow
             found = None if name is None else _latest(cluster, place, name, operator_url, operator_service)
+            if found is None and objects and output is not Output.JSON:
+                first = objects[0]["metadata"]
+                _warn_if_down(_latest(cluster, first["namespace"], first["name"], operator_url, operator_service))
     except CliError as error:
         fail(error)
     size = None if found is None else size_of(found.newest)
@@ -167,7 +170,14 @@ def status(
         more = {} if found is None else {"podSize": size and size_json(size)}
         print(json.dumps([row(each) | more for each in objects], indent=2))
     elif found is not None:
-        print_size(size, found.problem)
+        print_size(size, "cannot reach the operator" if found.may_be_down else found.problem)
+        _warn_if_down(found)
+
+
+def _warn_if_down(found: Found) -> None:
+    """Warn that the status may be old. It has no heartbeat, so only a request to the operator can show that."""
+    if found.may_be_down:
+        print(f"Warning: {found.problem}.", file=sys.stderr)
 
 
 def _print_status(objects: list[dict[str, Any]], namespace: str, *, with_signals: bool) -> None:
@@ -176,6 +186,8 @@ def _print_status(objects: list[dict[str, Any]], namespace: str, *, with_signals
         return
     screen = console()
     screen.print(table(objects, with_namespace=not namespace))
+    for line in stalled_lines(objects):
+        screen.print(line)
     if with_signals:
         screen.print()
         screen.print(signal_table(objects[0]))

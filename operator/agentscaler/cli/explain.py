@@ -123,6 +123,7 @@ class Explanation:
     """The controller state, which holds the learned values; None before the first decision."""
     size: PodSize | None = None
     """None without a decision record, because the status is not updated while a service is at rest."""
+    has_pods: bool = True
 
 
 def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
@@ -147,6 +148,7 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
         moves=tuple(status.get("records") or ()),
         whole=False,
         note=missing,
+        has_pods=status.get("replicas") != 0,
         state=stored_memory.stored(status) if "core" in (status.get("memory") or {}) else None,
         effective=status.get("effective") or {},
     )
@@ -197,6 +199,7 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         held=str(record.get("held") or ""),
         state=stored_memory.decode({**decision["memory"], "version": record.get("memory_version")}),
         size=size_of(record),
+        has_pods=status.get("replicas") != 0,
     )
 
 
@@ -336,7 +339,8 @@ def _learned(e: Explanation, state: ControllerState) -> list[tuple[str, str]]:
 def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:
     shown = plain_table("SIGNAL", "VALUE", "HEALTH", "AGE")
     for signal in e.signals:
-        if not full and not _is_informative(signal):
+        is_expected = not e.has_pods and signal.health in {"Empty", "Stale"}
+        if not full and (is_expected or not _is_informative(signal)):
             continue
         seen = signal.observed_at
         shown.add_row(

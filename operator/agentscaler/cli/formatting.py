@@ -44,7 +44,7 @@ def coloured(word: str) -> Text:
 
 def only_status(why: str) -> Text:
     """Return the notice that the output is based on the status alone."""
-    return Text(sentence(f"From status only: {why}"), style="dim")
+    return Text(sentence(f"From status only: {why}"), style="yellow")
 
 
 def sentence(text: str) -> str:

@@ -23,7 +23,9 @@ from agentscaler.kube.client.paths import PODS, Resource
 from agentscaler.telemetry.overview import Overview
 
 DEFAULT_SERVICE = "agentscaler-system/agentscaler:8080"
+MAY_BE_DOWN = "The operator may be down. If it is, nothing scales, and these values are old."
 _SERVICE = re.compile(r"(?P<namespace>[a-z0-9-]+)/(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)")
+_OTHER_ADDRESS = "set --operator-service or --operator-url"
 _TRIES = 8
 """The Service routes to any operator pod, and only the leader has records. A few attempts will reach it.
 
@@ -48,6 +50,11 @@ class Found:
     """All records that the operator has, oldest first."""
     problem: str = ""
     """Why there are no records."""
+
+    @property
+    def may_be_down(self) -> bool:
+        """Whether no operator responded. A request that the API server denies says nothing about the operator."""
+        return MAY_BE_DOWN in self.problem
 
 
 def records(cluster: Cluster, namespace: str, name: str, *, url: str | None, service: str) -> Found:
@@ -103,11 +110,13 @@ def _ask(cluster: Cluster, params: dict[str, str | int], url: str | None, servic
                 return response, ""
             break
         except KubeError as error:
-            why = str(error)
-            break
+            return None, f"cannot reach the operator's Service {service} ({error}); {_OTHER_ADDRESS}"
     else:
         why = "only standby operator pods responded"
-    return None, f"cannot reach the operator's Service {service} ({why}); set --operator-service or --operator-url"
+    return None, (
+        f"cannot reach the operator's Service {service} ({why}). {MAY_BE_DOWN} Run `kubectl get pods --namespace "
+        f"{match['namespace']}`. If the operator runs elsewhere, {_OTHER_ADDRESS}"
+    )
 
 
 def _forwarded(
@@ -164,7 +173,9 @@ def _direct(url: str) -> Any:
             )
         return json.loads(response.data)
     except (urllib3.exceptions.HTTPError, ValueError) as error:
-        raise CliError(f"cannot read records from {url} ({error}): check --operator-url") from error
+        raise CliError(
+            f"cannot read records from {url} ({error}). {MAY_BE_DOWN} Otherwise check --operator-url"
+        ) from error
 
 
 def _found(response_body: Any) -> Found:

@@ -74,6 +74,20 @@ def table(bodies: list[dict[str, Any]], *, with_namespace: bool, now: float | No
     return shown
 
 
+def stalled_lines(bodies: list[dict[str, Any]]) -> list[Text]:
+    """Describe the objects that need user action. They can still be Ready, for example in a failed rollout."""
+    return [
+        Text(
+            f"{body['metadata']['namespace']}/{body['metadata']['name']} is Stalled ({each['reason']}): "
+            f"{each['message']}",
+            style="yellow",
+        )
+        for body in bodies
+        for each in (body.get("status") or {}).get("conditions") or ()
+        if (each["type"], each["status"]) == ("Stalled", "True")
+    ]
+
+
 def signal_table(body: dict[str, Any], now: float | None = None) -> Table:
     """Render the signals as of the last status update."""
     moment = time.time() if now is None else now

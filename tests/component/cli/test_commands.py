@@ -44,6 +44,7 @@ def test_status_lists_the_objects_of_one_namespace(cluster: ControlPlane, namesp
     assert [line.split()[0] for line in lines] == ["NAME", "first", "second"]
     assert "2/3" in lines[2]
     assert "workers 4 -> 7: all are busy" in lines[2]
+    assert "The operator may be down" in result.stderr
 
 
 def test_status_of_all_namespaces_names_them(cluster: ControlPlane, namespace: str) -> None:
@@ -64,6 +65,7 @@ def test_explain_falls_back_to_status_with_a_notice(cluster: ControlPlane, names
     result = invoke(cluster, "explain", "first", "-n", namespace)
     assert result.exit_code == 0
     assert "From status only" in result.stdout
+    assert "these values are old" in " ".join(result.stdout.split())
     assert "--operator-url" in result.stdout
     assert "workers 4 -> 7: all are busy" in result.stdout
 

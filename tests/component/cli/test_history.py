@@ -81,9 +81,9 @@ def test_history_falls_back_to_status_oldest_first(cluster: ControlPlane, namesp
     assert result.exit_code == 0, result.output
     lines = result.stdout.splitlines()
     assert lines[0].startswith("From status only")
-    assert "4 -> 9" in lines[2]
-    assert "2 -> 5" in lines[3]
-    assert "replicas 2 -> 5: more runs" in lines[3]
+    assert "4 -> 9" in lines[-2]
+    assert "2 -> 5" in lines[-1]
+    assert "replicas 2 -> 5: more runs" in lines[-1]
 
 
 def test_operator_records_are_merged_with_status_records(cluster: ControlPlane, namespace: str, operator: str) -> None:

@@ -98,6 +98,7 @@ def test_unresponsive_service_is_named(server: ApiServer, cluster: Cluster, stat
     found = records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
     assert found.newest is None
     assert DEFAULT_SERVICE in found.problem
+    assert found.may_be_down is (status != 403)
     assert len(server.asked) == times
 
 

@@ -15,7 +15,7 @@ from agentscaler.api import crd
 from agentscaler.cli import app
 from agentscaler.cli.explain import explained, from_record, from_status
 from agentscaler.cli.pod_size import TITLE
-from agentscaler.cli.status import row, signal_table, table
+from agentscaler.cli.status import row, signal_table, stalled_lines, table
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
 from agentscaler.core.model.decision import Decision
@@ -320,3 +320,17 @@ def test_a_name_and_all_namespaces_exclude_each_other() -> None:
     result = CliRunner().invoke(app, ["status", "researcher", "-A"])
     assert result.exit_code == 2
     assert "select the namespace with -n" in result.stderr
+
+
+def test_status_names_a_stalled_object():
+    stalled = {"type": "Stalled", "status": "True", "reason": "PodsNotComing", "message": "No image."}
+    (line,) = stalled_lines([dict(BODY), {**EMPTY, "status": {"conditions": [stalled]}}])
+    assert line.plain == "agents/new is Stalled (PodsNotComing): No image."
+
+
+@pytest.mark.parametrize(("replicas", "full", "is_shown"), [(0, False, False), (0, True, True), (1, False, True)])
+def test_explain_omits_missing_signals_without_pods(replicas, full, is_shown):
+    status = {"replicas": replicas, "signals": [{"name": "inFlight", "health": "Stale"}]}
+    assert (
+        "inFlight" in printed(explained(from_status({**EMPTY, "status": status}, missing=""), full=full))
+    ) is is_shown
