@@ -50,7 +50,10 @@ nav:
       - how-to/protect-long-runs.md
       - how-to/manage-pod-memory.md
       - how-to/gitops.md
+      - how-to/keep-keda.md
       - how-to/migrate-from-hpa-or-keda.md
+      - how-to/release-and-roll-back.md
+      - how-to/stop-using-agentscaler.md
       - how-to/dry-run.md
       - how-to/set-slos.md
       - how-to/schedules.md

@@ -96,7 +96,8 @@ spec:
             - message: 'exactly one of template and scaleTargetRef must be set: use template to have the operator create a
                 Deployment, or scaleTargetRef to adopt an existing one'
               rule: has(self.template) != has(self.scaleTargetRef)
-            - message: 'cannot switch between template and scaleTargetRef: delete this object and create a new one'
+            - message: 'cannot switch between template and scaleTargetRef: delete this object with `kubectl delete --cascade=orphan`,
+                which keeps its pods, and create a new one'
               rule: has(self.template) == has(oldSelf.template)
             - fieldPath: .scaleTargetRef
               message: 'scaleTargetRef is immutable: delete this object and create a new one for the other workload'

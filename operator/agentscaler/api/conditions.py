@@ -145,6 +145,10 @@ class Reason(StrEnum):
     are unschedulable, cannot pull their image, crash or exceed a quota. The operator stops adding replicas. On
     `Reconciling`, only a few pods are affected and scaling continues. Find the cause with `kubectl describe` on the
     pods. If a quota or a policy refuses them, no pod exists, and the message quotes the refusal."""
+    ROLLED_BACK = "RolledBack"
+    """On `Stalled` (True). `kubectl rollout undo` has restored an earlier revision of a managed Deployment. The
+    operator keeps that revision and continues to scale it. Correct or revert `spec.template`, which starts the next
+    rollout."""
     STABLE = "Stable"
     """On `Reconciling` (False). The Deployment has the desired replicas, template and settings."""
     PROGRESSING = "Progressing"
@@ -178,7 +182,11 @@ class Reason(StrEnum):
     may evict it. Another budget selects the pod, or the operator cannot write its own. The message says which."""
     RESTORED = "Restored"
     """Warning event. Another client changed the pod template or the settings ConfigMap that the operator manages, and
-    the operator reverted the change. Make the change in the AgentDeployment instead."""
+    the operator reverted the change. The message names the fields or files. Make the change in the AgentDeployment
+    instead."""
+    GATE_UNMANAGED = "GateUnmanaged"
+    """Warning event on an adopted workload. Its AgentDeployment was deleted, but its gate keeps the last concurrency
+    limit. Deploy the workload without the gate, or recreate the AgentDeployment."""
     RENDERED = "Rendered"
     """On `NativeSettings` (True). The framework's settings file contains the current settings."""
     BASE_NOT_FOUND = "BaseNotFound"
@@ -200,10 +208,13 @@ class Reason(StrEnum):
     # Conflicts
     NO_CONFLICT = "NoConflict"
     """On `Conflict` (False). Nothing else controls the replica count of the target."""
+    REPLICAS_DELEGATED = "ReplicasDelegated"
+    """On `Conflict` (False). An HPA or a KEDA ScaledObject scales the workload, and `spec.tuning.replicas.mode` is Off.
+    The operator ignores `spec.replicas` and tunes the other settings."""
     FOREIGN_AUTOSCALER = "ForeignAutoscaler"
     """On `Conflict` (True). An HPA or a KEDA ScaledObject targets the same Deployment, or targets this AgentDeployment
     while `spec.tuning.replicas.mode` is Auto. The operator leaves the replica count alone and still tunes the other
-    settings. Delete the other autoscaler, or point it at the AgentDeployment and set the mode to Off."""
+    settings. Delete the other autoscaler, or set the mode to Off to keep it."""
     FOREIGN_WRITER = "ForeignWriter"
     """On `Conflict` (True). Another client, such as Helm or a GitOps controller, has changed the Deployment's
     `spec.replicas` at least twice within 10 minutes. The operator scales out only after a backoff, and does not scale
@@ -354,9 +365,9 @@ class Reason(StrEnum):
     count once and then continues autoscaling from it. No pod is restarted. To keep a fixed count, set
     `spec.tuning.replicas.mode` to Off."""
     SCALED_TO_ZERO = "ScaledToZero"
-    """On `Ready` (True) and `ScalingActive` (False), and on decisions. The service has no pods because `spec.replicas`
-    is 0, the Deployment was scaled to zero, or a schedule allows zero. Requests do not start pods. Scale the object
-    that was set to 0 back up, or wait for the schedule to end."""
+    """On `Ready` and `MetricsAvailable` (True), on `ScalingActive` (False), and on decisions. The service has no pods
+    because `spec.replicas` is 0, the Deployment was scaled to zero, or a schedule allows zero. Requests do not start
+    pods. Scale the object that was set to 0 back up, or wait for the schedule to end."""
     IDLE = "Idle"
     """On `Ready`, `ScalingActive`, `MetricsAvailable` and `Sleeping` (True), and on decisions. The service has no pods
     because it is idle and `spec.tuning.replicas.min` is 0. The next message or request starts a pod."""

@@ -124,7 +124,8 @@ class AgentDeploymentSpec(Model):
         ),
         Rule(
             "has(self.template) == has(oldSelf.template)",
-            "cannot switch between template and scaleTargetRef: delete this object and create a new one",
+            "cannot switch between template and scaleTargetRef: delete this object with "
+            "`kubectl delete --cascade=orphan`, which keeps its pods, and create a new one",
         ),
         Rule(
             "!has(self.scaleTargetRef) || !has(oldSelf.scaleTargetRef) "

@@ -155,6 +155,8 @@ class Loop:
         for each in self._sweepers:
             if each.is_due(now):
                 self._start(each.sweep(now))
+        if self._reporter.leftover_gates.is_due:
+            self._start(self._reporter.leftover_gates.warn(now))
 
     async def _follow_up(self, late: LateRead, now: float) -> None:
         """Continue the pass at `now` for some late objects."""

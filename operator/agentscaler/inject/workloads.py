@@ -19,6 +19,7 @@ from agentscaler.inject.ports import names_of, served_port, tcp_ports
 from agentscaler.inject.stream import InjectError, Stream
 from agentscaler.inject.traffic import POLICY_KINDS, route_to_gate
 from agentscaler.kube.manifests.owned_objects import SETTINGS_VOLUME, WORKERS_KEY, equip, settings_name
+from agentscaler.kube.read.conflicts import replicas_mode
 from agentscaler.kube.watch.store import AgentDeploymentRecord, project
 from agentscaler.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, same_namespace, title
 from agentscaler.policy.choices import workers_variable
@@ -179,7 +180,7 @@ def _inject(workload: Body, record: AgentDeploymentRecord, objects: Sequence[Bod
     if warning := short_grace_warning(pod):
         yield f"{title(owner)}: {warning} The option --grace-seconds does that."
     for each in objects:
-        if each["kind"] in _AUTOSCALERS and _refers_to(each, workload):
+        if each["kind"] in _AUTOSCALERS and _refers_to(each, workload) and replicas_mode(record) != "Off":
             yield f"{title(each)} scales {title(workload)}. The operator sets no replica count until you remove it."
 
 

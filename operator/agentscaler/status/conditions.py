@@ -13,7 +13,7 @@ from agentscaler.kube.read.workload import Workload
 from agentscaler.sidecar.running import CONTAINER
 from agentscaler.status import delivery, gate, sharing
 from agentscaler.status.facts import Inputs, Outcome
-from agentscaler.status.idle import failed_wake, ready_without_pods, sleep_while_blocked
+from agentscaler.status.idle import failed_wake, metrics_while_stopped, ready_without_pods, sleep_while_blocked
 
 MAX_MESSAGE_LENGTH = 1024
 _IN_ORDER = tuple(ConditionType)
@@ -36,6 +36,13 @@ _UNOWNED = (
 _NO_CONFLICT = Condition(ConditionType.CONFLICT, False, Reason.NO_CONFLICT, "No other controller scales the workload.")
 _NOT_STALLED = Condition(
     ConditionType.STALLED, False, Reason.PROGRESSING, "The service is not stalled. No user action is required."
+)
+_ROLLED_BACK = Condition(
+    ConditionType.STALLED,
+    True,
+    Reason.ROLLED_BACK,
+    "The Deployment was rolled back, so it does not follow spec.template. The operator keeps that revision and "
+    "continues to scale it. Correct or revert spec.template to start the next rollout.",
 )
 _ABLE = Condition(ConditionType.ABLE_TO_SCALE, True, Reason.READY_TO_SCALE, "The workload can be scaled.")
 
@@ -67,7 +74,7 @@ def conditions(inputs: Inputs, outcome: Outcome) -> tuple[Condition, ...]:
     shared = sharing.conditions(inputs, outcome.peers) if outcome.peers is not None else ()
     found = {
         **decided,
-        **{each.type: each for each in (*gate.conditions(inputs), *shared)},
+        **{each.type: each for each in (*gate.conditions(inputs), *shared, *metrics_while_stopped(inputs, decided))},
         ConditionType.CONFLICT: _conflict(inputs),
         ConditionType.DELIVERED: delivery.obstacle(inputs) or progress,
         ConditionType.NATIVE_SETTINGS: delivery.native_settings(inputs, outcome.delivered.native),
@@ -155,7 +162,7 @@ def _stalled(inputs: Inputs, problem: Problem | None, decided: Condition | None)
         return Condition(kind, True, problem.reason, problem.message)
     if workload is not None and workload.failure:
         return Condition(kind, True, Reason.PODS_NOT_COMING, gate.with_resources_advice(workload))
-    return decided or _NOT_STALLED
+    return decided or (_ROLLED_BACK if inputs.is_rolled_back else _NOT_STALLED)
 
 
 def _conflict(inputs: Inputs) -> Condition:
@@ -164,7 +171,7 @@ def _conflict(inputs: Inputs) -> Condition:
         return Condition(ConditionType.CONFLICT, None, Reason.FORBIDDEN, inputs.live.hidden_autoscalers)
     if conflict is None:
         return _NO_CONFLICT
-    return Condition(ConditionType.CONFLICT, True, conflict.reason, conflict.message)
+    return Condition(ConditionType.CONFLICT, not conflict.is_intended, conflict.reason, conflict.message)
 
 
 def _able(inputs: Inputs, outcome: Outcome) -> Condition:
@@ -176,7 +183,7 @@ def _able(inputs: Inputs, outcome: Outcome) -> Condition:
         return _condition_for(kind, outcome.problem)
     if outcome.hold is not None:
         return Condition(kind, False, outcome.hold.reason, outcome.hold.message)
-    if inputs.live.conflict is not None:
+    if inputs.live.conflict is not None and not inputs.live.conflict.is_intended:
         return Condition(kind, False, Reason.HOLDING_CONFLICT, "Scaling is restricted. See the Conflict condition.")
     if outcome.unowned:
         return Condition(kind, True, Reason.NOT_OWNED, _UNOWNED.format(" and ".join(outcome.unowned)))

@@ -7,7 +7,14 @@ from typing import Final
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.errors import BrokenFile
-from agentscaler.kube.manifests.owned_objects import gate_advice, inject_advice, mount_advice, variable_advice
+from agentscaler.kube.manifests.owned_objects import (
+    SETTINGS_VOLUME,
+    gate_advice,
+    inject_advice,
+    mount_advice,
+    settings_name,
+    variable_advice,
+)
 from agentscaler.kube.read.live_state import BaseFacts
 from agentscaler.kube.read.target_problems import config_map_taken
 from agentscaler.policy.choices import workers_variable
@@ -34,7 +41,8 @@ _BY_STATE: Final = {
     DeliveryState.RESTART_DELAYED: _delivered(
         False,
         Reason.WAITING_FOR_REPORT,
-        "New settings are pending until the next restart, which delivery.minRestartIntervalSeconds delays.",
+        "New settings are pending until the next restart, which delivery.minRestartIntervalSeconds or a rollback "
+        "delays.",
     ),
     DeliveryState.SCALED_TO_ZERO: _not_needed("The workload is scaled to zero."),
     DeliveryState.UNUSED: _not_needed(
@@ -140,6 +148,13 @@ def _not_mounted(inputs: Inputs) -> Condition:
     record, live = inputs.record, inputs.live
     if inputs.lacks_gate:
         return _delivered(False, Reason.NO_GATE, gate_advice(record))
+    mounted = dict(live.workload.template.volumes).get(SETTINGS_VOLUME) if live.workload is not None else None
+    if mounted not in {None, settings_name(record)}:
+        message = (
+            f"The pods use the settings in ConfigMap {mounted}, not those in {settings_name(record)}. Deploy them with "
+            f"`agentscaler inject --agent-deployment FILE` for this object, or correct the volume {SETTINGS_VOLUME}."
+        )
+        return _delivered(False, Reason.NOT_MOUNTED, message)
     message = f"The {record.target.kind} does not mount the settings ConfigMap. {mount_advice(record, live.container)}"
     if (
         live.workload is not None

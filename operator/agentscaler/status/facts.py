@@ -21,7 +21,7 @@ from agentscaler.core.model.target import Standby, Target
 from agentscaler.core.model.values import replace
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.kube.client.errors import Problem
-from agentscaler.kube.manifests.owned_objects import settings_name
+from agentscaler.kube.manifests.owned_objects import release_hash, settings_name
 from agentscaler.kube.read.live_state import LiveState, PodFacts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.choices import workers_variable
@@ -134,6 +134,14 @@ class Inputs:
     def live_replicas(self) -> int | None:
         """The Deployment's `spec.replicas`; None without a Deployment."""
         return self.live.workload.replicas if self.live.workload is not None else None
+
+    @property
+    def is_rolled_back(self) -> bool:
+        """Whether `kubectl rollout undo` has replaced the pod template that the spec still asks for."""
+        workload = self.live.workload
+        if workload is None or workload.applied_hash in {"", workload.written_hash}:
+            return False
+        return workload.release == release_hash(self.record)
 
     @property
     def wake_failure(self) -> str:

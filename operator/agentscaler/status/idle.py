@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.estimators.queue import is_waking
 from agentscaler.kube.client.errors import Problem
 from agentscaler.status.facts import Inputs, Outcome
+
+_SIGNS_OF_NO_PODS = frozenset({Reason.NOT_SCRAPED, Reason.SIGNALS_EMPTY, Reason.SIGNALS_STALE, Reason.TARGETS_DOWN})
 
 
 def sleep_while_blocked(inputs: Inputs, problem: Problem) -> Iterator[Condition]:
@@ -17,6 +19,14 @@ def sleep_while_blocked(inputs: Inputs, problem: Problem) -> Iterator[Condition]
     if problem.stalled and find_condition(inputs.stored_conditions, kind, Reason.AWAKE):
         why = "The service does not sleep while the operator cannot scale it. See the Stalled condition."
         yield Condition(kind, False, Reason.CANNOT_SLEEP, why)
+
+
+def metrics_while_stopped(inputs: Inputs, decided: Mapping[ConditionType, Condition]) -> Iterator[Condition]:
+    """Yield the MetricsAvailable condition of a stopped service, unless Prometheus itself has a problem."""
+    active, metrics = decided.get(ConditionType.SCALING_ACTIVE), decided.get(ConditionType.METRICS_AVAILABLE)
+    is_stopped = inputs.live_replicas == 0 and active is not None and active.reason is Reason.SCALED_TO_ZERO
+    if is_stopped and metrics is not None and metrics.reason in _SIGNS_OF_NO_PODS:
+        yield Condition(metrics.type, True, Reason.SCALED_TO_ZERO, "The service has no pods to export metrics.")
 
 
 def failed_wake(inputs: Inputs) -> Condition | None:

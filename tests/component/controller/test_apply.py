@@ -69,7 +69,7 @@ async def test_manually_edited_template_is_restored_once(stage: Stage) -> None:
         "the restored image",
     )
     await stage.settle()
-    assert any(reason == "Restored" for reason, _ in stage.events())
+    assert dict(stage.events())["Restored"].endswith("Reverted fields: spec.template.spec.containers[agent].image.")
     await stage.until_rolled_out()
     await stage.settle()
     await stage.tick(2)

@@ -115,6 +115,7 @@ async def test_schedule_stops_the_service_until_it_ends(blind: Stage) -> None:
     blind.now += 3600
     await blind.until(lambda: state_of(blind, "Ready") == ("True", "ScaledToZero"), "a stopped service")
     assert (size(blind), state_of(blind, "ScalingActive")) == (0, ("False", "ScaledToZero"))
+    assert state_of(blind, "MetricsAvailable") == ("True", "ScaledToZero")
     blind.now += 3600
     assert await sizes_in(blind, 2) == [2, 2]
 
@@ -182,6 +183,11 @@ async def test_hpa_on_the_target_is_not_overridden_until_it_is_deleted(blind: St
     assert state_of(blind, "Conflict") == ("True", "ForeignAutoscaler")
     for words in (f"HorizontalPodAutoscaler {blind.namespace}/rival", "Delete that autoscaler"):
         assert words in blind.condition("Conflict")["message"]
+    blind.apply(scaleTargetRef=THEIRS, replicas=4, tuning=tuning(mode="Off"))
+    assert await sizes_in(blind, 3, "theirs") == [1] * 3
+    assert state_of(blind, "Conflict") == ("False", "ReplicasDelegated")
+    assert state_of(blind, "AbleToScale") == ("True", "ReadyToScale")
+    blind.apply(scaleTargetRef=THEIRS, replicas=4, tuning=tuning(min=4))
     blind.cluster.request("DELETE", HORIZONTAL_POD_AUTOSCALERS.path(blind.namespace, "rival")).raise_for_status()
     await until_size(blind, 4, "theirs")
     assert state_of(blind, "Conflict") == ("False", "NoConflict")

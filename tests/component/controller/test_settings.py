@@ -117,3 +117,14 @@ async def test_removed_managed_by_label_is_restored_on_the_config_map(stage: Sta
         lambda: (stage.config_map()["metadata"].get("labels") or {}).get("app.kubernetes.io/managed-by"), "the label"
     )
     await stage.settle()
+
+
+async def test_changed_settings_are_hidden_from_reloader_and_flagger(stage: Stage) -> None:
+    ignored = {"reloader.stakater.com/ignore": "true", "flagger.app/config-tracking": "disabled"}
+    stage.apply()
+    await stage.tick()
+    assert stage.config_map()["metadata"]["annotations"] == ignored
+    stage.merge(CONFIG_MAPS.path(stage.namespace, "one-settings"), {"metadata": {"annotations": None}})
+    stage.apply(tuning={"workers": {"min": 2, "max": 2}})
+    await stage.until(lambda: stage.tuning()["workers"]["maxConcurrent"] == 2, "new settings")
+    assert stage.config_map()["metadata"]["annotations"] == ignored

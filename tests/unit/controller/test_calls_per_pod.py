@@ -43,7 +43,8 @@ def share(live: Workload | None, wanted: int, reporting: float = 0.0) -> int | N
         (facts(4, rolling_out=True, updated=1), 4, 4, 8),  # a rollout adds a fifth pod
         (facts(4, rolling_out=True, updated=1, max_surge="4"), 4, 4, 5),
         (facts(4, rolling_out=True, updated=1, max_surge="0"), 4, 4, 10),
-        (facts(4, applied_hash="of another template"), 4, 4, 8),  # so does one that is about to start
+        (facts(4, applied_hash="other", release="other"), 4, 4, 8),  # so does one that is about to start
+        (facts(4, applied_hash="other"), 4, 4, 10),  # none follows a rollback
         (facts(4), 100, 4, 1),
     ],
 )

@@ -181,8 +181,12 @@ class Actuator:
         outcome = replace(
             outcome, problem=built.problem, missed=missed, replicas=replicas, writes=writes, unowned=unowned
         )
-        if built.restored:
-            note = "The Deployment's pod template was changed outside the operator and has been restored."
+        if built.restored and (workload := inputs.live.workload) is not None:
+            # With the generation, the event for a second attempt is not dropped as a duplicate.
+            note = (
+                f"The operator reverted a change to {workload.ref} (generation {workload.generation}). Make the change "
+                f"in the AgentDeployment instead. Reverted fields: {', '.join(built.restored)}."
+            )
             outcome = _with(outcome, Event(Reason.RESTORED, note, warning=True, action="Restore"))
         return outcome
 

@@ -39,7 +39,7 @@ def _pods(inputs: Inputs, replicas: int) -> int:
 
 def _will_roll(inputs: Inputs, workload: Workload) -> bool:
     """Return whether a changed pod template is about to be written. Settings are written before it."""
-    if inputs.record.adopts:
+    if inputs.record.adopts or inputs.is_rolled_back:
         return False
     return workload.applied_hash != template_hash(inputs.record, workload.template.restarted_for)
 

@@ -3,6 +3,8 @@
 The pod template is replaced as a whole, as `kubectl replace` does. A field that the user removes disappears together
 with the defaults that the API server filled in for it, and any template that is valid in a Deployment is accepted.
 Fields that others added are kept. A rejected write stores nothing, so no separate validation is needed.
+
+After `kubectl rollout undo`, nothing is written until the spec changes, because someone is ending an incident.
 """
 
 from __future__ import annotations
@@ -25,7 +27,8 @@ from agentscaler.kube.client.errors import (
     problem_of,
 )
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
-from agentscaler.kube.manifests.foreign_fields import with_others
+from agentscaler.kube.manifests.changed_fields import changed_fields
+from agentscaler.kube.manifests.foreign_fields import with_others, without_rollbacks
 from agentscaler.kube.manifests.owned_objects import (
     MANAGER,
     NAME_LABEL,
@@ -61,8 +64,8 @@ class DeploymentResult:
     """The update started a rollout in order to deliver settings."""
     missed: bool = False
     """The Deployment changed after it was read: reconcile again immediately."""
-    restored: bool = False
-    """The pod template was restored after an outside change."""
+    restored: tuple[str, ...] = ()
+    """The fields of the pod template that were restored after an outside change."""
     unowned: bool = False
     """The API server refuses to set the Deployment's ownerReference."""
 
@@ -112,11 +115,14 @@ class DeploymentWriter:
                     config_maps=await self._config_maps(inputs),
                 )
                 return await self._create(inputs, body, progress, wanted)
+            if inputs.is_rolled_back:
+                return DeploymentResult()
             drifted = self._drifted(facts, progress, now)
             updates_gate = self._takes_gate_update(inputs, facts, progress)
             differs = facts.applied_hash != wanted or updates_gate
             unowned = not facts.owned and progress.is_owner_refused(now)
-            if (not differs and not drifted and (facts.owned or unowned)) or _wakes_first(inputs, facts, replicas):
+            has_metadata = facts.written_hash == wanted and (facts.owned or unowned)
+            if (not differs and not drifted and has_metadata) or _wakes_first(inputs, facts, replicas):
                 return DeploymentResult(unowned=unowned)
             if drifted:
                 progress.restored_at = now
@@ -132,12 +138,11 @@ class DeploymentWriter:
                 config_maps=await self._config_maps(inputs),
             )
             body["metadata"]["uid"] = facts.uid
-            await self._write(body, progress, now, template=differs or drifted)
-            put_back = drifted and not differs and progress.fingerprint != facts.template.fingerprint
+            changed = await self._write(body, progress, now, template=differs or drifted)
             return DeploymentResult(
                 applied=True,
                 restarted=restarts,
-                restored=put_back,
+                restored=changed if drifted and facts.applied_hash == wanted else (),
                 unowned=not facts.owned and progress.is_owner_refused(now),
             )
         except (Conflict, NotFound):
@@ -212,8 +217,8 @@ class DeploymentWriter:
         progress.fingerprint = fingerprint(response["spec"]["template"])
         return DeploymentResult(created=True)
 
-    async def _write(self, body: Body, progress: WriteProgress, now: float, *, template: bool) -> None:
-        """Update the Deployment to `body`, except for its replica count.
+    async def _write(self, body: Body, progress: WriteProgress, now: float, *, template: bool) -> tuple[str, ...]:
+        """Update the Deployment to `body`, except for its replica count. Return the changed fields of its template.
 
         Args:
             body: The desired Deployment, with the uid of the live one.
@@ -231,10 +236,11 @@ class DeploymentWriter:
                 if attempt == _ATTEMPTS or live["metadata"]["uid"] != metadata["uid"]:
                     raise
             else:
-                progress.wrote_deployment(response, now)
-                if template:
-                    progress.fingerprint = fingerprint(response["spec"]["template"])
-                return
+                break
+        progress.wrote_deployment(response, now)
+        if template:
+            progress.fingerprint = fingerprint(response["spec"]["template"])
+        return tuple(changed_fields(live["spec"]["template"], response["spec"]["template"], "spec.template"))
 
     async def _change(self, live: Body, body: Body, progress: WriteProgress, now: float, *, template: bool) -> Body:
         """Patch the version that was read. Retry without the ownerReference or foreign fields if those are rejected."""
@@ -294,6 +300,9 @@ def _changes(live: Body, body: Body, *, template: bool, others: bool, own: bool)
     if template:
         desired_template = body["spec"]["template"]
         values["/spec/template"] = with_others(desired_template, live, OUR_MANAGERS) if others else desired_template
+        # Otherwise the manager of a rollback would keep the fields that this write leaves unchanged.
+        if (managers := without_rollbacks(live, OUR_MANAGERS)) != metadata.get("managedFields", []):
+            values["/metadata/managedFields"] = managers
     # `add` replaces an existing value. For uid and resourceVersion it acts as a precondition.
     return [{"op": "add", "path": path, "value": value} for path, value in values.items()]
 

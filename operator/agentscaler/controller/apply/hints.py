@@ -14,7 +14,7 @@ from agentscaler.core.model.policy import Mode
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import KubeError
 from agentscaler.kube.client.paths import CONFIG_MAPS
-from agentscaler.kube.manifests.owned_objects import MANAGER, SETTINGS_FILE, settings_name
+from agentscaler.kube.manifests.owned_objects import MANAGER, NO_ROLLOUT, SETTINGS_FILE, settings_name
 from agentscaler.policy.choices import delivery
 from agentscaler.policy.resolve import reports_settings
 from agentscaler.status.facts import Delivered, Inputs
@@ -50,7 +50,7 @@ class HintDelivery:
         if delivered.written or delivered.text is None or delivered.text != settings_file.without_hints(facts.tuning):
             return False
         body = {
-            "metadata": {"uid": facts.uid, "resourceVersion": facts.resource_version},
+            "metadata": {"uid": facts.uid, "resourceVersion": facts.resource_version, "annotations": NO_ROLLOUT},
             "data": {SETTINGS_FILE: settings_file.with_hints(delivered.text, hints)},
         }
         path = CONFIG_MAPS.path(inputs.record.namespace, settings_name(inputs.record))

@@ -25,6 +25,7 @@ from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Proble
 from agentscaler.kube.client.paths import CONFIG_MAPS
 from agentscaler.kube.manifests.owned_objects import (
     MANAGER,
+    NO_ROLLOUT,
     SETTINGS_FILE,
     WORKERS_KEY,
     Body,
@@ -124,7 +125,7 @@ class SettingsDelivery:
         return wanted
 
     def _restart_pending(self, inputs: Inputs) -> bool:
-        """Return whether settings delivered by restart must wait for the minimum restart interval."""
+        """Return whether settings delivered by restart must wait for the minimum interval or for a release."""
         spec, workload = inputs.spec, inputs.live.workload
         if spec is None or workload is None:
             return False
@@ -132,7 +133,7 @@ class SettingsDelivery:
         if not choice.restart:
             return False
         last = workload.restarted_at
-        return last is not None and inputs.now - last < choice.min_restart_interval_seconds
+        return inputs.is_rolled_back or (last is not None and inputs.now - last < choice.min_restart_interval_seconds)
 
     def _file(
         self, inputs: Inputs, facts: ConfigMapFacts | None, target: Settings, progress: WriteProgress, *, same: bool
@@ -232,7 +233,12 @@ class SettingsDelivery:
     async def _patch(self, inputs: Inputs, facts: ConfigMapFacts, body: Body, progress: WriteProgress) -> Body:
         """Patch the ConfigMap with its ownerReference, or without it if only that is refused."""
         owner = self._owner(inputs)
-        metadata = {"uid": facts.uid, "resourceVersion": facts.resource_version, "labels": labels_of(inputs.record)}
+        metadata = {
+            "uid": facts.uid,
+            "resourceVersion": facts.resource_version,
+            "labels": labels_of(inputs.record),
+            "annotations": NO_ROLLOUT,
+        }
         path = CONFIG_MAPS.path(inputs.record.namespace, settings_name(inputs.record))
         write = partial(self._api.patch, path, content_type=MERGE, field_manager=MANAGER)
         if facts.owner != owner["uid"] and not progress.is_owner_refused(inputs.now):

@@ -34,13 +34,16 @@ class Events:
         self._emitted_at: OrderedDict[tuple[str, str, str], float] = OrderedDict()
         self._instance = f"{socket.gethostname()}-{os.getpid()}"[:128]
 
-    async def emit(self, record: AgentDeploymentRecord, event: Event, now: float) -> bool:
+    async def emit(
+        self, record: AgentDeploymentRecord, event: Event, now: float, *, regarding: Body | None = None
+    ) -> bool:
         """Emit the event unless it is a recent duplicate, and return whether it was written.
 
         Args:
             record: The object that it is about.
             event: The event to emit.
             now: Unix seconds.
+            regarding: A reference to another object in its namespace that gets the event instead.
         """
         key = (record.uid, str(event.reason), event.note)
         if 0 <= now - self._emitted_at.get(key, -QUIET_SECONDS) < QUIET_SECONDS:
@@ -51,7 +54,7 @@ class Events:
             self._emitted_at.popitem(last=False)
         try:
             path = _EVENTS.path(record.namespace)
-            await self._api.create(path, self._body(record, event, now), field_manager=MANAGER)
+            await self._api.create(path, self._body(record, event, now, regarding), field_manager=MANAGER)
         except KubeError as error:
             log.warning(
                 "failed to create an event: %s", error, extra={"namespace": record.namespace, "object": record.name}
@@ -59,7 +62,7 @@ class Events:
             return False
         return True
 
-    def _body(self, record: AgentDeploymentRecord, event: Event, now: float) -> Body:
+    def _body(self, record: AgentDeploymentRecord, event: Event, now: float, regarding: Body | None) -> Body:
         return {
             "apiVersion": "events.k8s.io/v1",
             "kind": "Event",
@@ -71,7 +74,8 @@ class Events:
             "reason": str(event.reason),
             "note": event.note.encode()[:_MAX_NOTE_BYTES].decode(errors="ignore"),
             "type": "Warning" if event.warning else "Normal",
-            "regarding": {
+            "regarding": regarding
+            or {
                 "apiVersion": "agentscaler.dev/v1alpha1",
                 "kind": "AgentDeployment",
                 "name": record.name,

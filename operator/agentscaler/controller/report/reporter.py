@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from agentscaler.controller.report.events import Events
+from agentscaler.controller.report.leftover_gates import LeftoverGates
 from agentscaler.controller.report.problems import problems_of
 from agentscaler.controller.report.status_writer import StatusWriter
 from agentscaler.controller.report.totals import Totals
@@ -29,6 +30,7 @@ class Reporter:
         self._status = StatusWriter(api, store)
         self._events = Events(api)
         self._totals = Totals()
+        self.leftover_gates = LeftoverGates(self._events, store)
 
     async def announce_scale_in(self, tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> Problem | None:
         """Record a prepared scale-in in status before it is applied, and return the problem if that fails.
@@ -65,6 +67,7 @@ class Reporter:
                     self._telemetry.record_change(record.namespace, record.name, change)
         has_pods = decision.settings.replicas > 0 if decision is not None else not tracked.is_scaled_to_zero
         self._totals.update(inputs, has_pods=has_pods)
+        self.leftover_gates.note(inputs)
         return outcome
 
     def publish_totals(self) -> None:
@@ -74,6 +77,7 @@ class Reporter:
     def forget(self, record: AgentDeploymentRecord) -> None:
         """Drop the records and metrics of an object, unless a new object has replaced it under the same name."""
         self._totals.remove(record.uid)
+        self.leftover_gates.forget(record)
         successor = self._store.find(record.namespace, record.name)
         if successor is None or successor.uid == record.uid:
             self._records.forget(record.namespace, record.name)

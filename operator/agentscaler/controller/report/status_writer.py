@@ -111,12 +111,20 @@ def _may_keep_metrics_available(inputs: Inputs, outcome: Outcome) -> bool:
 
 def _transitions(new: Body, old: Mapping[str, Any]) -> list[Event]:
     before = {each["type"]: each["status"] for each in old.get("conditions") or ()}
+    reasons = {each["type"]: each.get("reason") for each in old.get("conditions") or ()}
+    was_serving = before.get(ConditionType.READY) == "True" and reasons[ConditionType.READY] != Reason.SCALED_TO_ZERO
     events = []
     for each in new["conditions"]:
         bad = WARNING_STATUS.get(each["type"])
-        if each["type"] == ConditionType.METRICS_AVAILABLE and before.get(ConditionType.READY) != "True":
+        if each["type"] == ConditionType.METRICS_AVAILABLE and not was_serving:
             continue  # new pods are not scraped yet
         known = before.get(each["type"])
+        if (
+            each["type"] == ConditionType.STALLED
+            and each["status"] == bad
+            and each["reason"] != reasons.get(each["type"])
+        ):
+            known = None  # Another cause needs another action, as when a failed rollout is rolled back.
         if bad is None or each["status"] == known or (known is None and each["status"] != bad):
             continue
         warning = each["status"] == bad

@@ -37,7 +37,7 @@ class Totals:
             signals = {name: signals[name] for name in DEMAND_SIGNALS if name in signals}
         share = _Share(
             is_valid=inputs.spec is not None,
-            conflict=str(conflict.reason) if conflict is not None else "",
+            conflict=str(conflict.reason) if conflict is not None and not conflict.is_intended else "",
             signals=tuple(signals),
             healths=tuple([signal.health for signal in signals.values()]),
         )

@@ -134,7 +134,7 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
     if ctx.is_paused:
         return Condition(kind, False, Reason.PAUSED, "Tuning is paused. Set spec.paused to false to resume.")
-    requested = policy.replicas.mode is Mode.AUTO or ctx.state.manual_is_law
+    requested = policy.replicas.mode is Mode.AUTO or ctx.state.manual_is_law or ctx.target.conflict
     size = "" if requested else " The replica count changes only when spec.replicas changes."
     modes = policy.modes.values()
     if Mode.AUTO not in modes:
@@ -244,7 +244,7 @@ def _hold_reason(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis)
     holds = (
         (ctx.policy.replicas.manual == 0, Reason.SCALED_TO_ZERO),
         (ctx.is_paused, Reason.PAUSED),
-        (ctx.target.conflict, Reason.HOLDING_CONFLICT),
+        (ctx.target.conflict and ctx.policy.replicas.mode is not Mode.OFF, Reason.HOLDING_CONFLICT),
         (ctx.live.replicas == 0 and diagnosis is Diagnosis.IDLE and _wakes_on_demand(ctx), Reason.IDLE),
         (ctx.live.replicas == 0, Reason.SCALED_TO_ZERO),
         (ctx.is_load_unknown, Reason.HOLDING_UNKNOWN),

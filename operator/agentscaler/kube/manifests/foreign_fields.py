@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
 from typing import Any, Final
 
-from agentscaler.kube.manifests.owned_objects import NAME_LABEL
+from agentscaler.kube.manifests.owned_objects import NAME_LABEL, TEMPLATE_HASH
 
 Body = dict[str, Any]
 
@@ -28,13 +28,26 @@ def with_others(template: Body, live: Mapping[str, Any], ours: Collection[str]) 
         ours: Names of our field managers.
     """
     merged = deepcopy(template)
-    for entry in live["metadata"].get("managedFields") or ():
+    for entry in without_rollbacks(live, ours):
         fields = _at(entry.get("fieldsV1") or {}, "f:spec", "f:template")
         # A manager that wrote our label copied the whole template, for example from a backup, and added nothing.
         copied = f"f:{NAME_LABEL}" in _at(fields, "f:metadata", "f:labels")
         if entry.get("manager") not in ours and not copied:
             _add(merged, live["spec"]["template"], fields)
     return merged
+
+
+def without_rollbacks(live: Mapping[str, Any], ours: Collection[str]) -> list[Body]:
+    """Return `managedFields` without the other managers of our template hash.
+
+    Such a manager has restored an earlier revision. Its fields came from an earlier spec, so they are not additions.
+    """
+    return [
+        entry
+        for entry in live["metadata"].get("managedFields") or ()
+        if entry.get("manager") in ours
+        or f"f:{TEMPLATE_HASH}" not in _at(entry.get("fieldsV1") or {}, "f:metadata", "f:annotations")
+    ]
 
 
 def _at(fields: Mapping[str, Any], *path: str) -> Mapping[str, Any]:

@@ -33,6 +33,9 @@ OUR_MANAGERS: Final = frozenset({MANAGER, SCALE_MANAGER, STATUS_MANAGER})
 MANAGED_BY: Final = {"app.kubernetes.io/managed-by": "agentscaler"}
 NAME_LABEL: Final = "agentscaler.dev/name"
 TEMPLATE_HASH: Final = "agentscaler.dev/template-hash"
+RELEASE: Final = "agentscaler.dev/release"
+"""The label of a Deployment with the `release_hash` and the template hash of the operator's last write.
+`kubectl rollout undo` restores annotations but not labels, so the two template hashes differ after it."""
 SETTINGS_GENERATION: Final = "agentscaler.dev/settings-generation"
 RESTARTED_AT: Final = "agentscaler.dev/restarted-at"
 WORKERS: Final = "agentscaler.dev/workers"
@@ -49,6 +52,8 @@ WORKERS_KEY: Final = "workers"
 """The key of the settings ConfigMap from which an adopted Deployment takes `tuning.workers.variable`."""
 SETTINGS_PATH: Final = "/etc/agentscaler"
 SETTINGS_VOLUME: Final = "agentscaler-settings"
+NO_ROLLOUT: Final = {"reloader.stakater.com/ignore": "true", "flagger.app/config-tracking": "disabled"}
+"""Annotations of the settings ConfigMap. Without them, Reloader and Flagger replace all pods whenever it changes."""
 
 _SETTINGS_MOUNT: Final = {"name": SETTINGS_VOLUME, "mountPath": SETTINGS_PATH}
 
@@ -76,6 +81,11 @@ def template_hash(record: AgentDeploymentRecord, restart_generation: int | None,
     if variable := _workers_variable(record, workers):
         parts.append(variable)
     return fingerprint(parts)
+
+
+def release_hash(record: AgentDeploymentRecord) -> str:
+    """Return a template hash that only an edit of the spec changes, and not a change of the tuned settings."""
+    return template_hash(record, restart_generation=None, workers=1)
 
 
 def _workers_variable(record: AgentDeploymentRecord, workers: int | None) -> Body | None:
@@ -162,7 +172,7 @@ def deployment(
         "metadata": {
             "name": record.name,
             "namespace": record.namespace,
-            "labels": labels_of(record),
+            "labels": {**labels_of(record), RELEASE: f"{release_hash(record)}-{annotations[TEMPLATE_HASH]}"},
             "annotations": annotations,
             "ownerReferences": [owner_of(record)],
         },
@@ -185,6 +195,7 @@ def config_map(record: AgentDeploymentRecord, owner: Body, data: Mapping[str, st
             "name": settings_name(record),
             "namespace": record.namespace,
             "labels": labels_of(record),
+            "annotations": dict(NO_ROLLOUT),
             "ownerReferences": [owner],
         },
         "data": dict(data),

@@ -152,13 +152,15 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Mapping[Scal
     """
     workload, itself = scale_targets(record)
     if named := autoscalers.get(workload):
+        if replicas_mode(record) == "Off":
+            why = f"{named} sets the replica count. The operator ignores spec.replicas and tunes the other settings."
+            return ConflictFacts(Reason.REPLICAS_DELEGATED, why)
         return ConflictFacts(
             Reason.FOREIGN_AUTOSCALER,
             f"{named} also scales {workload.kind} {workload.namespace}/{workload.name}, so the operator does not "
-            "change replicas. Delete that autoscaler, or point it at this AgentDeployment and set "
-            "tuning.replicas.mode to Off.",
+            "change replicas. Delete that autoscaler, or set tuning.replicas.mode to Off to keep it.",
         )
-    if replicas_are_auto(record) and (named := autoscalers.get(itself)):
+    if replicas_mode(record) == "Auto" and (named := autoscalers.get(itself)):
         return ConflictFacts(
             Reason.FOREIGN_AUTOSCALER,
             f"{named} scales this AgentDeployment while tuning.replicas.mode is Auto, so the operator does not change "
@@ -170,7 +172,7 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Mapping[Scal
 def stored_conflict(record: AgentDeploymentRecord) -> ConflictFacts | None:
     """Return the autoscaler conflict stored in status, for use until autoscalers can be listed."""
     conflict = find_condition(record.status.get("conditions") or (), ConditionType.CONFLICT, Reason.NO_CONFLICT)
-    if conflict is None or not conflict.status or conflict.reason is not Reason.FOREIGN_AUTOSCALER:
+    if conflict is None or conflict.reason not in {Reason.FOREIGN_AUTOSCALER, Reason.REPLICAS_DELEGATED}:
         return None
     return ConflictFacts(conflict.reason, conflict.message)
 
@@ -181,15 +183,16 @@ def idle_seconds_of(record: AgentDeploymentRecord) -> int:
     replicas = spec.tuning.replicas if spec is not None and spec.tuning is not None else None
     if spec is None or spec.gate is None or replicas is None or replicas.min != 0 or replicas.external_demand:
         return 0
-    return ((spec.gate.sleep and spec.gate.sleep.idle_seconds) or IDLE_SECONDS) if replicas_are_auto(record) else 0
+    idle_seconds = (spec.gate.sleep and spec.gate.sleep.idle_seconds) or IDLE_SECONDS
+    return idle_seconds if replicas_mode(record) == "Auto" else 0
 
 
-def replicas_are_auto(record: AgentDeploymentRecord) -> bool:
-    """Return whether replicas are in Auto mode, which is the default."""
+def replicas_mode(record: AgentDeploymentRecord) -> str:
+    """Return `tuning.replicas.mode`, or its default."""
     tuning = record.spec.tuning if record.spec is not None else None
     replicas = tuning.replicas if tuning is not None else None
     mode = replicas.mode if replicas is not None else None
-    return mode in {None, "Auto"}
+    return mode or "Auto"
 
 
 def scale_target(body: Mapping[str, Any]) -> ScaleTarget:

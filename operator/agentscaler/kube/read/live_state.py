@@ -146,6 +146,11 @@ class ConflictFacts:
     may_grow: bool = False
     """Whether scale-out is allowed now despite the conflict."""
 
+    @property
+    def is_intended(self) -> bool:
+        """Whether the spec leaves the replica count to that controller, so that there is no problem to report."""
+        return self.reason is Reason.REPLICAS_DELEGATED
+
 
 @dataclass(frozen=True, slots=True)
 class LiveState:

@@ -156,6 +156,9 @@ class Workload:
     """The value that the selector requires of the label `agentscaler.dev/name`; empty if none."""
     applied_hash: str = ""
     """Annotation `agentscaler.dev/template-hash`; empty without one."""
+    release: str = ""
+    written_hash: str = ""
+    """The two parts of the label `agentscaler.dev/release`; empty without one."""
     restarted_at: float | None = None
     """Annotation `agentscaler.dev/restarted-at`, Unix seconds."""
     workers: int | None = None

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, Resource
-from agentscaler.kube.manifests.owned_objects import ASLEEP, NAME_LABEL, RESTARTED_AT, TEMPLATE_HASH, WORKERS
+from agentscaler.kube.manifests.owned_objects import ASLEEP, NAME_LABEL, RELEASE, RESTARTED_AT, TEMPLATE_HASH, WORKERS
 from agentscaler.kube.manifests.ownership import controller_uid
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.live_state_parser import (
@@ -143,6 +143,7 @@ def _deployment(workload: Workload, body: Body) -> Workload:
     controller, pod = _controller(metadata), (spec.get("template") or {}).get("spec") or {}
     ports = (each for container in pod.get("containers") or () for each in container.get("ports") or ())
     names = (each.get("name", "") for each in ports if each["containerPort"] == workload.template.gate_args.listen_port)
+    release, _, written_hash = (metadata.get("labels") or {}).get(RELEASE, "").partition("-")
     return replace(
         workload,
         paused=bool(spec.get("paused")),
@@ -157,6 +158,8 @@ def _deployment(workload: Workload, body: Body) -> Workload:
         owned=bool(controller) and is_ours(metadata),
         instance=((spec.get("selector") or {}).get("matchLabels") or {}).get(NAME_LABEL, ""),
         applied_hash=annotations.get(TEMPLATE_HASH, ""),
+        release=release,
+        written_hash=written_hash,
         restarted_at=integer(annotations.get(RESTARTED_AT)),
         workers=integer(annotations.get(WORKERS)),
     )
