@@ -18,6 +18,7 @@ LEAK := e2e/scenarios/test_leak_lifetimes.py
 UPGRADE := e2e/scenarios/test_upgrade.py
 FAIR := e2e/scenarios/test_fair_queue.py
 DRAIN := e2e/scenarios/test_drain.py
+DAY_TWO := e2e/scenarios/test_day_two.py
 
 # The test harness connects over loopback, which an HTTP proxy cannot reach.
 export no_proxy := 127.0.0.1,localhost,$(or $(no_proxy),$(NO_PROXY))
@@ -28,7 +29,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-drain check format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
+.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-drain e2e-day-two check format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -82,7 +83,7 @@ search: setup ## Run the property tests of the core with new random examples (EF
 	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/core/test_state.py tests/unit/core/test_external.py tests/unit/core/test_schedules.py
 
 e2e: tools ## Run the scenarios on kind (needs Docker, or root and docker.io; FULL=1 adds e2e-frameworks)
-	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) --ignore=$(CAPACITY) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(DRAIN) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
+	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) --ignore=$(CAPACITY) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
 
 e2e-frameworks: tools ## Run one agent per framework, and LangGraph, Go and Node.js services, behind the gate on kind
 	$(BIN)/python -m pytest --capture=sys --verbose $(FRAMEWORKS)
@@ -101,6 +102,9 @@ e2e-fair: tools ## Scale out for one client's batch on kind while other users ke
 
 e2e-drain: tools ## Drain a node during sleep, a wake and a protected run, on kind with two nodes (about 10 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose $(DRAIN)
+
+e2e-day-two: tools ## Release, roll back and leave under load on kind, and run beside KEDA (about 10 minutes; compiles KEDA once)
+	$(BIN)/python -m pytest --capture=sys --verbose -rP $(DAY_TWO)
 
 check: setup ## Check lint, types, import layers, generated files and the docs
 	$(BIN)/ruff check

@@ -11,15 +11,12 @@ from e2e.scenarios.gated import SMALL_GATE
 from e2e.scenarios.steps import condition, other_than_ok
 from e2e.scenarios.targets import wait
 from e2e.scenarios.together import long_side_by_side
-from harness.kind import workload
+from e2e.scenarios.user_release import PODS, PORT, configure
 from harness.kind.load import PodLoad
 from harness.user_chart import NAME, Release
 
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
-
-PODS = f"app.kubernetes.io/instance={NAME}"
-PORT = 8000
 
 
 @long_side_by_side
@@ -84,23 +81,3 @@ def upgrade_and_roll_back(cluster: KindCluster, namespace: str, version: str) ->
         assert not any(each["spec"].get("initContainers") for each in cluster.pods(namespace, PODS))
         assert other_than_ok(load) == {}
         print(f"{version}: {load.stats()['finished']} runs, none lost")
-
-
-def configure(release: Release, image: str) -> None:
-    """Set the chart's values for the agent, and give its Service a numeric targetPort."""
-    repository, _, tag = image.rpartition(":")
-    probe = {"httpGet": {"path": "/health", "port": "http"}, "timeoutSeconds": 5}
-    release.values = {
-        "replicaCount": 2,
-        "image": {"repository": repository, "tag": tag},
-        "service": {"port": PORT},
-        "podAnnotations": {"prometheus.io/scrape": "true"},
-        "livenessProbe": {**probe, "failureThreshold": 30},
-        "readinessProbe": {**probe, "periodSeconds": 1},
-        "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": "192Mi"}},
-        "securityContext": workload.HARDENED,
-    }
-    release.edit("service.yaml", "targetPort: http", f"targetPort: {PORT}")
-    # Without a gate or this hook, a terminating pod refuses the connections that are still routed to it.
-    hook = '          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}\n'
-    release.edit("deployment.yaml", "          ports:\n", f"{hook}          ports:\n")
