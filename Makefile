@@ -13,7 +13,7 @@ N ?= 1000
 JSON ?=
 EFFORT ?= 10
 FRAMEWORKS := e2e/scenarios/test_frameworks.py e2e/scenarios/test_unchanged.py
-CAPACITY := e2e/scenarios/test_capacity.py
+CAPACITY := e2e/scenarios/test_capacity.py e2e/scenarios/test_open_calls.py
 LEAK := e2e/scenarios/test_leak_lifetimes.py
 UPGRADE := e2e/scenarios/test_upgrade.py
 FAIR := e2e/scenarios/test_fair_queue.py
@@ -83,7 +83,7 @@ search: setup ## Run the property tests of the core with new random examples (EF
 	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/core/test_state.py tests/unit/core/test_external.py tests/unit/core/test_schedules.py
 
 e2e: tools ## Run the scenarios on kind (needs Docker, or root and docker.io; FULL=1 adds e2e-frameworks)
-	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) --ignore=$(CAPACITY) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
+	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) $(addprefix --ignore=,$(CAPACITY)) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
 
 e2e-frameworks: tools ## Run one agent per framework, and LangGraph, Go and Node.js services, behind the gate on kind
 	$(BIN)/python -m pytest --capture=sys --verbose $(FRAMEWORKS)
@@ -91,7 +91,7 @@ e2e-frameworks: tools ## Run one agent per framework, and LangGraph, Go and Node
 e2e-upgrade: tools ## Upgrade the last release under load on kind, and roll it back (about 8 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose -rP $(UPGRADE)
 
-e2e-capacity: tools ## Scale a gunicorn service with 4 sync workers on kind, with default settings (about 25 minutes)
+e2e-capacity: tools ## Find the capacity of gunicorn and LangGraph services on kind, with default settings (about 35 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose $(CAPACITY)
 
 e2e-leak: tools ## Run a leaking service for three lifetimes of its pods on kind (about 2 hours)

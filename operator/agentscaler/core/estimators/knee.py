@@ -12,7 +12,7 @@ level that pods have reached is a candidate for the capacity. The highest one st
 from __future__ import annotations
 
 from itertools import pairwise
-from math import exp, log
+from math import exp, inf, log
 from typing import NamedTuple
 
 from agentscaler.core.model.cohort import LEVELS
@@ -26,7 +26,7 @@ LEAD = 1.25
 MIN_CALLS = 0.5
 """With fewer open calls in every pod, the agent's real work goes elsewhere. The gate may see only its embeddings."""
 MAX_CALLS_PER_RUN = 0.8
-"""Above a ceiling, runs have fewer open calls than this. Otherwise they may only have stopped fanning out."""
+"""A ceiling is certain only if runs above it have fewer open calls. Otherwise they may have stopped fanning out."""
 USUAL_CALLS_PER_RUN, USUAL_SPREAD = 0.5, 0.8
 """A prior for a burst that skips the low levels: the median and the spread of the logarithm. It is never certain."""
 LEVEL_SECONDS = 240.0
@@ -35,7 +35,7 @@ NOISE_WINDOWS, CORRELATED_WINDOWS = 100.0, 3.0
 """The noise is a mean over the first number of passes. A long tool wait spans about the second number."""
 RUN_SPREAD, DRIFT, UNSTEADY_DRIFT = 0.15, 0.05, 0.15
 """Errors that time does not average out: the difference between runs, and changes in the mix of work. The last adds to
-the second as far as runs are not in exactly one call, because the provider's speed then matters."""
+the second as far as runs have no open call, because the provider's speed then matters."""
 
 _RUNS = {high: (low + 1 + high) / 2 for low, high in pairwise((0, *LEVELS))}
 """The typical number of runs at each level."""
@@ -70,7 +70,7 @@ def _judged(knee: Knee) -> Knee:
     best = min(misfits, key=misfits.__getitem__)
     likely = [level for level, misfit in misfits.items() if misfit <= misfits[best] + LIKELY]
     waits = sum(MAX_CALLS_PER_RUN * x.run_seconds - x.call_seconds for x in knee.levels if x.concurrency > best) > 0
-    support = misfits[top] - misfits[best] if waits else 0.0
+    support = min(misfits[top] - misfits[best], inf if waits else CERTAIN)
     knee = replace(knee, is_suspected=support > PLAUSIBLE, is_certain=support > CERTAIN)
     if knee.ceiling and misfits.get(knee.ceiling, misfits[top]) <= misfits[best] + 2 * LIKELY:
         return knee
@@ -109,7 +109,7 @@ def _points(knee: Knee) -> list[_Point]:
     # A level without calls counts with a tenth of the mean, so that it has a logarithm.
     least = sum(each.call_seconds for each in knee.levels) / sum(each.run_seconds for each in knee.levels) / 10
     busiest = max(each.call_seconds / (each.run_seconds + noise) for each in knee.levels)
-    drift = DRIFT + UNSTEADY_DRIFT * min(max(abs(1.0 - busiest), 0.2), 1.0)
+    drift = DRIFT + UNSTEADY_DRIFT * max(1.0 - busiest, 0.2)
     points = []
     for each in knee.levels:
         runs = _RUNS[each.concurrency]
