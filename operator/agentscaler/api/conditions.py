@@ -416,7 +416,8 @@ class Reason(StrEnum):
     the real load. The operator keeps the replicas from before the outage and limits scale-out. Check the provider.
     Autoscaling resumes when it recovers."""
     HOLDING_ROLLOUT = "HoldingRollout"
-    """On decisions. Scale-in waits until the rollout has finished. If this persists, check `kubectl rollout status`."""
+    """On decisions. Scale-in waits until the rollout has finished or stalled. If this persists, check
+    `kubectl rollout status`."""
     HOLDING_STATE = "HoldingState"
     """On decisions. `spec.statefulness` is inMemory, so the operator does not scale in on its own. To remove pods,
     lower `spec.replicas` or the maximum, or use a schedule."""

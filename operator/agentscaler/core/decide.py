@@ -41,7 +41,7 @@ from agentscaler.core.sizing.breaker import tune_breaker
 from agentscaler.core.sizing.cache import tune_cache
 from agentscaler.core.sizing.proposal import Proposal, apply_limits
 from agentscaler.core.sizing.replacement import replace_leaking_pod
-from agentscaler.core.sizing.replicas import compute_replicas, slots
+from agentscaler.core.sizing.replicas import compute_replicas, keep_unavailable, slots
 from agentscaler.core.sizing.trial import trial_runs
 from agentscaler.core.sizing.workers import compute_workers, effective_workers
 
@@ -68,7 +68,7 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
     found = limits(ctx)
     proposal = apply_limits(compute_workers(ctx, proposal), SettingName.WORKERS, found)
     proposal = apply_limits(tune_cache(ctx, proposal), SettingName.CACHE, found)
-    proposal = apply_limits(compute_replicas(ctx, proposal), SettingName.REPLICAS, found)
+    proposal = apply_limits(keep_unavailable(ctx, compute_replicas(ctx, proposal)), SettingName.REPLICAS, found)
     ctx, proposal = replace_leaking_pod(ctx, proposal)
     return _conclude(ctx, tune_breaker(ctx, proposal))
 

@@ -66,6 +66,7 @@ class Agent:
     error_ratio: float = 0.0
     """Share of the runs that fail for reasons of their own, which only the metrics show."""
     image: str = "agent:1"
+    template: str = ""
     counts_cohorts: bool = True
     calling: float = 0.0
     """Share of its time in which a run that makes progress has a provider call open; 0 if the calls are unseen."""
@@ -384,6 +385,7 @@ class Service:
             grace_seconds=agent.grace,
             pods=listed,
             image=agent.image,
+            template=agent.template,
             pod_memory=self._pod_memory(),
         )
         decision = decide(self.policy, target, self._observe(), self.state, self.epoch + now)

@@ -26,7 +26,7 @@ from agentscaler.core.estimators.fit import fit, is_memory_fixed
 from agentscaler.core.estimators.leak import fit_of_kept_pod, restorable_workers
 from agentscaler.core.estimators.objectives import budget_burns
 from agentscaler.core.estimators.routing import reached_replicas
-from agentscaler.core.estimators.startup import late_pod
+from agentscaler.core.estimators.startup import is_rollout_stalled, late_pod
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode
@@ -168,7 +168,9 @@ def unknown(ctx: DecisionContext) -> Iterator[Limit]:
         yield from _no_reduction(ctx, Cause.UNKNOWN_TARGET)
     if ctx.known_for_seconds < policy.window_seconds:
         yield from _no_reduction(ctx, Cause.SHORT_HISTORY, seconds=policy.window_seconds)
-    if ctx.target.rolling_out:
+    if is_rollout_stalled(ctx):
+        yield Limit(Cause.ROLLOUT, min=min(ctx.target.unavailable_replicas + 1, ctx.current.replicas))
+    elif ctx.target.rolling_out:
         yield from _no_reduction(ctx, Cause.ROLLOUT)
     if fallback is not None and ctx.state.blind_observations >= fallback.failure_threshold:
         yield Limit(Cause.FALLBACK, min=fallback.replicas, numbers={"times": fallback.failure_threshold})

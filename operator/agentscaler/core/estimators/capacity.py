@@ -175,7 +175,7 @@ def is_paused(capacity: Capacity, now: float) -> bool:
 
 def learn_capacity(ctx: DecisionContext) -> Capacity:
     """Take in a complete cohort and the direct signs."""
-    capacity, counted = _for_image(ctx), ctx.observation.counts_cohorts
+    capacity, counted = _for_version(ctx), ctx.observation.counts_cohorts
     if not capacity.proven_concurrency and (found := _found_concurrency(ctx)):
         assumed = found if found > (ctx.policy.workers.initial or DEFAULT_WORKERS) else None
         capacity = replace(capacity, proven_concurrency=1.0, assumed_concurrency=assumed)
@@ -197,7 +197,7 @@ def remember_runs(ctx: DecisionContext, capacity: Capacity) -> tuple[Level, ...]
     """Return the runs that the next cohort is compared with. `capacity` is the result of `learn_capacity`."""
     before = ctx.state.capacity
     growth = (capacity.horizon_seconds or DEFAULT_HORIZON_SECONDS) / cohorts.applied_horizon(ctx)
-    if growth < 1 or capacity.image != (before.image or capacity.image):
+    if growth < 1 or capacity.version != (before.version or capacity.version):
         return ()
     cohort, recent = _complete_cohort(ctx, capacity), ctx.state.recent_runs
     recent = proof.remembered(recent, cohort.without_quick_runs()) if cohort else recent
@@ -256,41 +256,21 @@ def _with_proof(ctx: DecisionContext, capacity: Capacity, cohort: Cohort) -> Cap
 
 
 def _with_doubts(ctx: DecisionContext, capacity: Capacity) -> Capacity:
-    """Trust fewer runs if pods are swamped.
+    """Halve the assumption for a new version if its pods are swamped.
 
     This shows within a minute, whereas runs in deep overload outlast the horizon and tell the curves nothing. If the
     provider was the cause, a new proof restores the capacity.
     """
-    if 0 <= ctx.now - capacity.doubted_at < DOUBT_SECONDS or not ctx.state.work or provider.is_failing(ctx):
+    is_new = capacity.mixed_until and ctx.now < capacity.mixed_until + RECENT_SECONDS
+    is_due = not 0 <= ctx.now - capacity.doubted_at < DOUBT_SECONDS
+    if not (is_new and is_due and _is_swamped(ctx)) or provider.is_failing(ctx):
         return capacity
     runs = ctx.state.work[-1].running / max(ctx.state.work[-1].pods, 1.0)
-    lowered = _with_lower_proof(ctx, capacity, runs) or _with_lower_assumption(ctx, capacity, runs)
-    return replace(lowered, doubted_at=ctx.now) if lowered else capacity
-
-
-def _with_lower_proof(ctx: DecisionContext, capacity: Capacity, runs: float) -> Capacity | None:
-    """Halve a proof under which runs have timed out."""
-    if capacity.proven_concurrency <= DEFAULT_WORKERS or not _added_pods_helped(ctx):
-        return None
-    lowered = max(min(capacity.proven_concurrency / 2, runs), DEFAULT_WORKERS / 2)
-    return replace(capacity, proven_concurrency=lowered, proof=(), assumed_concurrency=None)
-
-
-def _with_lower_assumption(ctx: DecisionContext, capacity: Capacity, runs: float) -> Capacity | None:
-    """Halve the assumption for a new image."""
     assumed = capacity.assumed_concurrency or (0 if ctx.policy.workers.initial else DEFAULT_WORKERS)
-    is_new = capacity.mixed_until and ctx.now < capacity.mixed_until + RECENT_SECONDS
-    if not (is_new and assumed and runs > capacity.proven_concurrency and _is_swamped(ctx)):
-        return None
-    return replace(capacity, assumed_concurrency=min(assumed, max(min(assumed, runs), DEFAULT_WORKERS) / 2))
-
-
-def _added_pods_helped(ctx: DecisionContext) -> bool:
-    """Return whether runs have failed in a backlog that more pods are ending. A shared bottleneck would go on."""
-    backlog, last = ctx.state.backlog, ctx.state.work[-1]
-    if backlog is None or backlog.is_shared or backlog.workers or last.pods < STEP * backlog.usual_pods:
-        return False
-    return last.certain and _fails_unusually(ctx) and last.load < ctx.state.work[0].load / STEP
+    if not assumed or runs <= capacity.proven_concurrency:
+        return capacity
+    lowered = min(assumed, max(min(assumed, runs), DEFAULT_WORKERS) / 2)
+    return replace(capacity, assumed_concurrency=lowered, doubted_at=ctx.now)
 
 
 def _is_swamped(ctx: DecisionContext) -> bool:
@@ -332,22 +312,20 @@ def _found_concurrency(ctx: DecisionContext) -> float:
     return 1.0 if ctx.amount(SignalName.QUEUE_DEPTH) > running / 2 else max(running / pods, 1.0)
 
 
-def _for_image(ctx: DecisionContext) -> Capacity:
-    """Keep the ceilings for a new image until they are tested again, and assume one step less than was proven."""
-    old, image, mixed_until = ctx.state.capacity, ctx.target.image, ctx.now + cohorts.applied_horizon(ctx)
-    if not image or image == old.image:
+def _for_version(ctx: DecisionContext) -> Capacity:
+    """Keep the ceilings for a new version until they are tested again, and assume one step less than was proven."""
+    before, target, mixed_until = ctx.state.capacity, ctx.target, ctx.now + cohorts.applied_horizon(ctx)
+    old = replace(before, image=target.image, version=target.version) if target.version else before
+    if before.image in {"", old.image} and before.version in {"", old.version}:
         is_mixed = 0 < old.mixed_until >= ctx.state.decided_at and (
             ctx.target.rolling_out or old.mixed_until > mixed_until
         )
         return replace(old, mixed_until=mixed_until) if is_mixed else old
-    if not old.image:
-        return replace(old, image=image)
     if old.counted is False:  # nothing else could remove the ceiling, or prove the concurrency again
-        return replace(old, image=image, curve=Curve(), ceiling=None)
+        return replace(old, curve=Curve(), ceiling=None)
     assumed = max(old.proven_concurrency / STEP, old.assumed_concurrency or 0.0)
     return replace(
         old,
-        image=image,
         proven_concurrency=min(old.proven_concurrency, 1.0),
         proof=(),
         assumed_concurrency=assumed if assumed > (ctx.policy.workers.initial or DEFAULT_WORKERS) else None,

@@ -36,6 +36,8 @@ KILL_SETTLE_SECONDS, RECENT_KILL_SECONDS = 20.0, 300.0
 """After workers were reduced, OOM kills within the first time do not reduce them again, so that one burst counts once.
 The second time applies if settings need a restart. Kills older than the second time are also ignored, because a pod
 reports its last kill indefinitely."""
+RETEST_SECONDS = 300.0
+"""Once all pods have another version or size, the worker cap doubles in this time, until a kill lowers it again."""
 CPU_SHARE = 0.9
 """Share of the CPU limit at which workers stop growing."""
 TAIL_FACTOR, TAIL_SHARE = 2.25, 0.62
@@ -187,11 +189,14 @@ def learn_kills(ctx: DecisionContext) -> PodLimit:
     runs = ctx.value(SignalName.IN_FLIGHT_MAX) or 1
     cap = min(old.most_workers * (1.0 + (1.0 - KILL_FACTOR) * earned / max(runs, 1.0)), PodLimit.most_workers)
     cap, cut_at = PodLimit.most_workers if at - old.cut_at > TAIL_HALF_LIFE_SECONDS else cap, old.cut_at
+    version = old.version or ctx.target.version
+    if version != ctx.target.version and not ctx.target.rolling_out:
+        cap = min(cap * 2 ** (ctx.elapsed / RETEST_SECONDS), PodLimit.most_workers)
     known = max(old.killed_at, at - RECENT_KILL_SECONDS)
     fresh = [pod.killed_at for pod in ctx.target.pods if pod.killed_at is not None and pod.killed_at > known]
     may_lose = min(old.may_lose + earned, MAX_KILLS * runs) - runs * len(fresh)
     settled = cut_at + (RECENT_KILL_SECONDS if ctx.target.restart_delivery else KILL_SETTLE_SECONDS)
     if fresh and may_lose < 0 and ctx.applied_workers and max(fresh) > settled:
         cap = max(KILL_FACTOR ** min(len(fresh), MAX_KILLS) * min(cap, ctx.applied_workers), 1.0)
-        may_lose, cut_at = 0.0, max(fresh)
-    return PodLimit(cap, may_lose, max(fresh, default=old.killed_at), cut_at)
+        may_lose, cut_at, version = 0.0, max(fresh), ctx.target.version
+    return PodLimit(cap, may_lose, max(fresh, default=old.killed_at), cut_at, version if cut_at else "")

@@ -57,6 +57,11 @@ def overdue_after_seconds(startup: Startup) -> float:
     return max(MIN_OVERDUE_SECONDS, OVERDUE_START_UPS * startup.seconds)
 
 
+def is_rollout_stalled(ctx: DecisionContext) -> bool:
+    """Return whether old pods serve because the new ones do not start."""
+    return ctx.target.old_ready_replicas > 0 and (ctx.target.cannot_create_pods or late_pod(ctx) is not None)
+
+
 def late_pod(ctx: DecisionContext) -> Pod | None:
     """Return a pod whose problem shows that more pods would not become ready either, or None.
 

@@ -264,7 +264,8 @@ def _causes(steps: list[Step], before: int | str | None, after: int | str | None
 
 def hpa_replicas(ctx: DecisionContext, workers: int) -> int | None:
     """Return the replicas that an HPA would request for 70 % busy workers. This is only for comparison."""
-    running, ready, bounds = ctx.value(SignalName.IN_FLIGHT), ctx.target.ready_replicas, ctx.policy.replicas
+    running, bounds = ctx.value(SignalName.IN_FLIGHT), ctx.policy.replicas
+    ready = ctx.target.ready_replicas + ctx.target.old_ready_replicas
     if running is None or ready < 1:
         return None if running is None else ctx.target.replicas
     ratio = (

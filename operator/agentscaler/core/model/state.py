@@ -145,6 +145,8 @@ class PodLimit:
     killed_at: float = 0.0
     cut_at: float = 0.0
     """`killed_at` is the time of the last counted kill, and `cut_at` that of the last kill that lowered the cap."""
+    version: str = ""
+    """The version of the pods at that kill."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,6 +222,8 @@ class Capacity:
     """Whether the pods export the cohort counters; None until that is known."""
     horizon_seconds: int | None = None
     """The horizon with which the pods count cohorts; None for their default."""
+    version: str = ""
+    """The version that this was learned for. Earlier operators stored only the image."""
 
 
 @dataclass(frozen=True, slots=True)

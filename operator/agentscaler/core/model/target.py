@@ -128,3 +128,15 @@ class Target:
     cpu_request_cores: float | None = None
     memory_request_bytes: int | None = None
     """The requests in the pod template. They are only compared with the recommended size."""
+    template: str = ""
+    """A hash of the pod template without what the operator changes in it; empty if it is not known."""
+
+    @property
+    def version(self) -> str:
+        """What the pods run, and at which size. What was learned for another version is tested again."""
+        return f"{self.template or self.image} {self.memory_limit_bytes} {self.cpu_limit_cores}" if self.image else ""
+
+    @property
+    def unavailable_replicas(self) -> int:
+        """The replicas for which no pod of any revision is ready."""
+        return max(self.replicas - self.ready_replicas - self.old_ready_replicas, 0)

@@ -25,7 +25,7 @@ from agentscaler.core.estimators.capacity import has_no_slack, trusted_runs
 from agentscaler.core.estimators.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.estimators.objectives import CAUTION, caution
 from agentscaler.core.estimators.routing import safe_concurrency
-from agentscaler.core.estimators.startup import starting_pods
+from agentscaler.core.estimators.startup import is_rollout_stalled, starting_pods
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode
@@ -33,7 +33,7 @@ from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.state import RECENT_SECONDS, ControllerState, Sample, Work
 from agentscaler.core.model.values import last_result, replace
 from agentscaler.core.model.wording import counted
-from agentscaler.core.sizing.proposal import Proposal, replicas_for
+from agentscaler.core.sizing.proposal import Proposal, apply_limits, replicas_for
 from agentscaler.core.sizing.trial import trusted_replicas
 from agentscaler.core.sizing.workers import background_runs_per_pod, effective_workers, lasting_workers, planned_runs
 
@@ -110,6 +110,14 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     if fits and current and policy.behavior is None:
         limits.append(Limit(Cause.STILL_FITS, max=current))
     return replace(proposal, needed=need, limits=tuple(limits)).set("plan", SettingName.REPLICAS, need, reason, why)
+
+
+def keep_unavailable(ctx: DecisionContext, proposal: Proposal) -> Proposal:
+    """Scale in a stalled rollout only as far as its ready pods are spare. The broken ones keep their share."""
+    if not is_rollout_stalled(ctx):
+        return proposal
+    wanted = apply_limits(proposal, SettingName.REPLICAS, ()).settings.replicas + ctx.target.unavailable_replicas
+    return replace(proposal, limits=(*proposal.limits, Limit(Cause.ROLLOUT, min=min(wanted, ctx.current.replicas))))
 
 
 def _explain_external(ctx: DecisionContext, replicas: int) -> tuple[Reason, str]:

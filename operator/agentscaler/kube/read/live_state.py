@@ -232,6 +232,7 @@ class LiveState:
             put_to_sleep=bool(workload.slept_with) and not workload.replicas,
             cannot_create_pods=bool(workload.failure),
             image=workload.template.images.get(self.container, ""),
+            template=workload.template.version,
             worker_gate=workload.template.gate_args.no_inbound,
             ignores_readiness=workload.removal_order is not RemovalOrder.DELETION_COST,
         )

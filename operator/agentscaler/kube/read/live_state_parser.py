@@ -57,17 +57,19 @@ DEPLOYMENT_HASH, ROLLOUT_HASH = "pod-template-hash", "rollouts-pod-template-hash
 _REVISION_LABELS = (ROLLOUT_HASH, DEPLOYMENT_HASH, "controller-revision-hash")
 
 
-def template_of(template: Body, *, inferred: bool = False) -> Template:
+def template_of(template: Body, *, inferred: bool = False, workers: str | None = None) -> Template:
     """Parse a pod template.
 
     Args:
         template: The template, or a pod.
         inferred: It is a pod, whose volatile metadata would make a fingerprint useless.
+        workers: The worker count that the operator has written into a variable, if any.
     """
     metadata, pod_spec = template.get("metadata") or {}, template.get("spec") or {}
     annotations, containers = metadata.get("annotations") or {}, pod_spec.get("containers") or []
     return Template(
         fingerprint="" if inferred else fingerprint(template),
+        version="" if inferred else _version(annotations, pod_spec, workers),
         labels=MappingProxyType(dict(metadata.get("labels") or {})),
         annotations=MappingProxyType(dict(annotations)),
         containers=tuple(container["name"] for container in containers),
@@ -83,6 +85,17 @@ def template_of(template: Body, *, inferred: bool = False) -> Template:
         restarted_for=integer(annotations.get(SETTINGS_GENERATION)),
         workers_variables=frozenset(_workers_variables(containers)),
     )
+
+
+def _version(annotations: Body, pod_spec: Body, workers: str | None) -> str:
+    """Hash what the user controls. The operator puts its variable first."""
+
+    def untuned(container: Body) -> Body:
+        env = container.get("env")
+        return {**container, "env": env[1:]} if workers and env and env[0].get("value") == workers else container
+
+    spec = {**pod_spec, "initContainers": None, "containers": list(map(untuned, pod_spec.get("containers") or ()))}
+    return fingerprint([{**annotations, SETTINGS_GENERATION: None}, spec])
 
 
 def _workers_variables(containers: list[Body]) -> Iterator[tuple[str, str, str]]:

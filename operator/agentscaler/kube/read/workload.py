@@ -35,6 +35,8 @@ class Template:
 
     fingerprint: str = ""
     """`owned_objects.fingerprint` of the template; empty if it was inferred from a pod."""
+    version: str = ""
+    """Like the fingerprint, but a restart for new settings or a new gate does not change it."""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     containers: tuple[str, ...] = ()

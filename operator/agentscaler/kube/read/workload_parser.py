@@ -122,6 +122,7 @@ def _parse(like: WorkloadRef, resource: Resource, body: Body) -> Workload:
 def _with_common_fields(workload: Workload, body: Body) -> Workload:
     """Add the fields that all known kinds have. `rolling_out` covers only a spec that the controller has not seen."""
     spec, status = body.get("spec") or {}, body.get("status") or {}
+    workers = (body["metadata"].get("annotations") or {}).get(WORKERS)
     has_template = bool(((spec.get("template") or {}).get("spec") or {}).get("containers"))
     return replace(
         workload,
@@ -133,7 +134,7 @@ def _with_common_fields(workload: Workload, body: Body) -> Workload:
         available=int(status.get("availableReplicas") or 0),
         rolling_out=(integer(status.get("observedGeneration")) or 0) < workload.generation,
         failure=_failure(status.get("conditions") or ()),
-        template=template_of(spec["template"]) if has_template else NO_TEMPLATE,
+        template=template_of(spec["template"], workers=workers) if has_template else NO_TEMPLATE,
     )
 
 

@@ -1,0 +1,76 @@
+"""A new version or size tests what was learned, and a stalled rollout keeps only the pods that it needs."""
+
+from dataclasses import replace
+
+import pytest
+
+from agentscaler.core.model.state import Capacity, ControllerState, PodLimit, Sample
+from agentscaler.core.model.target import Pod
+from agentscaler.kube.read.live_state_parser import template_of
+from tests.support.core.closed_loop import HOUR, Agent, Service
+from tests.support.core.worlds import MEBIBYTE, POLICY, START, TARGET, Loop, without_hold
+
+FIRST = replace(TARGET, image="agent:1", template="a")
+
+
+def version(workers="4", pool="8", gate="gate:1", **annotations):
+    env = [{"name": "WORKERS", "value": workers}, {"name": "POOL", "value": pool}]
+    spec = {"containers": [{"name": "agent", "env": env}], "initContainers": [{"name": "gate", "image": gate}]}
+    return template_of({"metadata": {"annotations": annotations}, "spec": spec}, workers=workers).version
+
+
+def test_only_the_changes_of_the_user_are_a_new_version():
+    assert version() == version(workers="8", gate="gate:2", **{"agentscaler.dev/settings-generation": "7"})
+    assert len({version(), version(pool="64"), version(**{"kubectl.kubernetes.io/restartedAt": "now"})}) == 3
+
+
+@pytest.mark.parametrize(
+    ("change", "cap", "is_paused"),
+    [
+        ({}, 4, True),
+        ({"template": "b"}, 16, False),
+        ({"memory_limit_bytes": 4096 * MEBIBYTE}, 16, False),
+        ({"template": "b", "rolling_out": True}, 4, False),
+    ],
+)
+def test_state_without_a_version_is_tested_again_only_after_a_change(change, cap, is_paused):
+    capacity = Capacity(image="agent:1", counted=True, pause=Sample(START, 6 * HOUR))
+    world = Loop(target=FIRST, state=ControllerState(pod_limit=PodLimit(4, cut_at=START), capacity=capacity))
+    world.tick(request_rate_60=0)
+    world.target = replace(world.target, **change)
+    state = world.ticks(10, seconds=60, request_rate_60=0).state
+    assert (state.pod_limit.most_workers, bool(state.capacity.pause)) == (pytest.approx(cap), is_paused)
+
+
+def test_a_kill_of_the_new_version_ends_the_rise_of_the_cap():
+    limit = PodLimit(4, cut_at=START - 100, version="another")
+    world = Loop(target=replace(FIRST, pods=(Pod("a", 0, 1, killed_at=START),)), state=ControllerState(pod_limit=limit))
+    assert world.ticks(10, seconds=60, request_rate_60=0).state.pod_limit.most_workers < 4
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [({"limit": 512, "per_run": 40}, {"limit": 4096}), ({"pool": 8}, {"pool": 64, "template": "b"})],
+)
+def test_the_second_hour_costs_about_as_much_as_for_a_new_object(before, after):
+    def service(**agent):
+        spec = {"tuning": {"replicas": {"max": 60}}}
+        return Service(Agent(seconds=120, timeout=1200, **agent), spec, rate=lambda _: 0.5, seed=1, step=2.0)
+
+    old, new = service(**before).run(HOUR), service(**before | after).run(2 * HOUR)
+    assert old.figures().pods > 4 * new.figures(HOUR).pods
+    old.agent = replace(old.agent, **after)
+    assert old.run(2 * HOUR).figures(2 * HOUR).pods <= 1.5 * new.figures(HOUR).pods
+
+
+@pytest.mark.parametrize(("problem", "unavailable", "replicas"), [("", 0, 10), ("Pull", 0, 2), ("Pull", 3, 5)])
+def test_a_stalled_rollout_keeps_the_ready_pods_that_the_load_needs(problem, unavailable, replicas):
+    policy = replace(POLICY, workers=replace(POLICY.workers, max=4))
+    world = Loop(without_hold(policy), replace(FIRST, replicas=10, rolling_out=True, grace_seconds=600))
+    for _ in range(20):
+        ready, pods = world.target.replicas - unavailable, (Pod("new", world.now, problem=problem),)
+        world.target = replace(world.target, ready_replicas=0, old_ready_replicas=ready, pods=pods)
+        decision = world.tick(in_flight=5, pods_reporting=ready, targets=ready, targets_up=ready)
+    assert decision.settings.replicas == replicas
+    assert decision.hpa_replicas == 2
