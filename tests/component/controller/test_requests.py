@@ -65,6 +65,18 @@ async def test_scaling_the_object_sets_replicas_including_zero(blind: Stage, mod
     assert blind.conditions()["Conflict"] == "False"
 
 
+async def test_next_leader_applies_a_request_although_no_status_was_written(
+    blind: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(blind.api, "is_congested", lambda _: True)
+    blind.apply(tuning=tuning())
+    assert await sizes_in(blind, 1) == [1]
+    assert "memory" not in blind.status()
+    scale(blind, 3)
+    blind.start()
+    assert (await sizes_in(blind, 4))[-1] == 3  # a write can conflict with the Deployment's first status
+
+
 async def test_scaling_the_deployment_once_is_accepted(blind: Stage) -> None:
     blind.apply(tuning=tuning())
     await until_size(blind, 1)

@@ -39,6 +39,10 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
     text = recovered_tuning(record, live.configmap) if live.configmap is not None else None
     settings = settings_file.settings_of(text) if text else None
     target = _target(record, resolved, live, state)
+    is_owned = live.workload is not None and live.workload.owned
+    if state.manual_replicas is None and is_owned and 0 < target.replicas < resolved.policy.replicas.manual:
+        # A busy operator postpones the first status, so spec.replicas may have been raised before it was recorded.
+        state = replace(state, manual_replicas=target.replicas)
     if settings is not None:
         # Use the last requested replica count. A different live count means that someone else has changed it.
         requested = state.settings.replicas if state.settings is not None else target.replicas
