@@ -179,7 +179,13 @@ def test_paused_leader_writes_nothing_after_it_resumes(cluster: ControlPlane, na
     path = AGENT_DEPLOYMENTS.path(namespace, "many-0")
     cluster.request("PATCH", path, {"spec": {"replicas": 3}}, "application/merge-patch+json").raise_for_status()
     deployment = DEPLOYMENTS.path(namespace, "many-0")
-    wait_until(lambda: cluster.get(deployment)["spec"]["replicas"] == 3, SLOW_SECONDS, "a scale-out in its next term")
+    try:
+        wait_until(
+            lambda: cluster.get(deployment)["spec"]["replicas"] == 3, SLOW_SECONDS, "a scale-out in its next term"
+        )
+    except TimeoutError as error:
+        error.add_note(f"Status: {cluster.get(path).get('status')}\n{first.summary()}\n{second.summary()}")
+        raise
 
 
 @pytest.mark.full
