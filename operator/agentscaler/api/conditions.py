@@ -441,6 +441,10 @@ class Reason(StrEnum):
     NO_MEMORY_LIMIT = "NoMemoryLimit"
     """On `MetricsAvailable` (True). The agent container has no memory limit, so the operator cannot enforce the memory
     objective. Set `resources.limits.memory` on the container."""
+    MEMORY_UNKNOWN = "MemoryUnknown"
+    """On `MetricsAvailable` (True). Prometheus has no memory use for the agent container, its pod or its process, so
+    the operator cannot enforce the memory objective. Scrape the kubelet's cAdvisor metrics, or set
+    `spec.signals.overrides.memory`. For gVisor and Kata, keep the series that have no `container` label."""
     RATE_LIMITED = "RateLimited"
     """On `ScalingLimited` (True), and on decisions. The model provider is responding with HTTP 429. The operator holds
     the replica count, because more pods would only send more calls. Raise the provider's quota, or set

@@ -23,11 +23,11 @@ async def lowest_memory(endpoint: Endpoint, query_plan: Plan, request: SignalReq
     metrics = next((each.memory for each in (own.metrics if own else query_plan.preset).chain if each.memory), ())
     if not metrics or (own is not None and own.error is not None):
         return {}
-    window, age = d.container_window(int(RATE_SECONDS)), d.memory_stale_after_seconds
+    window = d.container_window(int(RATE_SECONDS))
     names = containers.names_of(d.server, [request.container])
     # The series of a container that has restarted stays in the window, but is no longer fresh.
     pods = containers.of_pods(
-        d, metrics, names, lambda one: f"({d.lowest(one, window)} and {d.fresh(one, age)})", "max"
+        d, metrics, names, lambda one: f"({d.lowest(one, window)} and {containers.used_memory(d, one)})", "max"
     )
     text = d.narrowed(pods, [request.namespace])
     response = await endpoint.ask(text, OfObject(frozenset([request.namespace]), instant(text, at)))

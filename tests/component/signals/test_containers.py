@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 import pytest_asyncio
 
-from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.query.containers import MAX_NAMES
 from harness.prometheus import Prometheus
 from tests.support.signals.pitfalls import pod
@@ -16,6 +16,7 @@ from tests.support.signals.stage import NOW, Stage, collector, request
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
 GIBIBYTE = 2.0**30
+SANDBOXES = ("zeros", "absent", "unlabeled")
 
 
 def stage_containers(stage: Stage, name: str, renamed: str = "", **sizes: float) -> None:
@@ -29,17 +30,39 @@ def stage_containers(stage: Stage, name: str, renamed: str = "", **sizes: float)
         stage.counter("container_cpu_usage_seconds_total", size, labels)
 
 
+def stage_cgroup(stage: Stage, name: str, size: float, **more: str) -> None:
+    """Add series without a container name, which by default are those of the whole pod."""
+    labels = {"namespace": "agents", "pod": name, "job": "kubelet", "instance": "node", **more}
+    stage.gauge("container_memory_working_set_bytes", size * GIBIBYTE, labels)
+    stage.counter("container_cpu_usage_seconds_total", size, labels)
+
+
+def stage_sandboxes(stage: Stage) -> None:
+    for workload in SANDBOXES:
+        stage.agent(pod(workload))
+        stage_cgroup(stage, pod(workload), 0.75)
+    stage_containers(stage, pod("zeros"), agent=0, gate=0, POD=0.7)
+    stage_cgroup(stage, pod("absent"), 0.7, image="pause")
+    stage_cgroup(stage, pod("unlabeled"), 0.7, id="agent")
+    stage_containers(stage, pod("unmeasured"), agent=0)
+    stage_cgroup(stage, pod("unmeasured"), 0.1, image="pause")
+
+
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
     stage = Stage()
     for number, size in enumerate((0.2, 0.4)):
         stage.agent(pod("beside", number))
         stage_containers(stage, pod("beside", number), agent=size, vectors=2.0, POD=0.001)
+        stage_cgroup(stage, pod("beside", number), size + 2.0)
+    stage_cgroup(stage, pod("beside", 2), 0.001)  # it is still pulling its image
+    stage_sandboxes(stage)
     stage.agent(pod("mixed", 0))
     stage_containers(stage, pod("mixed", 0), agent=0.25, vectors=2.0)
     stage.agent(pod("mixed", 1))  # its node has no container metrics
     stage.agent(pod("killed"))
     stage_containers(stage, pod("killed"), vectors=2.0)
+    stage_cgroup(stage, pod("killed"), 2.0)
     stage_containers(stage, pod("renamed"), renamed="cadvisor", agent=0.25, vectors=2.0)
     # Other pods in the namespace: of a Job, a DaemonSet, a CronJob and a StatefulSet, and one named manually.
     stage.agent(pod("team"), in_flight=1)
@@ -53,7 +76,7 @@ def url() -> Iterator[str]:
         yield prometheus.url
 
 
-WORKLOADS = ("beside", "mixed", "killed", "team")
+WORKLOADS = ("beside", "mixed", "killed", "team", "unmeasured", *SANDBOXES)
 
 
 @pytest_asyncio.fixture
@@ -86,6 +109,16 @@ def test_missing_agent_container_falls_back_to_the_process(
     assert usage(seen["killed"]) == pytest.approx([5e8 / GIBIBYTE, 5e8 / GIBIBYTE, 0.25])
 
 
+def test_sandboxed_pod_is_measured_as_a_whole(seen: dict[str, Observation]) -> None:
+    for workload in SANDBOXES:
+        assert usage(seen[workload]) == pytest.approx([0.75] * 3), workload
+
+
+def test_container_that_reports_zero_is_unknown(seen: dict[str, Observation]) -> None:
+    assert usage(seen["unmeasured"]) == [None] * 3
+    assert seen["unmeasured"].signal(SignalName.MEMORY_MAX_BYTES).health is Health.EMPTY
+
+
 async def test_containers_are_distinguished_without_a_name_matcher(url: str) -> None:
     signals = collector(url)
     others = [request(f"other-{number}", container=f"agent-{number}") for number in range(MAX_NAMES)]
@@ -110,9 +143,9 @@ def test_pods_that_only_share_the_name_prefix_are_ignored(seen: dict[str, Observ
 
 async def test_history_uses_the_agent_container(url: str) -> None:
     signals = collector(url)
-    past = await signals.history([request("beside"), request("mixed")], NOW)
+    past = await signals.history([request("beside"), request("mixed"), request("zeros")], NOW)
     await signals.close()
-    for workload, worst in (("beside", 0.4), ("mixed", 5e8 / GIBIBYTE)):
+    for workload, worst in (("beside", 0.4), ("mixed", 5e8 / GIBIBYTE), ("zeros", 0.75)):
         found = {each.value(SignalName.MEMORY_MAX_BYTES) for each in past[f"agents/{workload}"]}
         assert list(found) == pytest.approx([worst * GIBIBYTE]), workload
 

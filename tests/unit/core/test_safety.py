@@ -201,6 +201,12 @@ class TestMemory:
         assert decision.diagnosis is not Diagnosis.MEMORY_BOUND
         assert condition(decision, ConditionType.METRICS_AVAILABLE).reason is Reason.NO_MEMORY_LIMIT
 
+    def test_unknown_memory_is_reported_once_the_kubelet_has_had_time(self) -> None:
+        loop = Loop()
+        decisions = [*(loop.ticks(count, memory_max_bytes=Health.EMPTY) for count in (2, 40)), loop.tick()]
+        reasons = [condition(each, ConditionType.METRICS_AVAILABLE).reason for each in decisions]
+        assert reasons == [Reason.SIGNALS_FRESH, Reason.MEMORY_UNKNOWN, Reason.SIGNALS_FRESH]
+
     def test_cache_shrinks_for_needed_workers(self) -> None:
         decision = held(workers=20, cache_mebibytes=400).tick(
             in_flight=36.0,

@@ -16,7 +16,7 @@ from agentscaler.core.estimators.startup import late_pod
 from agentscaler.core.explanation.leak import memory_leak
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Diagnosis, Step
-from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import Settings, changed_settings, describe
 from agentscaler.core.model.state import ControllerState, Work
@@ -25,6 +25,8 @@ from agentscaler.core.sizing.workers import background_runs_per_pod
 
 IDLE_SHARE = 0.4
 """The diagnosis is Oversized if the runs are below this share of what the pods can take. It does not affect scaling."""
+MEMORY_DELAY_SECONDS = 180.0
+"""The kubelet's metrics of a new pod can arrive this long after the pod's own."""
 UNMEASURED = (
     "The pods do not export the cohort counters, so their concurrency ceiling cannot be measured. "
     "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
@@ -184,7 +186,20 @@ def _metrics_available(ctx: DecisionContext) -> Condition:
     if unlimited and ctx.policy.objectives.memory_ratio is not None:
         why = "The container has no memory limit, so the memory objective is ignored. Set resources.limits.memory."
         return Condition(kind, True, Reason.NO_MEMORY_LIMIT, why)
+    if _lacks_memory(ctx):
+        why = (
+            "The pods' memory use is unknown, so the memory objective is not enforced. Check that Prometheus has "
+            "container_memory_working_set_bytes for the container or its pod, or set spec.signals.overrides.memory."
+        )
+        return Condition(kind, True, Reason.MEMORY_UNKNOWN, why)
     return Condition(kind, True, Reason.SIGNALS_FRESH, "All required metrics are available.")
+
+
+def _lacks_memory(ctx: DecisionContext) -> bool:
+    since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
+    is_needed = ctx.target.ready_replicas > 0 and ctx.policy.objectives.memory_ratio is not None
+    is_empty = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).health is Health.EMPTY
+    return is_needed and is_empty and ctx.now - since > MEMORY_DELAY_SECONDS
 
 
 def _objective_unreachable(ctx: DecisionContext) -> Condition:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from agentscaler.catalog.metrics import Metric
+from agentscaler.catalog.signals import CONTRACT
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query.promql import OBJECT, Dialect, as_label, one_of
@@ -24,6 +25,12 @@ _NAME: Final = re.compile("[a-z0-9-]{1,63}")
 """Nothing validates the names in a custom workload's template, and an odd character can make a query invalid."""
 _LABELS: Final = ("exported_container", "container")
 """Prometheus renames a series' own label to `exported_*` if the scrape configuration sets the same label."""
+_WHOLE_POD: Final = (("container", ""), ("image", ""))
+"""The pause container has no name either, but it has an image."""
+_NAMED: Final = ("container", "~[a-z0-9].*")
+"""Excludes `POD`, which is the name of the pause container in some runtimes."""
+_EMPTY_POD_BYTES: Final = 16 * 2**20
+"""A pod with less memory has not started a container. It would lower the mean."""
 
 
 def labels_of(metrics: Iterable[Metric]) -> str:
@@ -35,7 +42,7 @@ def labels_of(metrics: Iterable[Metric]) -> str:
 
 
 def container_of(labels: Mapping[str, str]) -> str:
-    """Return the container that a result belongs to, or "" for a process metric."""
+    """Return the container that a result belongs to, or "" for a process or a whole pod."""
     return labels.get("exported_container") or labels.get("container", "")
 
 
@@ -56,15 +63,14 @@ def names_of(server: Server, containers: Iterable[str]) -> tuple[str, ...]:
     return names if are_usable and not server.pod_label.startswith("exported_") else ()
 
 
-def _containers_first(metrics: Iterable[Metric]) -> Iterator[Metric]:
-    """Yield each metric, preceded by its per-container form if it has no container matcher.
+def _containers_first(metric: Metric) -> Iterator[Metric]:
+    """Yield a metric, preceded by its per-container form if it has no container matcher.
 
     Without a matcher, an override also selects whole pods. Those count only if no container series exists.
     """
-    for metric in metrics:
-        if _identifies_containers(metric) and not any(label in _LABELS for label, _ in metric.matchers):
-            yield replace(metric, matchers=(*metric.matchers, ANY))
-        yield metric
+    if _identifies_containers(metric) and not any(label in _LABELS for label, _ in metric.matchers):
+        yield replace(metric, matchers=(*metric.matchers, ANY))
+    yield metric
 
 
 def narrowed(metric: Metric, names: tuple[str, ...]) -> Metric:
@@ -78,7 +84,7 @@ def narrowed(metric: Metric, names: tuple[str, ...]) -> Metric:
 def of_pods(
     d: Dialect, metrics: Iterable[Metric], names: tuple[str, ...], read: Callable[[Metric], str], within: str
 ) -> str:
-    """Build the expression for each pod's containers, or for its process if it has no container metrics.
+    """Build the expression for each pod's containers, or else for its sandbox, or else for its process.
 
     Args:
         d: The PromQL dialect.
@@ -87,12 +93,38 @@ def of_pods(
         read: Builds the expression for one metric.
         within: Aggregation over the series of one container.
     """
-    vectors = [
-        d.per_pod(read(narrowed(each, names)), within=within, keep=labels_of([each]))
-        for each in _containers_first(metrics)
-    ]
-    pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)},{OBJECT}"
-    return f"({f' or on ({pod}) '.join(vectors)})"
+    pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)}"
+    vectors = []
+    for metric in metrics:
+        vectors += [
+            d.per_pod(read(narrowed(each, names)), within=within, keep=labels_of([each]))
+            for each in _containers_first(metric)
+        ]
+        if metric.matchers == (ANY,):
+            whole = f"{read(replace(metric, matchers=_WHOLE_POD))} and on ({pod}) {_sandboxes(d, pod)}"
+            # Docker Desktop labels no container, so a sum would count the containers and their pod.
+            vectors.append(d.per_pod(whole, within="max"))
+    return f"({f' or on ({pod},{OBJECT}) '.join(vectors)})"
+
+
+def _sandboxes(d: Dialect, pod_labels: str) -> str:
+    """Select the pods that use memory although none of their containers does, as under gVisor and Kata.
+
+    In any other pod, the sidecars would count as the agent while it starts or restarts.
+    """
+    whole, parts = (d.value(replace(CONTRACT.memory[0], matchers=each)) for each in (_WHOLE_POD, (_NAMED,)))
+    return f"(({whole} > {_EMPTY_POD_BYTES}) unless on ({pod_labels}) ({parts} > 0))"
+
+
+def used_memory(d: Dialect, metric: Metric) -> str:
+    """Return the recent values of a memory metric. Zero means that the container's processes are not measured."""
+    return f"({d.fresh(metric, d.memory_stale_after_seconds)} > 0)"
+
+
+def used_cpu(d: Dialect, metric: Metric, window: int) -> str:
+    """Return the rates of a CPU metric. An idle container has a rate of zero, but its counter is above zero."""
+    rate = d.rate(metric, window)
+    return f"({rate} unless ({d.value(metric)} == 0))" if metric.name.startswith("container_") else rate
 
 
 def joined(agents: Mapping[str, float], processes: Mapping[str, float]) -> dict[str, float]:

@@ -224,8 +224,8 @@ def memory(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """
     if not m.memory:
         return []
-    age, fields = d.memory_stale_after_seconds, frozenset({"memory"})
-    pods = containers.of_pods(d, m.memory, wanted.containers, lambda metric: d.fresh(metric, age), "max")
+    fields = frozenset({"memory"})
+    pods = containers.of_pods(d, m.memory, wanted.containers, lambda metric: containers.used_memory(d, metric), "max")
     times = containers.of_pods(d, m.memory, wanted.containers, d.sample_time, "max")
     keep = containers.labels_of(m.memory)
     return [
@@ -244,7 +244,7 @@ def cpu(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     if not m.cpu:
         return []
     window = d.container_window(CATALOGUE[S.CPU_CORES].window)
-    pods = containers.of_pods(d, m.cpu, wanted.containers, lambda metric: d.rate(metric, window), "sum")
+    pods = containers.of_pods(d, m.cpu, wanted.containers, lambda metric: containers.used_cpu(d, metric, window), "sum")
     keep = containers.labels_of(m.cpu)
     return [Item(S.CPU_CORES, frozenset({"cpu"}), d.per_object("sum", pods, keep))]
 
