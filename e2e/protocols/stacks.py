@@ -11,6 +11,7 @@ from harness import environments
 
 HERE = Path(__file__).parent
 OFFLINE = {
+    "AWS_EC2_METADATA_DISABLED": "true",
     "DO_NOT_TRACK": "true",
     "FASTMCP_CHECK_FOR_UPDATES": "off",
     "GRADIO_ANALYTICS_ENABLED": "False",

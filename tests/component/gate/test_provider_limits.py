@@ -85,6 +85,13 @@ async def test_an_unusable_retry_after_causes_no_storm_and_a_long_one_no_wait(st
         assert len(stage.provider.seen) <= (1 if delay == "86400" else 3)
 
 
+async def test_the_first_429_of_a_client_without_retries_is_held(stage):
+    stage.provider.answers = [status(429, Retry_After="2.1")]
+    url = f"{stage.gate.egress_url}/own/models/a:generateContent"
+    async with stage.session.post(url, json={}, headers={"X-Goog-Api-Client": "google-genai-sdk/1"}) as response:
+        assert (response.status, len(stage.provider.seen)) == (200, 2)
+
+
 async def test_a_limit_on_one_tier_passes_through(stage):
     assert await call(stage, service_tier="flex") == 200
     stage.respond(a=status(429))

@@ -1,8 +1,12 @@
 """What the egress proxy reads from a provider's response: errors and token counts."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 import pytest
 
 from agentscaler.gate.egress.provider_error import ResponseStart
+from agentscaler.gate.egress.socket_responses import SocketResponses
 from agentscaler.gate.egress.token_usage import RealtimeUsage, TokenLedger, TokenUsage
 from agentscaler_runtime.upstream import is_out_of_quota
 
@@ -50,6 +54,13 @@ def test_google_states_its_delay_in_the_body() -> None:
     [
         (b'{"details":{"error_code":"enforced_spend_limit_reached"}}', True),
         (b'{"type":"usage_limit_reached"}', True),
+        (b"Your prepayment credits are depleted.", True),
+        (b'{"code":"credit_balance_exhausted"}', True),
+        (b'{"code":"project_spend_limit_exceeded"}', True),
+        (b'{"code":"1113","message":"Insufficient balance"}', True),
+        (b"Your team has either used all available credits or reached its monthly spending limit.", True),
+        (b"You exceeded your current quota, please check your plan and billing details.", False),
+        (b"Rate limit exceeded. Add credits to raise it.", False),
         (b"Weekly/Monthly Limit Exhausted", True),
         (b"Rate limit reached on tokens per day (TPD)", True),
         (b"Request too large for gpt on tokens per min (TPM)", True),
@@ -102,3 +113,24 @@ def test_input_tokens(request_line: str, usage: str, tokens: int) -> None:
     response.read(f'{{"usage":{{{usage}}}}}'.encode())
     method, path = request_line.split()
     assert TokenLedger().new_tokens(method, path, response).get("in", 0) == tokens
+
+
+@pytest.mark.parametrize("size", [1, 7, 1000])
+@pytest.mark.parametrize("end", [b"response.completed", b"response.failed", b"response.incomplete", b"error"])
+def test_each_response_on_a_socket_is_tracked_until_it_ends(size: int, end: bytes) -> None:
+    changes = []
+
+    @contextmanager
+    def track() -> Iterator[None]:
+        changes.append(1)
+        yield
+        changes.append(-1)
+
+    responses = SocketResponses(track)
+    events = (b"error", b"response.created", rb"\"type\":\"error\"", b"response.created", end)
+    data = b"".join(b'{"type": "%b"}' % each for each in events)
+    for at in range(0, len(data), size):
+        responses.read(data[at : at + size])
+    assert changes == [1, 1, -1]
+    responses.close()
+    assert changes == [1, 1, -1, -1]

@@ -36,6 +36,8 @@ def repeats(path, members, method="POST"):
         ("/ollama/api/chat", CHAT),
         ("/api/generate", PROMPT),
         ("/v2/embed", {"model": "m", "texts": ["?"]}),
+        ("/model/us.amazon.nova-pro-v1:0/converse-stream", {"messages": []}),
+        ("/model/arn:aws:bedrock:us-east-1:1:inference-profile/p/invoke", {}),
         ("/generate", {"inputs": "?"}),
     ],
 )
@@ -48,6 +50,8 @@ def test_a_call_of_a_model_is_repeated_under_any_prefix(path, members):
     ("path", "members"),
     [
         ("/v1/orders", CHAT),
+        ("/tools/send/invoke", INPUT),
+        ("/async-invoke", {"modelId": "m"}),
         ("/v1/tickets/7/messages", CHAT),
         ("/v1/workspace/w/chat", CHAT),
         ("/v1/invoices/generate", PROMPT),

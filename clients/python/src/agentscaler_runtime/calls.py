@@ -71,6 +71,10 @@ class Calls:
         finally:
             self._waiters.pop(waiter, None)
 
+    def occupy(self) -> None:
+        """Take a slot at once, even above the limit. The caller must call `end` afterwards."""
+        self._running += 1
+
     def end(self) -> None:
         """Release the slot of a finished call."""
         self._running -= 1

@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
 from typing import Final
 
 from agentscaler_runtime.calls import Calls
@@ -155,6 +155,24 @@ class Provider:
                     yield call
             finally:
                 self._calls.end()
+
+    @contextmanager
+    def without_slot(self) -> Iterator[None]:
+        """Inside `call`, release the call's slot in the concurrency limit, because it only keeps a connection open."""
+        self._calls.end()
+        try:
+            yield
+        finally:
+            self._calls.occupy()
+
+    @contextmanager
+    def with_slot(self) -> Iterator[None]:
+        """Count work that the provider has already begun against the concurrency limit."""
+        self._calls.occupy()
+        try:
+            yield
+        finally:
+            self._calls.end()
 
     def pause_seconds(
         self, attempt: int, status: int | None, headers: Mapping[str, str], *, target: Target = _WHOLE_PROVIDER

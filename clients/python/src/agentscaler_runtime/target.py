@@ -19,15 +19,20 @@ _CREDENTIAL_HEADERS: Final = (
 )
 _HASH_KEY: Final = os.urandom(16)
 _MAX_MODEL_LENGTH: Final = 256
-_MODEL_IN_PATH: Final = re.compile(r"/deployments/([^/]+)/|/(?:models|tunedModels|endpoints)/([^/:]+):")
+_MODEL_IN_PATH: Final = re.compile(
+    r"/(?:deployments|model(?=/[^/]+/(?:converse|invoke)))/([^/]+)/|/(?:models|tunedModels|endpoints)/([^/:]+):"
+)
 # Quotes inside JSON strings are escaped, so a prompt that mentions the field does not match.
 _MODEL_FIELD: Final = re.compile(rb'"model"\s*:\s*"([^"]*)"')
 _JSON_TOKEN: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
 _GENERATION: Final = re.compile(
     r"(/(chat|complete|completions|responses|messages|generate)"
+    r"|/model/.+/(converse(-stream)?|invoke(-with-response-stream)?)"
     r"|:(generateContent|streamGenerateContent|rawPredict|streamRawPredict))/?$"
 )
-_EMBEDDING: Final = re.compile(r"(/(embeddings|embed)|:(embedContent|batchEmbedContents))/?$")
+_EMBEDDING: Final = re.compile(
+    r"(/(embeddings|embed)|:(embedContent|batchEmbedContents)|/model/[^/]*embed[^/]*/invoke)/?$"
+)
 
 
 class Operation(Enum):
@@ -68,9 +73,9 @@ def _operation(method: str, path: str) -> Operation:
     # A message that is posted to a thread is only stored, and an upload is completed only once.
     if method != "POST" or "/threads/" in path or "/uploads/" in path:
         return Operation.OTHER
-    if _GENERATION.search(path):
-        return Operation.GENERATION
-    return Operation.EMBEDDING if _EMBEDDING.search(path) else Operation.OTHER
+    if _EMBEDDING.search(path):  # first, because Bedrock has one method for both
+        return Operation.EMBEDDING
+    return Operation.GENERATION if _GENERATION.search(path) else Operation.OTHER
 
 
 def _model_in(body: bytes | bytearray) -> str:

@@ -13,8 +13,11 @@ NOT_PROCESSED: Final = frozenset({503, 529})
 """Server errors with which a provider refuses a call before processing it. 529 is Anthropic's "overloaded"."""
 # Google uses the same message for all its limits. Only the ID of the quota shows that a limit is daily.
 _OUT_OF_QUOTA: Final = re.compile(
-    rb"insufficient_quota|billing_(hard_limit|not_active|error)|budget_exceeded|(spend|usage)_limit_reached"
+    rb"insufficient_quota|billing_(hard_limit|not_active|error)|budget_exceeded|(spend|usage)_limit_(reached|exceeded)"
     rb"|PerDay|(tokens|requests) per day|Request too large for|(?i:(daily|weekly|monthly) limit (exhausted|reached))"
+    # Messages about rate limits also mention credit and billing, so the text must say that none is left.
+    rb"|(?i:(credits?|balance)[ _]((is|are|has been|have been) )?(depleted|exhausted|too low)"
+    rb"|(insufficient|out[ _]of|used all available)[ _](balance|credit|funds))|exceeded_current_quota_error"
 )
 _PER_MINUTE: Final = re.compile(rb"error-code#token-limit|Allocated quota exceeded")
 """DashScope reports its limit on tokens per minute as `insufficient_quota`."""

@@ -13,6 +13,8 @@ HOLD_SECONDS: Final = 60.0
 FIRST_ATTEMPT_SECONDS: Final = 30.0
 """Maximum hold time of an SDK's first attempt. SDKs do not state their retry limit. A client with retries left sends
 the call again and is then held in full. A client with none gets the error, and can fall back to another model."""
+HANDSHAKE_SECONDS: Final = 2.0
+"""Maximum hold time of a WebSocket handshake. Clients wait about 10 s for it, and may fall back to HTTP."""
 MAX_HOLD_HEADER: Final = "X-Agentscaler-Max-Hold"
 """The request header with which a client limits the hold time, in seconds."""
 _TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout", "x-server-timeout")
@@ -33,6 +35,7 @@ class CallTimeout:
         is_capped: Whether the user has, and the client has not.
         connect_seconds: How long the client would wait for a connection by default.
         sdk_may_retry: Whether this is an SDK's first attempt, and the client has not stated it.
+        is_only_attempt: Whether the client is one of Google's SDKs, which by default do not retry.
 
     Raises:
         ValueError: The client's limit on the hold time is invalid.
@@ -47,8 +50,11 @@ class CallTimeout:
         self.asks_for_hold = MAX_HOLD_HEADER in headers
         self.is_capped = max_hold_seconds is not None and not self.asks_for_hold
         self.sdk_may_retry = not self.asks_for_hold and headers.get("x-stainless-retry-count") == "0"
+        self.is_only_attempt = "x-goog-api-client" in headers
         if max_hold_seconds is None:
             max_hold_seconds = half if self.seconds else HOLD_SECONDS
+        if headers.get("Upgrade", "").lower() == "websocket":
+            max_hold_seconds = min(max_hold_seconds, HANDSHAKE_SECONDS)
         self._held_until = self._heard_at + min(half, max_hold_seconds)
         self.release_at = self._heard_at + (FIRST_ATTEMPT_SECONDS if self.sdk_may_retry else _max_hold_seconds(headers))
 

@@ -180,7 +180,8 @@ class Hold:
         alike = holds.returned.get(self._identity()) if holds.returned else None
         earlier = alike.pop(0) if alike else None
         self._throttled, self._throttled_since = earlier or (0, now)
-        self._earlier_seconds = -math.inf if timeout.asks_for_hold else earlier and now - self._throttled_since
+        earlier_seconds = now - self._throttled_since if earlier or timeout.is_only_attempt else None
+        self._earlier_seconds = -math.inf if timeout.asks_for_hold else earlier_seconds
         # The client's retry after a 429 needs the budget too, because refused calls may count against the limit.
         self._status: int | None = 429 if earlier else None
         spacing = _SPACING_SECONDS * min(retries, 2) if self.applies and self._route.last_status in (502, 504) else 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -28,10 +28,12 @@ from agentscaler.gate.egress.hold import Hold
 from agentscaler.gate.egress.metrics import EgressMetrics
 from agentscaler.gate.egress.provider_error import ResponseStart
 from agentscaler.gate.egress.recipient import Recipient
+from agentscaler.gate.egress.socket_responses import SocketResponses
 from agentscaler.gate.egress.token_usage import RealtimeUsage, TokenUsage
 from agentscaler.gate.egress.upstream import Upstream
 from agentscaler.gate.transport.http import ProxiedResponse, Written, end_to_end, reason, refusal
 from agentscaler.gate.transport.tunnel import tunnel
+from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import Call
 from agentscaler_runtime.target import Operation
 
@@ -65,7 +67,10 @@ class Destination:
 class ProviderCall:
     """One proxied call. Headers and bodies are never logged, because they contain API keys and user content."""
 
-    def __init__(self, hold: Hold, metrics: EgressMetrics, destination: Destination, recipient: Recipient) -> None:
+    def __init__(
+        self, hold: Hold, metrics: EgressMetrics, destination: Destination, recipient: Recipient, work: Work
+    ) -> None:
+        self._work = work
         self._hold, self._metrics, self._destination, self._recipient = hold, metrics, destination, recipient
         self._request, self._provider, self._client_timeout = hold.request, hold.provider, hold.timeout
         self._timeout_seconds = None if "Upgrade" in hold.request.headers else destination.timeout_seconds
@@ -157,8 +162,7 @@ class ProviderCall:
             if start.status == 401 and self._hold.has_waited:  # clients renew a token for a retry, but not after 401
                 return refusal(503, "The credential was refused after the call was held. It may have expired.", 1)
             if socket and provider_response.status == 101:
-                count = partial(self._metrics.count_tokens, self._provider.name, "POST", request.path)
-                await tunnel(request, provider_response, on_agent_data=RealtimeUsage(count).read)
+                await self._tunnel(provider_response)
                 return Written(status=101)
             # An exhausted quota has no outcome, and neither has a mistake of the client.
             has_failed = call.outcome not in (None, "success")
@@ -170,6 +174,22 @@ class ProviderCall:
                 return None
             self._hold.body.release()  # a stream can last minutes, and other calls need the space
             return await self._forward(call, provider_response, start)
+
+    async def _tunnel(self, provider_response: ClientResponse) -> None:
+        request, provider = self._request, self._provider
+        usage = RealtimeUsage(partial(self._metrics.count_tokens, provider.name, "POST", request.path))
+        if not request.path.endswith("/responses"):  # a session, such as a voice call, is one call
+            await tunnel(request, provider_response, on_agent_data=usage.read)
+            return
+        # A response does not wait for a slot. The client's pings would wait behind it, and the socket would time out.
+        responses = SocketResponses(provider.with_slot, self._work.provider_call)
+
+        def read(piece: bytes) -> None:
+            usage.read(piece)
+            responses.read(piece)
+
+        with provider.without_slot(), closing(responses):
+            await tunnel(request, provider_response, on_agent_data=read)
 
     def _answered(self, call: Call, start: ResponseStart) -> None:
         call.answered(start.status, start.data)

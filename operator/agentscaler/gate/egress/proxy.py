@@ -152,7 +152,7 @@ class EgressProxy:
                     self._metrics.outside_runs.inc()
                 hold = Hold(self.holds, request, body, provider, target=target, timeout=timeout)
                 destination = Destination(self._session, upstream, url, self._follow_ups, self._timeout_seconds)
-                return await ProviderCall(hold, self._metrics, destination, recipient).forward()
+                return await ProviderCall(hold, self._metrics, destination, recipient, self.holds.work).forward()
 
             if self._cache is None or not self._cache.accepts(request, target, body):
                 return await send(Client(request))

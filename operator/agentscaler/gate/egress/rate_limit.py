@@ -107,7 +107,7 @@ class RateLimits:
             kind: The kind of the call.
             now: The current time.
             earlier_seconds: How long before its arrival the call was first throttled, if the client has repeated it.
-                It is minus infinity if the client has stated how long it waits.
+                It is 0 if the client does not retry, and minus infinity if the client has stated how long it waits.
             runs_queue: Whether runs are waiting for a worker.
         """
         if kind.is_flex or self._is_partial(now):  # OpenAI's flex tier asks its clients to fall back

@@ -10,7 +10,8 @@ from agentscaler_runtime.target import top_level_field
 _MODEL_PATH: Final = re.compile(
     r"(/(chat/completions|moderations|rerank|count_tokens|input_tokens|images/(generations|edits|variations)"
     r"|audio/(speech|transcriptions|translations))|/(models|tunedModels|endpoints)/[^/]+:"
-    r"((streamG|g)enerateContent|(streamRawP|rawP|p)redict|embedContent|batchEmbedContents|countTokens))/?$"
+    r"((streamG|g)enerateContent|(streamRawP|rawP|p)redict|embedContent|batchEmbedContents|countTokens)"
+    r"|/model/.+/(converse(-stream)?|invoke(-with-response-stream)?|count-tokens))/?$"
 )
 """Endings that only a model's API has."""
 _COMMON_PATH: Final = re.compile(

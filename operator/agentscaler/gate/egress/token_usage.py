@@ -18,13 +18,15 @@ _IN: Final = (
     (b"promptTokenCount", b"toolUsePromptTokenCount"),
     (b"total_input_tokens", b"total_tool_use_tokens"),
     (b"input_tokens", b"cache_creation_input_tokens", b"cache_read_input_tokens"),
+    (b"inputTokens", b"cacheWriteInputTokens", b"cacheReadInputTokens"),
 )
-"""The fields that add up to the input, by API. Only Anthropic's input count excludes cached tokens."""
+"""The fields that add up to the input, by API. Only Anthropic's and Bedrock's input counts exclude cached tokens."""
 _OUT: Final = (
     (b"completion_tokens",),
     (b"candidatesTokenCount", b"thoughtsTokenCount"),
     (b"total_output_tokens", b"total_thought_tokens"),
     (b"output_tokens",),
+    (b"outputTokens",),
 )
 # If generated text mentions these fields, its quotes are escaped, so it does not match.
 _COUNT: Final = re.compile(rb'"(' + b"|".join(name for api in (*_IN, *_OUT) for name in api) + rb')"\s*:\s*(\d{1,15})')
@@ -33,7 +35,7 @@ _ITERATIONS: Final = re.compile(rb'"iterations"\s*:\s*\[([^\]]*)\]')
 _RESPONSE_ID: Final = re.compile(rb'"id"\s*:\s*"((?:resp|v1)_[^"]{1,256})"')
 _MAX_USAGE_BYTES: Final = 1_024
 _REALTIME_USAGE: Final = re.compile(rb'"usage"\s*:\s*\{.{0,900}?"output_tokens"\s*:\s*\d+\D', re.DOTALL)
-_ESTIMATE: Final = re.compile(r"(/count_tokens|/input_tokens|:countTokens)/?$")
+_ESTIMATE: Final = re.compile(r"(/count[_-]tokens|/input_tokens|:countTokens)/?$")
 
 
 class TokenUsage:

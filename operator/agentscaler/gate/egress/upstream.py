@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import Final
-from urllib.request import getproxies, proxy_bypass
+from urllib.request import getproxies
 
 from yarl import URL
 
@@ -74,11 +74,13 @@ def forward_proxy(name: str, url: URL) -> str | None:
 
 
 def _bypasses_proxy(url: URL, no_proxy: str) -> bool:
-    if proxy_bypass(url.host or "") or proxy_bypass(f"{url.host}:{url.port}"):
-        return True
-    for entry in no_proxy.split(","):  # Go and requests also accept address ranges
+    """Return whether the list exempts a URL. It accepts the forms that clients for Python, Go and Node.js do."""
+    for entry in no_proxy.lower().replace(",", " ").split():
+        domain = "." + entry.removeprefix("*.").lstrip(".")
+        if entry == "*" or f".{url.host}".endswith(domain) or f".{url.host}:{url.port}".endswith(domain):
+            return True
         with suppress(ValueError):
-            if ip_address(url.host or "") in ip_network(entry.strip(), strict=False):
+            if ip_address(url.host or "") in ip_network(entry, strict=False):
                 return True
     return False
 
