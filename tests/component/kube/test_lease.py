@@ -173,6 +173,7 @@ def test_paused_leader_writes_nothing_after_it_resumes(cluster: ControlPlane, na
     assert max(each.at for each in of_first.writes) < min(each.at for each in of_second.writes)
     assert first.get("/livez").ok
     wait_until(lambda: first.get("/readyz").ok, SLOW_SECONDS, "readiness as a standby")
+    of_first.delay_seconds = 0.0  # otherwise the writes for all other objects can delay the one below
 
     second.process.signal(signal.SIGTERM)
     wait_until(lambda: leads(first) and has_ticked(first), SLOW_SECONDS, "its next term")
