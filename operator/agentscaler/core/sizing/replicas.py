@@ -34,7 +34,7 @@ from agentscaler.core.model.state import RECENT_SECONDS, ControllerState, Sample
 from agentscaler.core.model.values import last_result, replace
 from agentscaler.core.model.wording import counted
 from agentscaler.core.sizing.proposal import Proposal, apply_limits, replicas_for
-from agentscaler.core.sizing.trial import trusted_replicas
+from agentscaler.core.sizing.trial import retests_ceiling, trusted_replicas
 from agentscaler.core.sizing.workers import background_runs_per_pod, effective_workers, lasting_workers, planned_runs
 
 RESERVE, RESERVE_WITHOUT_QUEUE = 0.03, 0.12
@@ -207,7 +207,9 @@ def slots(ctx: DecisionContext, work: Work) -> float:
 
 def _for_separate_queues(ctx: DecisionContext, work: Work) -> float:
     """Return the slots at which each pod keeps the queue-wait objective on its own, or 0 if the pods share a queue."""
-    concurrency = safe_concurrency(ctx, lasting_workers(ctx, ctx.current.workers))
+    # With full headroom, hardly any pod would ever exceed the ceiling.
+    workers = max(ctx.applied_workers, 1) if retests_ceiling(ctx) else lasting_workers(ctx, ctx.current.workers)
+    concurrency = safe_concurrency(ctx, workers)
     return 0.0 if concurrency is None else work.lasting / concurrency * planned_runs(ctx, ctx.current.workers)
 
 

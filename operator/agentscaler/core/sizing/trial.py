@@ -78,6 +78,13 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
     return min(max(need, forecast), max(GROWTH * ready, ready + MIN_ADDED, current))
 
 
+def retests_ceiling(ctx: DecisionContext) -> bool:
+    """Return whether pods should exceed a ceiling that no evidence has confirmed since the last release."""
+    capacity = ctx.state.capacity
+    is_inherited = capacity.mixed_until > 0 and capacity.pause is None and not capacity.knee.is_certain
+    return is_inherited and bool(capacity.ceiling or capacity.knee.ceiling)
+
+
 def _has_scout(ctx: DecisionContext) -> bool:
     """Return whether gates send runs to a scout. They send none in a service that may keep state in memory."""
     # Gates have a scout since the version in which they began to count probes.
