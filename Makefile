@@ -147,8 +147,8 @@ bench-traces: setup ## Download the public traces (330 MB) and derive the loads 
 bench-control: setup ## Compare scaling quality with other autoscalers on the loads of bench-traces (JSON=file saves the results, FULL=1 runs all variants, SYNTHETIC=1 needs no traces)
 	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full) $(if $(SYNTHETIC),--synthetic)
 
-bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 23 minutes on an idle machine; BASELINE=ref runs another commit, OUTAGE=1 a provider outage, OVERLOAD=1 agents with a CPU limit and refusals, SEED=n another load)
-	$(BIN)/python -m benchmarks.live $(if $(OUTAGE),--outage) $(if $(OVERLOAD),--overload) $(if $(SEED),--seed $(SEED)) $(if $(BASELINE),--baseline $(BASELINE))
+bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 23 minutes on an idle machine; BASELINE=ref runs another commit, OUTAGE=1 a provider outage, OVERLOAD=1 agents with a CPU limit and refusals, AGENTS=names only those, SEED=n another load)
+	$(BIN)/python -m benchmarks.live $(if $(OUTAGE),--outage) $(if $(OVERLOAD),--overload) $(if $(AGENTS),--agents $(AGENTS)) $(if $(SEED),--seed $(SEED)) $(if $(BASELINE),--baseline $(BASELINE))
 
 COMPILE = $(VENV)-lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras --no-annotate --no-header \
   --no-emit-index-url --no-emit-trusted-host --no-emit-find-links

@@ -78,13 +78,16 @@ class Findings:
         self.add_lines([line for outcome in outcomes for line in scenario_report.judge(outcome)])
         self.rows += [row for outcome in outcomes for row in (*outcome.rows, *outcome.reference_rows)]
 
-    def add_contests(self, contests: list[Contest], *, tuning: bool) -> None:
-        """Record the random agents. Only those for tuning are named, so that nobody tunes on the report's agents."""
+    def add_contests(self, contests: list[Contest], arguments: argparse.Namespace) -> None:
+        """Report the random agents. Only those for tuning are named, so that nobody tunes on the report's agents."""
         text = contest_report.markdown(contests)
-        self.show("\n".join([*(contest_report.losers(contests) if tuning else ()), text]))
-        self.sections.append(f"## {contest_report.TITLE}\n\n{contest_report.INTRODUCTION}\n\n{text}")
-        self.add_lines(contest_report.judge(contests))
+        self.show("\n".join([*(contest_report.losers(contests) if arguments.tuning else ()), text]))
+        lines = contest_report.judge(contests)
+        self.show("\n".join(map(str, lines)))
         self.rows += [row for each in contests for rows in each.rows.values() for row in rows]
+        if not arguments.tuning:
+            head = f"# {contest_report.TITLE}\n\n{contest_report.INTRODUCTION}\n\nThis run used {arguments.data}."
+            (arguments.out / "random-agents.md").write_text(f"{head}\n\n{text}\n\n{_targets(lines)}\n")
 
     def add_part(self, part: Part, results: Results, tuned: dict[str, list[Entry]]) -> None:
         """Record a part that ran on the traces."""
@@ -103,7 +106,7 @@ def _arguments() -> argparse.Namespace:
     add("--synthetic", action="store_true", help="use synthetic loads instead of the public traces")
     add("--json", type=Path, help="write the result rows to this file")
     add("--trace", action="append", help="run only this trace, bursty load or scenario (repeatable); no report")
-    add("--part", action="append", choices=names, help="run only this part (repeatable); writes no report")
+    add("--part", action="append", choices=names, help="run only this part (repeatable); writes no control.md")
     add("--only", type=Only, choices=list(Only), help="run only these policies; writes no report")
     add("--beside", action="append", default=[], type=Version.parse, help="also run the checkout LABEL=FOLDER")
     add("--processes", type=int, default=PROCESSES, help="number of worker processes")
@@ -180,7 +183,7 @@ def main() -> None:
         if AGENTS in arguments.part and scenarios and only is not Only.BASELINES:
             findings.add_scenarios(bench.run_scenarios(scenarios, range(arguments.seeds or SCENARIO_SEEDS)))
         if RANDOM in arguments.part and not arguments.trace and only is not Only.BASELINES:
-            findings.add_contests(bench.run_contests(_agents(arguments), request_seeds), tuning=bool(arguments.tuning))
+            findings.add_contests(bench.run_contests(_agents(arguments), request_seeds), arguments)
         for part in (part for part in (*PARTS, *MORE) if part.name in arguments.part and chosen):
             selected = only.select(part) if only else part
             results, tuned = bench.run(selected)
@@ -196,7 +199,14 @@ def main() -> None:
     if complete:
         _write(arguments.out, findings, arguments.data, monotonic() - begun)
     met = sum(line.met for line in findings.lines)
-    findings.show(f"{met} of {len(findings.lines)} targets met; {monotonic() - begun:.0f} s")
+    findings.show(
+        f"{met} of {len(findings.lines)} targets met; " * bool(findings.lines) + f"{monotonic() - begun:.0f} s"
+    )
+
+
+def _targets(lines: list[bars.Line]) -> str:
+    rows = [table.table_row(["met" if x.met else "**missed**", x.text, x.measured]) for x in lines]
+    return "\n".join(["## Targets\n", "| result | target | measured |", "| --- | --- | --- |", *rows])
 
 
 def _write(folder: Path, findings: Findings, used: str, seconds: float) -> None:
@@ -206,8 +216,7 @@ def _write(folder: Path, findings: Findings, used: str, seconds: float) -> None:
     findings.show(headline)
     head = f"# Control quality\n\n{HOW_TO_READ}\nThis run used {used}. It took {seconds / 60:.0f} minutes"
     head += f", not counting cached results.\n\n## Summary\n\n{headline}"
-    rows = [table.table_row(["met" if x.met else "**missed**", x.text, x.measured]) for x in findings.lines]
-    targets = "\n".join(["## Targets\n", "| result | target | measured |", "| --- | --- | --- |", *rows])
+    targets = _targets(findings.lines)
     picture = "![Cost against violations on all traces](control.svg)"
     (folder / "control.md").write_text("\n\n".join([head, targets, picture, *findings.sections]) + "\n")
 

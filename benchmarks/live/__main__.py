@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from benchmarks.live import build, deploy, keda, plan, plot, report, validity
+from benchmarks.live.arms import BY_NAME
 from benchmarks.live.recorder import Recorder, save_logs
 from benchmarks.live.recording import SETUP, Recording, Setup
 from harness.kind import host, images
@@ -27,6 +28,7 @@ def main() -> int:
     parser.add_argument("--baseline", metavar="REF", help="run this Git reference instead of the work tree")
     parser.add_argument("--seed", type=int, default=plan.FULL.seed, help="seed of the load (default: %(default)s)")
     parser.add_argument("--overload", action="store_true", help="run the agents with a CPU limit and with refusals")
+    parser.add_argument("--agents", nargs="+", default=[], choices=BY_NAME, help="run these agents instead")
     load = parser.add_mutually_exclusive_group()
     load.add_argument("--short", action="store_true", help="test the benchmark with a load of 4 minutes")
     load.add_argument("--outage", action="store_true", help="run a provider outage of 60 s instead of the bursts")
@@ -36,6 +38,8 @@ def main() -> int:
     args = parser.parse_args()
     if args.overload and args.outage:
         parser.error("The outage has its own agent. Pass either --overload or --outage.")
+    if args.agents and (args.overload or args.outage):
+        parser.error("--overload and --outage have their own agents. Omit them or --agents.")
     if args.report:
         if not (args.report / SETUP).exists():
             parser.error(f"{args.report} has no {SETUP}. Name the directory of a run, below build/live.")
@@ -51,7 +55,7 @@ def main() -> int:
     directory.mkdir(parents=True)
     print(f"The raw data goes to {directory}.", flush=True)
     chosen = plan.SHORT if args.short else plan.OUTAGE if args.outage else plan.FULL
-    _measure(replace(chosen, seed=args.seed), baseline, directory, overload=args.overload)
+    _measure(replace(chosen, seed=args.seed), baseline, directory, overload=args.overload, agents=args.agents)
     return _report(directory)
 
 
@@ -63,7 +67,7 @@ def _build(baseline: str | None) -> None:
         host.node_image(registry)
 
 
-def _measure(load: plan.Plan, baseline: str | None, directory: Path, *, overload: bool) -> None:
+def _measure(load: plan.Plan, baseline: str | None, directory: Path, *, overload: bool, agents: list[str]) -> None:
     commit = build.current_commit()
     with kind_cluster(CLUSTER, agents=False) as cluster:
         setup = Setup(
@@ -75,6 +79,7 @@ def _measure(load: plan.Plan, baseline: str | None, directory: Path, *, overload
             machine=f"{os.cpu_count()} cores ({platform.machine()})",
             date=time.strftime("%Y-%m-%d", time.gmtime()),
             overload=overload,
+            agents=sorted(set(agents)),
         )
         setup.write(directory)
         built = build.build(cluster.engine, cluster.registry, baseline, cluster.directory)

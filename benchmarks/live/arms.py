@@ -73,6 +73,7 @@ POOL = Agent(
     "pool", "MCP server with a pool of 10", threads=10, stride=2, keda_target=5, delay_seconds=180.0, module="mcp_agent"
 )
 OVERLOAD_AGENTS = (CPU, POOL)
+BY_NAME = {each.name: each for each in (*AGENTS, *OVERLOAD_AGENTS)}
 
 
 @dataclass(frozen=True)

@@ -52,7 +52,6 @@ def of_arm(arm: Arm) -> list[Object]:
         return in_namespace(arm.scaler.value, _deployment(name, resource["spec"]["template"]), _scaled(arm), service)
     service["spec"]["selector"] = {"agentscaler.dev/name": name}
     resource["spec"]["gate"] |= {
-        "providers": ["openai"],
         "resources": {"requests": {"cpu": POD_CPU, "memory": "64Mi"}, "limits": {"memory": "128Mi"}},
     }
     return in_namespace(arm.scaler.value, resource, service)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import gzip
 import json
-from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
 from benchmarks.live import scraped
-from benchmarks.live.arms import AGENTS, OVERLOAD_AGENTS, SDK, Arm, arms
+from benchmarks.live.arms import AGENTS, BY_NAME, OVERLOAD_AGENTS, SDK, Arm, arms
 from benchmarks.live.plan import Plan
 
 SETUP, RUNS, SAMPLES, CPU = "setup.json", "runs.jsonl", "samples.jsonl", "cpu.jsonl"
@@ -30,16 +30,19 @@ class Setup:
     date: str
     overload: bool = False
     """Whether the agents are the `OVERLOAD_AGENTS`."""
+    agents: Sequence[str] = field(default_factory=list)
+    """The names of the agents that run instead."""
 
     @property
     def arms(self) -> list[Arm]:
         agents = (SDK,) if self.plan.has_outage else OVERLOAD_AGENTS if self.overload else AGENTS
-        return arms(agents, baseline=self.baseline is not None)
+        return arms([BY_NAME[name] for name in self.agents] or agents, baseline=self.baseline is not None)
 
     @property
     def page(self) -> str:
         """The name of the report and of its plot, without an extension."""
         variant = "-outage" * self.plan.has_outage + "-overload" * self.overload
+        variant += "".join(f"-{name}" for name in self.agents)
         return "live" + variant + "-baseline" * (self.baseline is not None)
 
     def write(self, directory: Path) -> None:

@@ -14,7 +14,7 @@ from benchmarks.live.recording import Recording, Setup
 
 P95_TARGETS = {THREADS: (1.25, 1.0), ASYNC: (1.05, 1.05)}
 """The highest acceptable ratio to KEDA in the first and in the second burst."""
-POD_MINUTES_TARGETS = {THREADS: 0.75, ASYNC: 1.0}
+POD_MINUTES_TARGETS = {THREADS: 0.75, ASYNC: 0.9}
 LOST_RUNS_TARGET = 0.25
 OVERLOAD_P95_TARGET = 1.25
 BOTH_FAIL = (
@@ -180,6 +180,7 @@ def _command(setup: Setup) -> str:
         "make bench-live"
         + " OUTAGE=1" * setup.plan.has_outage
         + " OVERLOAD=1" * setup.overload
+        + f' AGENTS="{" ".join(setup.agents)}"' * bool(setup.agents)
         + f" SEED={setup.plan.seed}" * (setup.plan.seed != FULL.seed)
         + f" BASELINE={setup.baseline}" * bool(setup.baseline)
     )
@@ -205,7 +206,7 @@ def markdown(recording: Recording) -> str:
         _verdict(recording),
         (
             f"A missed target is bold. In a p95, a failed run counts as {TIMEOUT_SECONDS:.0f} s."
-            + (BOTH_FAIL if setup.overload else NEVER * bool(setup.plan.bursts))
+            + (BOTH_FAIL if agents.keys() & OVERLOAD_AGENTS else NEVER * bool(setup.plan.bursts))
         ),
         *(_table(agent, {arm.scaler: own for arm, own in results.items() if arm.agent == agent}) for agent in agents),
         f"## Timeline\n\n![Open runs, pods, latency and CPU use over time]({setup.page}.svg)",

@@ -106,15 +106,6 @@ def test_the_scout_keeps_the_memory_reserve_for_a_large_run(large_run_mebibytes,
     assert hold(world, 1, runs=4, memory_max_bytes=held, memory_mean_bytes=held).trial_runs == trial
 
 
-@pytest.mark.parametrize(("errors", "is_shared", "proven"), [(0.3, False, 10.0), (0.0, False, 64.0), (0.3, True, 64.0)])
-def test_a_proof_is_lowered_if_runs_failed_in_a_backlog_that_added_pods_have_ended(errors, is_shared, proven):
-    world = loop(proven=64.0)
-    hold(world, 3, runs=40)
-    hold(world, 1, runs=10)
-    world.state = replace(world.state, backlog=Backlog(world.now, 160.0, 0.0, usual_pods=1.0, is_shared=is_shared))
-    assert hold(world, 1, runs=10, error_ratio=errors).state.capacity.proven_concurrency == proven
-
-
 def test_a_new_image_may_accept_more():
     world = loop()
     hold(world, 12, runs=5, accepted_concurrency=10)

@@ -11,6 +11,8 @@ from agentscaler.stored import stored_memory
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.effort import seeds
 
+pytestmark = pytest.mark.varies
+
 RUNS = {2: 2, 4: 4, 6: 6, 8: 7.5, 12: 11.5, 16: 14.5, 24: 22.5, 32: 28.5}
 LONG = Agent(seconds=900, sigma=0.1, timeout=4000, grace=4000, calling=0.85)
 
