@@ -42,7 +42,8 @@ _ROLLED_BACK = Condition(
     True,
     Reason.ROLLED_BACK,
     "The Deployment was rolled back, so it does not follow spec.template. The operator keeps that revision and "
-    "continues to scale it. Correct or revert spec.template to start the next rollout.",
+    "continues to scale it. Correct or revert spec.template to start the next rollout. "
+    "Changes to the gate sidecar wait for it.",
 )
 _ABLE = Condition(ConditionType.ABLE_TO_SCALE, True, Reason.READY_TO_SCALE, "The workload can be scaled.")
 

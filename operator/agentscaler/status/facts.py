@@ -21,7 +21,7 @@ from agentscaler.core.model.target import Standby, Target
 from agentscaler.core.model.values import replace
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.kube.client.errors import Problem
-from agentscaler.kube.manifests.owned_objects import release_hash, settings_name
+from agentscaler.kube.manifests.owned_objects import release_hash, settings_name, template_hash
 from agentscaler.kube.read.live_state import LiveState, PodFacts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.choices import workers_variable
@@ -141,7 +141,10 @@ class Inputs:
         workload = self.live.workload
         if workload is None or workload.applied_hash in {"", workload.written_hash}:
             return False
-        return workload.release == release_hash(self.record)
+        is_wanted = workload.applied_hash == template_hash(
+            self.record, workload.template.restarted_for, workload.workers
+        )
+        return workload.release == release_hash(self.record) and not is_wanted
 
     @property
     def wake_failure(self) -> str:

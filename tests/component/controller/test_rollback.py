@@ -36,6 +36,9 @@ async def test_undo_is_kept_until_the_next_release_and_leaves_nothing_behind(sta
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 2, "a scale-out")
     assert running(stage) == ("agent:1", {"OLD", "REUSED", "THEIRS"})
 
+    await release(stage, "agent:2", gate={"port": 8000})
+    assert running(stage)[0] == "agent:1"
+
     await release(stage, "agent:3", "REUSED")
     assert running(stage) == ("agent:3", {"REUSED", "THEIRS"})
     await release(stage, "agent:4")

@@ -84,8 +84,8 @@ def template_hash(record: AgentDeploymentRecord, restart_generation: int | None,
 
 
 def release_hash(record: AgentDeploymentRecord) -> str:
-    """Return a template hash that only an edit of the spec changes, and not a change of the tuned settings."""
-    return template_hash(record, restart_generation=None, workers=1)
+    """Return a hash of `spec.template` alone. An edit of the gate during an incident is no release."""
+    return fingerprint(record.spec_raw.get("template"))
 
 
 def _workers_variable(record: AgentDeploymentRecord, workers: int | None) -> Body | None:
