@@ -64,13 +64,25 @@ def test_the_second_hour_costs_about_as_much_as_for_a_new_object(before, after):
     assert old.run(2 * HOUR).figures(2 * HOUR).pods <= 1.5 * new.figures(HOUR).pods
 
 
-@pytest.mark.parametrize(("problem", "unavailable", "replicas"), [("", 0, 10), ("Pull", 0, 2), ("Pull", 3, 5)])
-def test_a_stalled_rollout_keeps_the_ready_pods_that_the_load_needs(problem, unavailable, replicas):
-    policy = replace(POLICY, workers=replace(POLICY.workers, max=4))
-    world = Loop(without_hold(policy), replace(FIRST, replicas=10, rolling_out=True, grace_seconds=600))
+def stalled(replicas, unavailable, problem="ImagePullBackOff", least=1, **target):
+    """Return the settled decision for a load that needs two ready pods."""
+    bounds = replace(POLICY.replicas, min=least)
+    policy = without_hold(replace(POLICY, replicas=bounds, workers=replace(POLICY.workers, max=4)))
+    world = Loop(policy, replace(FIRST, replicas=replicas, rolling_out=True, grace_seconds=600, **target))
     for _ in range(20):
         ready, pods = world.target.replicas - unavailable, (Pod("new", world.now, problem=problem),)
         world.target = replace(world.target, ready_replicas=0, old_ready_replicas=ready, pods=pods)
         decision = world.tick(in_flight=5, pods_reporting=ready, targets=ready, targets_up=ready)
-    assert decision.settings.replicas == replicas
-    assert decision.hpa_replicas == 2
+    return decision
+
+
+@pytest.mark.parametrize(
+    ("before", "unavailable", "least", "after"), [(10, 0, 1, 2), (10, 3, 1, 5), (10, 1, 3, 4), (3, 2, 1, 4)]
+)
+def test_a_stalled_rollout_gets_the_ready_pods_that_it_needs(before, unavailable, least, after):
+    assert stalled(before, unavailable, least=least).settings.replicas == after
+
+
+def test_a_progressing_rollout_and_a_stalled_stateful_set_keep_their_pods():
+    for decision in (stalled(10, 0, problem=""), stalled(10, 1, ignores_readiness=True)):
+        assert (decision.settings.replicas, decision.hpa_replicas) == (10, 2)

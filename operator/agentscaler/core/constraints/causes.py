@@ -105,6 +105,7 @@ class Cause(Enum):
         "the workload cannot be read from the API server, so capacity is not reduced",
     )
     SHORT_HISTORY = Reason.HOLDING_RECOVERY, "capacity is reduced only after {seconds} s of uninterrupted metrics"
+    STALLED_ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout has stalled, so some replicas have no ready pod"
     ROLLOUT = Reason.HOLDING_ROLLOUT, "a rollout is in progress, so capacity is not reduced"
     FALLBACK = (
         Reason.FALLBACK,

@@ -169,7 +169,7 @@ def unknown(ctx: DecisionContext) -> Iterator[Limit]:
     if ctx.known_for_seconds < policy.window_seconds:
         yield from _no_reduction(ctx, Cause.SHORT_HISTORY, seconds=policy.window_seconds)
     if is_rollout_stalled(ctx):
-        yield Limit(Cause.ROLLOUT, min=min(ctx.target.unavailable_replicas + 1, ctx.current.replicas))
+        yield Limit(Cause.STALLED_ROLLOUT, min=min(ctx.target.unavailable_replicas + 1, ctx.current.replicas))
     elif ctx.target.rolling_out:
         yield from _no_reduction(ctx, Cause.ROLLOUT)
     if fallback is not None and ctx.state.blind_observations >= fallback.failure_threshold:

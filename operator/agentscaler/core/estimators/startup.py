@@ -58,8 +58,12 @@ def overdue_after_seconds(startup: Startup) -> float:
 
 
 def is_rollout_stalled(ctx: DecisionContext) -> bool:
-    """Return whether old pods serve because the new ones do not start."""
-    return ctx.target.old_ready_replicas > 0 and (ctx.target.cannot_create_pods or late_pod(ctx) is not None)
+    """Return whether old pods serve because the new ones do not start, and more old pods could be created.
+
+    A StatefulSet creates only pods of its new revision, so a working pod that it removes does not come back.
+    """
+    has_old_pods = ctx.target.old_ready_replicas > 0 and not ctx.target.ignores_readiness
+    return has_old_pods and (ctx.target.cannot_create_pods or late_pod(ctx) is not None)
 
 
 def late_pod(ctx: DecisionContext) -> Pod | None:

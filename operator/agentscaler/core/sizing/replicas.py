@@ -113,11 +113,14 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 
 def keep_unavailable(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Scale in a stalled rollout only as far as its ready pods are spare. The broken ones keep their share."""
+    """Add the unavailable replicas of a stalled rollout, because its broken ReplicaSet shares every change."""
     if not is_rollout_stalled(ctx):
         return proposal
-    wanted = apply_limits(proposal, SettingName.REPLICAS, ()).settings.replicas + ctx.target.unavailable_replicas
-    return replace(proposal, limits=(*proposal.limits, Limit(Cause.ROLLOUT, min=min(wanted, ctx.current.replicas))))
+    missing, need = ctx.target.unavailable_replicas, max(proposal.needed or 0, ctx.policy.replicas.min)
+    stable = max(apply_limits(proposal, SettingName.REPLICAS, ()).settings.replicas, need)
+    # Pods that are still starting are unavailable too, so a scale-out adds at most the need again.
+    least = max(min(stable + missing, ctx.current.replicas), need + min(missing, need))
+    return replace(proposal, limits=(*proposal.limits, Limit(Cause.STALLED_ROLLOUT, min=least)))
 
 
 def _explain_external(ctx: DecisionContext, replicas: int) -> tuple[Reason, str]:
