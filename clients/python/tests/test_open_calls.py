@@ -13,6 +13,7 @@ class Sampled:
     def __init__(self) -> None:
         self.now, self.registry = 0.0, CollectorRegistry()
         self.calls = OpenCalls(self.registry, lambda: self.now)
+        self.calls.is_proxy = True
         self.calls.sample(0)
 
     def spend(self, seconds: float, runs: int, calls: int, elsewhere: int = 0) -> list[tuple[str, float]]:
@@ -41,6 +42,13 @@ def test_the_warm_up_begins_when_the_agent_is_up() -> None:
     pod.calls.is_up = lambda: pod.now > 100
     assert pod.spend(100, 1, 1) == pod.spend(WARM_UP_SECONDS, 1, 1) == []
     assert pod.spend(1, 1, 1)
+
+
+def test_an_agent_counts_nothing_around_a_blocked_event_loop() -> None:
+    pod = Sampled()
+    pod.calls.is_proxy = False
+    assert pod.spend(2 * WARM_UP_SECONDS, 1, 1) == []
+    assert [pod.spend(0.25, 1, 1) for _ in range(64)][-1] == [("1", 1), ("1", 1)]
 
 
 async def test_only_the_calls_of_open_runs_count(tmp_path: Path) -> None:

@@ -70,6 +70,8 @@ class Agent:
     counts_cohorts: bool = True
     calling: float = 0.0
     """Share of its time in which a run that makes progress has a provider call open; 0 if the calls are unseen."""
+    waits_in_calls: bool = False
+    """Whether the pool is one of connections to the provider, so that a waiting run has an open call."""
 
 
 @dataclass(slots=True, eq=False)
@@ -296,6 +298,7 @@ class Service:
             sums = self._calls[LEVELS[min(bisect_left(LEVELS, len(pod.running)), len(LEVELS) - 1)]]
             sums[0] += self.step * len(pod.running)
             sums[1] += progress * sum(run.remaining / STEP_SECONDS % 1 < agent.calling for run in runs[:busy])
+            sums[1] += self.step * (len(runs) - busy) * agent.waits_in_calls
         for run in runs[:busy]:
             run.remaining -= progress
         rest, counters = self.step / 2, self._counters

@@ -105,7 +105,7 @@ def test_the_report_counts_losses_by_kind_and_checks_the_targets() -> None:
         Contest(first(Kind.ASYNC), {Arm.UNTOLD: [cheap], Arm.TOLD: [hpa], Arm.HPA: [hpa]}),
         Contest(first(Kind.POOL), {Arm.UNTOLD: [failing, hpa], Arm.TOLD: [hpa], Arm.HPA: [hpa]}),
     ]
-    assert [(line.measured, line.met) for line in contest_report.judge(contests)] == [
+    assert [(line.measured, line.met) for line in contest_report.judge(contests) if "seen" not in line.text] == [
         ("50.0 % (1 of 2)", False),
         ("0.0 % (0 of 2)", True),
         ("0 of 0", True),
@@ -158,3 +158,11 @@ def test_an_ablation_gets_one_row_per_seed_from_random_agents(monkeypatch: pytes
     alone = contest(small(), range(1)).figures(Arm.TOLD)
     assert [row.p95_seconds for row in rows[exercise.name, PRODUCT]] == pytest.approx([alone.p95_seconds] * 2)
     assert len(rows[exercise.name, "caution"]) == 2
+
+
+def test_agents_with_visible_calls_and_long_runs_have_their_own_targets() -> None:
+    hpa = replace(ROW, long_p95_seconds=40, mean_pods=4)
+    rows = {Arm.UNTOLD: [replace(hpa, mean_pods=8)], Arm.TOLD: [hpa], Arm.HPA: [hpa]}
+    agents = {(bool(x.variant.calls), x.load.run_seconds >= 60): x for x in AGENTS}.values()
+    lines = contest_report.judge([Contest(each, rows) for each in agents])
+    assert [x.measured for x in lines if "seen" in x.text] == ["100.0 % (2 of 2)", "100.0 % (1 of 1)"]

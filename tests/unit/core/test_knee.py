@@ -67,8 +67,8 @@ def test_conclusions_outlast_their_evidence(pool):
     assert (night.runs, night.ceiling, night.is_certain) == (day.runs, day.ceiling, False)
 
 
-def service(seed, rate, most=20, **agent):
-    spec = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"max": most}}}
+def service(seed, rate, **agent):
+    spec = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"max": 20}}}
     return Service(replace(LONG, **agent), spec, rate=lambda _: rate, pods=1, seed=seed, step=1.0)
 
 
@@ -78,7 +78,7 @@ def test_a_pool_is_found_before_any_run_has_ended_and_outlasts_a_restart(seed):
     assert not pool.ended
     assert pool.state.capacity.knee.ceiling == pytest.approx(6, rel=0.34)
     pool.state = stored_memory.decode(stored_memory.encode(pool.state))
-    assert pool.run(30).workers <= 13
+    assert pool.run(30).preferred <= 8
 
 
 @pytest.mark.parametrize("seed", seeds(3))
@@ -88,8 +88,8 @@ def test_visible_calls_save_the_pods_that_long_runs_get_for_lack_of_proof(seed):
     assert unseen >= 8
 
 
-def test_a_ceiling_holds_back_no_run_if_no_pod_can_be_added():
-    full = service(0, 0.1, most=1, pool=6).run(400)
+def test_a_ceiling_holds_back_no_run_because_a_slow_tool_looks_the_same():
+    full = service(0, 0.1, pool=6).run(400)
     assert full.state.capacity.knee.ceiling
     assert full.workers >= 64
 
@@ -99,3 +99,11 @@ def test_a_ceiling_ends_if_a_release_hides_the_calls():
     pool.agent.image, pool.agent.calling = "agent:2", 0.0
     assert pool.run(30).state.capacity.knee.ceiling
     assert pool.run(600).state.capacity.knee.ceiling is None
+
+
+@pytest.mark.parametrize("seed", seeds(3))
+def test_run_times_overrule_calls_that_stay_open_while_runs_wait(seed):
+    agent = Agent(seconds=70, sigma=0.2, pool=5, timeout=900, calling=1.0, waits_in_calls=True)
+    pool = Service(agent, rate=lambda _: 0.15, pods=1, seed=seed, step=1.0).run(900)
+    assert pool.preferred <= 8 < pool.state.capacity.knee.runs
+    assert pool.figures().failed_percent == 0

@@ -16,6 +16,9 @@ from agentscaler_runtime.cohorts import LEVELS
 
 WARM_UP_SECONDS: Final = 60.0
 """Nothing is counted for this long after the agent has started. A cold agent would look full."""
+BLOCKED_SECONDS, RECOVERY_SECONDS = 0.5, 15.0
+"""After a longer gap between samples than the first time, nothing is counted for the second. While the event loop is
+blocked, a call that has long been answered still seems open."""
 
 is_in_run: ContextVar[Callable[[], bool]] = ContextVar("is_in_run", default=lambda: False)
 """Returns whether the current task belongs to a run that has not ended."""
@@ -31,12 +34,14 @@ class OpenCalls:
     Attributes:
         count: Returns the open calls of the runs. A proxy replaces it.
         is_up: Returns whether the agent is running. A proxy replaces it.
+        is_proxy: Whether the runs execute in another process.
     """
 
     def __init__(self, registry: CollectorRegistry, clock: Callable[[], float] = time.monotonic) -> None:
         self._calls: dict[object, Callable[[], bool]] = {}
         self.count: Callable[[], int] = lambda: sum(each() for each in self._calls.values())
         self.is_up: Callable[[], bool] = lambda: True
+        self.is_proxy = False
         self._clock = clock
         self._sampled_at = 0.0
         self._warm_at: float | None = None
@@ -64,6 +69,8 @@ class OpenCalls:
         seconds, self._sampled_at = now - self._sampled_at, now
         if self._warm_at is None or not self.is_up():
             self._warm_at = now + WARM_UP_SECONDS
+        elif seconds > BLOCKED_SECONDS and not self.is_proxy:
+            self._warm_at = max(self._warm_at, now + RECOVERY_SECONDS)
         self._has_called |= calls > 0
         if runs and self._has_called and now > self._warm_at:
             level = LEVELS[bisect_left(LEVELS, min(runs + running_elsewhere, LEVELS[-1]))]

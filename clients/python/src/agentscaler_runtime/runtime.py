@@ -156,6 +156,7 @@ class Runtime:
         self.metrics = Metrics(registry, of_process=not runs_elsewhere)
         self.metrics.follow(self.metrics.applied_generation, lambda: self._generation)
         self.metrics.cohorts.retune(self._settings.measurement.horizon_seconds)
+        self.metrics.open_calls.is_proxy = runs_elsewhere
         self.cache = Cache(self._settings.cache, self.metrics)
         self.breaker = CircuitBreaker(
             self._settings.circuit_breaker, self.metrics, classify=classify, window_calls=breaker_window_calls

@@ -37,7 +37,7 @@ PAUSE_HORIZONS, PAUSE_GROWTH, MAX_PAUSE_SECONDS = 4.0, 3.0, 6 * 3600.0
 """Trials stop for this many horizons when they confirm a ceiling or runs fail. Each further pause is longer."""
 DOUBT_SECONDS = 45.0
 """The shortest time between two reductions of the assumption, in which new pods can show their effect."""
-CALLS_SECONDS, MIXED_CALLS_SECONDS = 1800.0, 20.0
+CALLS_SECONDS, MIXED_CALLS_SECONDS = 900.0, 20.0
 """The evidence from open calls fades over the first time, or over the second while it may come from old pods."""
 FAILED_RUNS = 1.5
 """Trials stop if this many runs fail in the metrics window, beyond twice the usual share."""
@@ -67,7 +67,7 @@ class Ceiling(NamedTuple):
     """The runs that a pod may be planned for, and those that it may admit."""
 
     runs: int
-    admitted: int
+    admitted: int | None
     source: Source
 
 
@@ -75,8 +75,8 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
     """Yield the ceiling that each kind of evidence shows."""
     if capacity.accepted is not None and 1 <= capacity.accepted.value < inf:
         yield Ceiling(int(capacity.accepted.value), int(capacity.accepted.value), Source.REFUSALS)
-    if found := capacity.knee.ceiling:
-        yield Ceiling(found, ceil(STEP * found) + 1, Source.CALLS)
+    if capacity.knee.ceiling:
+        yield Ceiling(_runs_by_calls(capacity), None, Source.CALLS)
     # Both signs can have other causes than runs, so they yield to run times: CPU use in part, and probes wholly.
     proven, cpu, probes = capacity.proven_concurrency, capacity.cpu.full_at, capacity.probes.full_at
     if cpu is not None and 0 < cpu < inf:
@@ -85,6 +85,11 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
         yield _below_full(probes, Source.PROBES)
     if found := capacity.ceiling:
         yield Ceiling(found, found if capacity.counted is False else ceil(STEP * found) + 1, Source.CURVE)
+
+
+def _runs_by_calls(capacity: Capacity) -> int:
+    """Runs without calls may only be in slow tools. So they limit no admission, and at most halve a proof."""
+    return max(capacity.knee.runs, int(capacity.proven_concurrency / 2), 1)
 
 
 def _below_full(full_at: float, source: Source) -> Ceiling:
@@ -112,15 +117,17 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
     default = min(proven + proof.chance(capacity.proof, proven) * (DEFAULT_WORKERS - proven), DEFAULT_WORKERS)
     assumed = capacity.assumed_concurrency or (0 if told else default)
     lower = (
-        Known(capacity.knee.runs, Source.CALLS),
+        # A run can also wait with an open call, as for a model server in its pod. Only run times show that.
+        Known(int(min(capacity.knee.runs, proof.slower_above(capacity.proof, proven))), Source.CALLS),
         Known(proven, Source.PROOF),
         Known(told, Source.TOLD),
         Known(ceil(assumed), Source.ASSUMED),
         Known(capacity.ceiling or 0, Source.CURVE),
+        Known(capacity.knee.ceiling or 0, Source.CALLS),
     )
     upper = [Known(each.runs, each.source) for each in ceilings(capacity)]
     upper += [] if capacity.ceiling else [Known(each, Source.CURVE) for each in suspected_ceilings(capacity)]
-    upper += [Known(capacity.knee.runs, Source.CALLS)] if capacity.knee.is_suspected else []
+    upper += [Known(_runs_by_calls(capacity), Source.CALLS)] if capacity.knee.is_suspected else []
     found = min([*upper, max(lower, key=lambda each: each.runs)], key=lambda each: each.runs)
     bounded = max(min(found.runs, policy.usual_max if policy.mode is Mode.AUTO else found.runs), policy.min, 1)
     is_default = found.runs >= bounded and policy.usual_max < policy.max
@@ -142,12 +149,8 @@ def ceiling(ctx: DecisionContext) -> int | None:
 
 
 def worker_cap(ctx: DecisionContext) -> int | None:
-    """Return the most workers that the ceilings allow, or None if there is no ceiling.
-
-    Runs without calls may only be in long tools. They are therefore held back only while other pods can take them.
-    """
-    found = (x for x in ceilings(ctx.state.capacity) if x.source is not Source.CALLS or fullness.can_add_pods(ctx))
-    return min((each.admitted for each in found), default=None)
+    """Return the most workers that the ceilings allow, or None if none of them limits admission."""
+    return min((each.admitted for each in ceilings(ctx.state.capacity) if each.admitted), default=None)
 
 
 def most_workers(ctx: DecisionContext) -> int:

@@ -48,11 +48,6 @@ def learn_fullness(ctx: DecisionContext, capacity: Capacity, planned: int) -> Ca
     return replace(capacity, cpu=cpu, probes=probes)
 
 
-def can_add_pods(ctx: DecisionContext) -> bool:
-    """Return whether more pods can become ready."""
-    return ctx.target.ready_replicas < ctx.policy.replicas.max and late_pod(ctx) is None
-
-
 def _with_refusals(ctx: DecisionContext, old: Capacity) -> Capacity:
     """Follow the limit that the gates report, unless other pods exceed it."""
     reported, work = ctx.amount(SignalName.ACCEPTED_CONCURRENCY), ctx.state.work
@@ -73,7 +68,8 @@ def _overflows(ctx: DecisionContext) -> bool:
     """Return whether the gates reject runs or queue them for over a minute, and no pod can be added."""
     queued, ending = ctx.amount(SignalName.QUEUE_DEPTH), ctx.amount(SignalName.REQUEST_RATE_60)
     is_long = queued > max(ending * RATE_SECONDS, ctx.amount(SignalName.IN_FLIGHT))
-    return not can_add_pods(ctx) and (is_long or ctx.amount(SignalName.REJECTED_RATE) > 0)
+    is_stuck = ctx.target.ready_replicas >= ctx.policy.replicas.max or late_pod(ctx) is not None
+    return is_stuck and (is_long or ctx.amount(SignalName.REJECTED_RATE) > 0)
 
 
 def _is_settled(ctx: DecisionContext) -> bool:

@@ -12,7 +12,7 @@ level that pods have reached is a candidate for the capacity. The highest one st
 from __future__ import annotations
 
 from itertools import pairwise
-from math import exp, inf, log
+from math import exp, log
 from typing import NamedTuple
 
 from agentscaler.core.model.cohort import LEVELS
@@ -26,7 +26,7 @@ LEAD = 1.25
 MIN_CALLS = 0.5
 """With fewer open calls in every pod, the agent's real work goes elsewhere. The gate may see only its embeddings."""
 MAX_CALLS_PER_RUN = 0.8
-"""A ceiling is certain only if runs above it have fewer open calls. Otherwise they may have stopped fanning out."""
+"""Above a ceiling, runs have fewer open calls. Otherwise the cause may be less fan-out, or background work."""
 USUAL_CALLS_PER_RUN, USUAL_SPREAD = 0.5, 0.8
 """A prior for a burst that skips the low levels: the median and the spread of the logarithm. It is never certain."""
 LEVEL_SECONDS = 240.0
@@ -70,9 +70,9 @@ def _judged(knee: Knee) -> Knee:
     best = min(misfits, key=misfits.__getitem__)
     likely = [level for level, misfit in misfits.items() if misfit <= misfits[best] + LIKELY]
     waits = sum(MAX_CALLS_PER_RUN * x.run_seconds - x.call_seconds for x in knee.levels if x.concurrency > best) > 0
-    support = min(misfits[top] - misfits[best], inf if waits else CERTAIN)
+    support = misfits[top] - misfits[best] if waits else 0.0
     knee = replace(knee, is_suspected=support > PLAUSIBLE, is_certain=support > CERTAIN)
-    if knee.ceiling and misfits.get(knee.ceiling, misfits[top]) <= misfits[best] + 2 * LIKELY:
+    if knee.ceiling and misfits.get(knee.ceiling, misfits[top]) <= min(misfits[best] + 2 * LIKELY, misfits[top]):
         return knee
     if support > (PLAUSIBLE if knee.ceiling else CERTAIN):
         return replace(knee, runs=best, ceiling=best)

@@ -70,6 +70,11 @@ def is_doubtful(scores: tuple[float, ...], proven: float) -> bool:
     return any(level >= proven and score < -PLAUSIBLE / 2 for level, score in zip(LEVELS, scores, strict=False))
 
 
+def slower_above(scores: tuple[float, ...], proven: float) -> float:
+    """Return the lowest unproven level above which runs have clearly been slower, or infinity."""
+    return next((x for x, score in zip(LEVELS, scores, strict=False) if x >= proven and score <= -PLAUSIBLE), inf)
+
+
 def remembered(recent: tuple[Level, ...], cohort: Cohort) -> tuple[Level, ...]:
     """Return the recent runs after one more cohort."""
     if not cohort.squares:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator
-from math import exp, inf, sqrt
+from math import ceil, exp, inf, sqrt
 from operator import attrgetter
 from statistics import fmean
 
@@ -21,7 +21,7 @@ from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_B
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators import background, bottleneck, provider, queue, sleep
-from agentscaler.core.estimators.capacity import has_no_slack, trusted_runs
+from agentscaler.core.estimators.capacity import STEP, has_no_slack, trusted_runs
 from agentscaler.core.estimators.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.estimators.objectives import CAUTION, caution
 from agentscaler.core.estimators.routing import safe_concurrency
@@ -211,7 +211,9 @@ def slots(ctx: DecisionContext, work: Work) -> float:
 def _for_separate_queues(ctx: DecisionContext, work: Work) -> float:
     """Return the slots at which each pod keeps the queue-wait objective on its own, or 0 if the pods share a queue."""
     # With full headroom, hardly any pod would ever exceed the ceiling.
-    workers = max(ctx.applied_workers, 1) if retests_ceiling(ctx) else lasting_workers(ctx, ctx.current.workers)
+    workers = lasting_workers(ctx, ctx.current.workers)
+    if retests_ceiling(ctx):
+        workers = min(ceil(STEP * workers) + 1, ctx.applied_workers or workers)
     concurrency = safe_concurrency(ctx, workers)
     return 0.0 if concurrency is None else work.lasting / concurrency * planned_runs(ctx, ctx.current.workers)
 
