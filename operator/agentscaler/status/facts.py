@@ -139,12 +139,14 @@ class Inputs:
     def is_rolled_back(self) -> bool:
         """Whether `kubectl rollout undo` has replaced the pod template that the spec still asks for."""
         workload = self.live.workload
-        if workload is None or workload.applied_hash in {"", workload.written_hash}:
+        if workload is None or not workload.applied_hash:
             return False
-        is_wanted = workload.applied_hash == template_hash(
-            self.record, workload.template.restarted_for, workload.workers
-        )
-        return workload.release == release_hash(self.record) and not is_wanted
+        if workload.applied_hash == workload.written_hash:
+            is_undone = workload.is_restore_undone
+        else:
+            restarted_for = workload.template.restarted_for
+            is_undone = workload.applied_hash != template_hash(self.record, restarted_for, workload.workers)
+        return is_undone and workload.release == release_hash(self.record)
 
     @property
     def wake_failure(self) -> str:

@@ -60,3 +60,16 @@ async def test_deployment_of_an_older_operator_is_rolled_back_and_its_spec_rever
     await release(stage, "agent:1", "OLD")
     assert stage.deployment()["spec"]["template"] == template
     assert stage.condition("Stalled")["reason"] != "RolledBack"
+
+
+async def test_undo_is_kept_after_a_reverted_attempt_to_set_the_previous_image(stage):
+    await release(stage, "agent:1")
+    await release(stage, "agent:2")
+    stage.cluster.kubectl("set", "image", "deployment/one", "-n", stage.namespace, "agent=agent:1")
+    stage.cluster.kubectl("rollout", "status", "deployment/one", "-n", stage.namespace)
+    await stage.until(lambda: running(stage)[0] == "agent:2", "the revert")
+    await stage.until_rolled_out()
+    await undo(stage)
+    assert running(stage)[0] == "agent:1"
+    await release(stage, "agent:3")
+    assert (running(stage)[0], stage.condition("Stalled")["status"]) == ("agent:3", "False")

@@ -33,6 +33,7 @@ from agentscaler.kube.manifests.owned_objects import (
     MANAGER,
     NAME_LABEL,
     OUR_MANAGERS,
+    RESTORED_AT,
     TEMPLATE_HASH,
     Body,
     deployment,
@@ -138,6 +139,8 @@ class DeploymentWriter:
                 config_maps=await self._config_maps(inputs),
             )
             body["metadata"]["uid"] = facts.uid
+            stamp = {RESTORED_AT: str(int(now))} if drifted or facts.is_restore_undone else {}
+            body["metadata"] |= {part: body["metadata"][part] | stamp for part in ("labels", "annotations")}
             changed = await self._write(body, progress, now, template=differs or drifted)
             return DeploymentResult(
                 applied=True,

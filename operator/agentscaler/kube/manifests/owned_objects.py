@@ -36,6 +36,8 @@ TEMPLATE_HASH: Final = "agentscaler.dev/template-hash"
 RELEASE: Final = "agentscaler.dev/release"
 """The label of a Deployment with the `release_hash` and the template hash of the operator's last write.
 `kubectl rollout undo` restores annotations but not labels, so the two template hashes differ after it."""
+RESTORED_AT: Final = "agentscaler.dev/restored-at"
+"""Both a label and an annotation, for the same purpose. A reverted change leaves a revision with the current hash."""
 SETTINGS_GENERATION: Final = "agentscaler.dev/settings-generation"
 RESTARTED_AT: Final = "agentscaler.dev/restarted-at"
 WORKERS: Final = "agentscaler.dev/workers"

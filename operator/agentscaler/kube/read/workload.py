@@ -161,6 +161,8 @@ class Workload:
     release: str = ""
     written_hash: str = ""
     """The two parts of the label `agentscaler.dev/release`; empty without one."""
+    is_restore_undone: bool = False
+    """Whether the label and the annotation `agentscaler.dev/restored-at` differ."""
     restarted_at: float | None = None
     """Annotation `agentscaler.dev/restarted-at`, Unix seconds."""
     workers: int | None = None

@@ -12,7 +12,15 @@ from functools import partial
 from typing import Final
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, Resource
-from agentscaler.kube.manifests.owned_objects import ASLEEP, NAME_LABEL, RELEASE, RESTARTED_AT, TEMPLATE_HASH, WORKERS
+from agentscaler.kube.manifests.owned_objects import (
+    ASLEEP,
+    NAME_LABEL,
+    RELEASE,
+    RESTARTED_AT,
+    RESTORED_AT,
+    TEMPLATE_HASH,
+    WORKERS,
+)
 from agentscaler.kube.manifests.ownership import controller_uid
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.live_state_parser import (
@@ -161,6 +169,7 @@ def _deployment(workload: Workload, body: Body) -> Workload:
         applied_hash=annotations.get(TEMPLATE_HASH, ""),
         release=release,
         written_hash=written_hash,
+        is_restore_undone=(metadata.get("labels") or {}).get(RESTORED_AT) != annotations.get(RESTORED_AT),
         restarted_at=integer(annotations.get(RESTARTED_AT)),
         workers=integer(annotations.get(WORKERS)),
     )
