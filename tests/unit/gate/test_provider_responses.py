@@ -57,6 +57,7 @@ def test_google_states_its_delay_in_the_body() -> None:
         (b"Your prepayment credits are depleted.", True),
         (b'{"code":"credit_balance_exhausted"}', True),
         (b'{"code":"project_spend_limit_exceeded"}', True),
+        (b'{"message":"Your billing account has exceeded its monthly spending cap."}', True),
         (b'{"code":"1113","message":"Insufficient balance"}', True),
         (b"Your team has either used all available credits or reached its monthly spending limit.", True),
         (b"You exceeded your current quota, please check your plan and billing details.", False),

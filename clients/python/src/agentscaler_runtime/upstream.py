@@ -18,6 +18,7 @@ _OUT_OF_QUOTA: Final = re.compile(
     # Messages about rate limits also mention credit and billing, so the text must say that none is left.
     rb"|(?i:(credits?|balance)[ _]((is|are|has been|have been) )?(depleted|exhausted|too low)"
     rb"|(insufficient|out[ _]of|used all available)[ _](balance|credit|funds))|exceeded_current_quota_error"
+    rb"|exceeded its (monthly )?spending cap"
 )
 _PER_MINUTE: Final = re.compile(rb"error-code#token-limit|Allocated quota exceeded")
 """DashScope reports its limit on tokens per minute as `insufficient_quota`."""
