@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from math import ceil
 from typing import TypeVar
 
+import pytest
 from hypothesis import settings
 
 T = TypeVar("T")
@@ -27,6 +28,11 @@ def scaled(count: int) -> int:
 def seeds(count: int) -> range:
     """Return the seeds to try. They start at zero, so that none is chosen for its result."""
     return range(scaled(count))
+
+
+def seed_cases(count: int) -> list[object]:
+    """Return `seeds` as test parameters. Their file needs no marker `varies`, so CI runs each seed once."""
+    return [pytest.param(each, marks=[pytest.mark.full] * (FULL and each >= count / 4)) for each in seeds(count)]
 
 
 def examples(count: int) -> settings:

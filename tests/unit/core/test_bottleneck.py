@@ -11,12 +11,12 @@ from agentscaler.core.model.state import Backlog
 from agentscaler.stored import stored_memory
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import Agent, Service
-from tests.support.effort import seeds
+from tests.support.effort import seed_cases
 
-pytestmark = [pytest.mark.slow, pytest.mark.varies]
+pytestmark = pytest.mark.slow
 
 START = 600
-every_seed = pytest.mark.parametrize("seed", seeds(3))
+every_seed = pytest.mark.parametrize("seed", seed_cases(3))
 both_queues = pytest.mark.parametrize("shares", [False, True], ids=["own queues", "shared queue"])
 
 

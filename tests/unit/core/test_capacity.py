@@ -36,9 +36,9 @@ from tests.support.core.worlds import (
     without_hold,
     workers,
 )
-from tests.support.effort import seeds
+from tests.support.effort import seed_cases
 
-pytestmark = [pytest.mark.slow, pytest.mark.varies]
+pytestmark = pytest.mark.slow
 
 WIDE = replace(POLICY, replicas=replace(POLICY.replicas, max=100))
 KNOWN = ControllerState(footprint=FOOTPRINT)
@@ -132,7 +132,7 @@ def small_pod() -> Loop:
 
 
 @pytest.mark.parametrize("ticks_a_step", [3, 8, 40])
-@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("seed", seed_cases(3))
 def test_lowering_workers_for_growing_runs_does_not_flatten_the_line(ticks_a_step: int, seed: int) -> None:
     """Falling workers keep memory level, so a pod uses as much with three runs as it did with eight."""
     loop, chance, limit = small_pod(), random.Random(seed), 8

@@ -9,9 +9,9 @@ import pytest
 from agentscaler.api.conditions import ConditionType, Reason
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.worlds import condition
-from tests.support.effort import seeds
+from tests.support.effort import seed_cases
 
-pytestmark = [pytest.mark.slow, pytest.mark.varies]
+pytestmark = pytest.mark.slow
 
 SPEC = {"tuning": {"replicas": {"max": 20}}}
 
@@ -52,7 +52,7 @@ def test_memory_that_stays_level_while_runs_end_does_not_lower_workers() -> None
     assert service.run(300).figures(960).min_workers == workers
 
 
-@pytest.mark.parametrize("seed", [*seeds(3), 7])  # with seed 7, a sample is late after a scale-in
+@pytest.mark.parametrize("seed", [*seed_cases(3), 7])  # with seed 7, a sample is late after a scale-in
 def test_late_memory_samples_do_not_allow_more_workers_than_fit(seed: int) -> None:
     """A run holds 20 MiB: 30 runs reach the objective, and 41 the limit."""
     service = Service(Agent(per_run=20), SPEC, rate=lambda at: 3 if at < 1800 else 9, seed=seed, memory_lag=15)

@@ -9,9 +9,7 @@ from agentscaler.core.estimators import knee
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.stored import stored_memory
 from tests.support.core.closed_loop import Agent, Service
-from tests.support.effort import seeds
-
-pytestmark = pytest.mark.varies
+from tests.support.effort import seed_cases
 
 RUNS = {2: 2, 4: 4, 6: 6, 8: 7.5, 12: 11.5, 16: 14.5, 24: 22.5, 32: 28.5}
 LONG = Agent(seconds=900, sigma=0.1, timeout=4000, grace=4000, calling=0.85)
@@ -72,7 +70,7 @@ def service(seed, rate, **agent):
     return Service(replace(LONG, **agent), spec, rate=lambda _: rate, pods=1, seed=seed, step=1.0)
 
 
-@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("seed", seed_cases(3))
 def test_a_pool_is_found_before_any_run_has_ended_and_outlasts_a_restart(seed):
     pool = service(seed, 0.15, pool=6).run(400)
     assert not pool.ended
@@ -81,7 +79,7 @@ def test_a_pool_is_found_before_any_run_has_ended_and_outlasts_a_restart(seed):
     assert pool.run(30).preferred <= 8
 
 
-@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("seed", seed_cases(3))
 def test_visible_calls_save_the_pods_that_long_runs_get_for_lack_of_proof(seed):
     seen, unseen = (service(seed, 0.2, calling=each).run(500).figures().max_pods for each in (0.85, 0.0))
     assert seen <= 4
@@ -101,7 +99,7 @@ def test_a_ceiling_ends_if_a_release_hides_the_calls():
     assert pool.run(600).state.capacity.knee.ceiling is None
 
 
-@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("seed", seed_cases(3))
 def test_run_times_overrule_calls_that_stay_open_while_runs_wait(seed):
     agent = Agent(seconds=70, sigma=0.2, pool=5, timeout=900, calling=1.0, waits_in_calls=True)
     pool = Service(agent, rate=lambda _: 0.15, pods=1, seed=seed, step=1.0).run(900)

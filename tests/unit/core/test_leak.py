@@ -20,11 +20,11 @@ from agentscaler.stored import stored_memory
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import HOUR, MIB, Agent, Replica, Service
 from tests.support.core.leaking import BASE_MIB, LIFETIME_SECONDS, LIMIT_MIB, REPLACING, aging, leak
-from tests.support.effort import seeds
+from tests.support.effort import seed_cases
 
-pytestmark = [pytest.mark.slow, pytest.mark.varies]
+pytestmark = pytest.mark.slow
 
-SEEDS = seeds(4)
+SEEDS = seed_cases(4)
 Memory = Callable[[float], float]
 
 
@@ -79,7 +79,7 @@ def test_leak_beneath_garbage_collection_is_replaced(seed: int) -> None:
     assert service.kills == []
 
 
-@pytest.mark.parametrize("seed", seeds(10))
+@pytest.mark.parametrize("seed", seed_cases(10))
 def test_leak_is_found_although_a_busy_service_moves_runs_away_from_full_pods(seed: int) -> None:
     assert aging(leak, seed=seed, rate=lambda _: 8.0, step=2.5).run(1.1 * LIFETIME_SECONDS).kills == []
 
@@ -114,7 +114,7 @@ def sawtooth(chance: random.Random) -> Memory:
     return lambda age: floor + (top - floor) * (age / period % 1)
 
 
-@pytest.mark.parametrize("seed", seeds(17))
+@pytest.mark.parametrize("seed", seed_cases(17))
 @pytest.mark.parametrize("shape", [warming, filling, fixed_heap, loaded_late, sawtooth])
 def test_growth_that_ends_is_not_a_leak(shape: Callable[[random.Random], Memory], seed: int) -> None:
     service = aging(shape(random.Random(seed)), seed=seed, step=2.5).run(2700)

@@ -22,9 +22,9 @@ from agentscaler.stored import stored_memory
 from tests.support.core.closed_loop import HOUR, MIB, Agent, Service
 from tests.support.core.leaking import aging
 from tests.support.core.worlds import FOOTPRINT, POLICY, Loop
-from tests.support.effort import seeds
+from tests.support.effort import seed_cases
 
-pytestmark = [pytest.mark.slow, pytest.mark.varies]
+pytestmark = pytest.mark.slow
 
 LARGE = Target(3, 3, memory_limit_bytes=4096 * MIB, cpu_request_cores=1.0, memory_request_bytes=2048 * MIB)
 USAGE = Usage(seconds=2 * HOUR, runs=500, peak_bytes=240 * MIB, peak_cores=0.2)
@@ -44,7 +44,7 @@ def sized(service: Service) -> Resources:
     return recommend_size(service.policy, target, service.state).recommended
 
 
-@pytest.mark.parametrize("seed", seeds(4))
+@pytest.mark.parametrize("seed", seed_cases(4))
 def test_recommended_size_serves_the_same_load_and_is_not_recommended_away(seed: int) -> None:
     def run(limit_mib: float) -> Service:
         agent = Agent(limit=limit_mib, per_run=20, cpu=0.05)

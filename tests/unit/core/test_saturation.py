@@ -11,12 +11,12 @@ from agentscaler.core.model.state import Capacity
 from agentscaler.stored import stored_memory
 from tests.support.core.closed_loop import Agent, Service, least_loaded
 from tests.support.core.worlds import condition
-from tests.support.effort import seeds
+from tests.support.effort import seed_cases
 
-pytestmark = [pytest.mark.slow, pytest.mark.varies]
+pytestmark = pytest.mark.slow
 
 POOL = Agent(pool=4, timeout=60)
-SEEDS = seeds(3)
+SEEDS = seed_cases(3)
 
 
 def spec(latency_ms=None, **tuning):

@@ -14,9 +14,9 @@ from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.target import Pod
 from tests.support.core.closed_loop import HOUR, Agent, Service, least_loaded
 from tests.support.core.worlds import FLOOD, POLICY, START, TARGET, Loop, condition, observe, without_hold
-from tests.support.effort import seeds
+from tests.support.effort import seed_cases
 
-pytestmark = [pytest.mark.slow, pytest.mark.varies]
+pytestmark = pytest.mark.slow
 
 UP_TO_20 = {"tuning": {"replicas": {"max": 20}}}
 
@@ -141,7 +141,7 @@ def test_interrupted_runs_are_counted_if_measured_durations_exceed_the_grace_per
     assert "would interrupt 3.1 runs on average" in decision.kept[0].message
 
 
-@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("seed", seed_cases(3))
 def test_long_sessions_are_not_cut_when_the_load_falls(seed: int) -> None:
     agent = Agent(seconds=1800, sigma=1, per_run=0.5, timeout=1e9, grace=600)
     spec = {"tuning": {"replicas": {"max": 20}, "intervalSeconds": 60}}
