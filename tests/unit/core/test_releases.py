@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core.model.state import Capacity, ControllerState, PodLimit, Sample
+from agentscaler.core.model.state import Backlog, Capacity, ControllerState, PodLimit, Sample
 from agentscaler.core.model.target import Pod
 from agentscaler.kube.read.live_state_parser import template_of
 from tests.support.core.closed_loop import HOUR, Agent, Service
@@ -81,6 +81,16 @@ def stalled(replicas, unavailable, problem="ImagePullBackOff", least=1, **target
 )
 def test_a_stalled_rollout_gets_the_ready_pods_that_it_needs(before, unavailable, least, after):
     assert stalled(before, unavailable, least=least).settings.replicas == after
+
+
+def test_a_trial_of_added_pods_does_not_count_the_broken_ones():
+    policy = replace(POLICY, replicas=replace(POLICY.replicas, max=30), workers=replace(POLICY.workers, max=4))
+    pods = (Pod("new", START, problem="ImagePullBackOff"),)
+    target = replace(FIRST, replicas=9, ready_replicas=0, old_ready_replicas=4, rolling_out=True, pods=pods)
+    world = Loop(policy, target, ControllerState(backlog=Backlog(START, 20, 0, pods=4, goodput=4, running=16)))
+    decision = world.tick(in_flight=16, in_flight_max=4, queue_depth=24, pods_reporting=4)
+    assert decision.state.backlog
+    assert decision.settings.replicas == decision.needed + 5 > 9
 
 
 def test_a_progressing_rollout_and_a_stalled_stateful_set_keep_their_pods():

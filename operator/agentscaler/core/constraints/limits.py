@@ -82,6 +82,8 @@ def _started_replicas(ctx: DecisionContext) -> int:
 
 def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Do not keep pods that get no traffic or add no throughput, even while runs fail."""
+    if is_rollout_stalled(ctx):
+        return  # these limits count serving pods, and many replicas then have none
     if (reached := reached_replicas(ctx)) is not None:
         yield Limit(Cause.UNEVEN_LOAD, max=reached, reported=True)
     shared = bottleneck.is_shared(ctx)
