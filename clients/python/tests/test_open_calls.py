@@ -1,12 +1,15 @@
 """The counters of open provider calls."""
 
 import asyncio
+from contextlib import AsyncExitStack
 from pathlib import Path
 
+import httpx
 from prometheus_client import CollectorRegistry
 
 from agentscaler_runtime import Runtime
 from agentscaler_runtime.open_calls import WARM_UP_SECONDS, OpenCalls
+from agentscaler_runtime.transport import Transport
 
 
 class Sampled:
@@ -51,13 +54,33 @@ def test_an_agent_counts_nothing_around_a_blocked_event_loop() -> None:
     assert [pod.spend(0.25, 1, 1) for _ in range(64)][-1] == [("1", 1), ("1", 1)]
 
 
-async def test_only_the_calls_of_open_runs_count(tmp_path: Path) -> None:
+async def test_only_the_calls_of_runs_count(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path) as runtime, runtime.provider("outside").call():
-        count, done = runtime.metrics.open_calls.count, asyncio.Event()
         async with runtime.run(), runtime.provider("inside").call():
-            outlasting = asyncio.create_task(runtime.breaker.call(done.wait))
-            await asyncio.sleep(0)
-            assert count() == 2
-        assert count() == 0
-        done.set()
-        await outlasting
+            assert runtime.metrics.open_calls.count() == 1
+        async with runtime.provider("afterwards").call():
+            assert runtime.metrics.open_calls.count() == 0
+
+
+async def test_the_later_messages_of_a_websocket_count(tmp_path: Path) -> None:
+    async with Runtime(settings_directory=tmp_path) as runtime, AsyncExitStack() as worker:
+        await worker.enter_async_context(runtime.run())
+        await asyncio.create_task(worker.aclose())  # as the middleware does when the socket falls idle
+        async with runtime.provider("model").call():
+            assert runtime.metrics.open_calls.count() == 1
+
+
+async def test_a_call_that_waits_for_a_connection_is_not_open(tmp_path: Path) -> None:
+    accepted: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+    server = await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), "127.0.0.1")
+    url, pool = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", httpx.Limits(max_connections=2)
+    async with server, Runtime(settings_directory=tmp_path) as runtime, runtime.run():
+        transport = Transport(runtime, httpx.AsyncHTTPTransport(limits=pool))
+        calls = [asyncio.create_task(transport.handle_async_request(httpx.Request("GET", url))) for _ in range(3)]
+        writers = [await accepted.get(), await accepted.get()]
+        assert runtime.metrics.open_calls.count() == 2
+        for each in writers:
+            each.close()
+        (await accepted.get()).close()
+        await asyncio.gather(*calls, return_exceptions=True)
+        assert runtime.metrics.open_calls.count() == 0

@@ -109,8 +109,7 @@ class CircuitBreaker(Circuit):
         """
         epoch = self._take_call()
         try:
-            with self._metrics.open_calls.call():
-                result = await func()
+            result = await func()
         except Exception as error:
             kind = None
             try:

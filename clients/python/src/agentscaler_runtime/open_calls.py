@@ -6,7 +6,7 @@ A run that waits inside the agent has no open call, so these counters show a pod
 import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import Final
 
@@ -20,8 +20,8 @@ BLOCKED_SECONDS, RECOVERY_SECONDS = 0.5, 15.0
 """After a longer gap between samples than the first time, nothing is counted for the second. While the event loop is
 blocked, a call that has long been answered still seems open."""
 
-is_in_run: ContextVar[Callable[[], bool]] = ContextVar("is_in_run", default=lambda: False)
-"""Returns whether the current task belongs to a run that has not ended."""
+is_in_run: ContextVar[bool] = ContextVar("is_in_run", default=False)
+"""Whether a run has started the current task. The handler of a WebSocket keeps this for its later messages."""
 
 
 class OpenCalls:
@@ -38,8 +38,8 @@ class OpenCalls:
     """
 
     def __init__(self, registry: CollectorRegistry, clock: Callable[[], float] = time.monotonic) -> None:
-        self._calls: dict[object, Callable[[], bool]] = {}
-        self.count: Callable[[], int] = lambda: sum(each() for each in self._calls.values())
+        self._calls = 0
+        self.count: Callable[[], int] = lambda: self._calls
         self.is_up: Callable[[], bool] = lambda: True
         self.is_proxy = False
         self._clock = clock
@@ -54,14 +54,21 @@ class OpenCalls:
             )
         )
 
-    @contextmanager
-    def call(self) -> Iterator[None]:
+    def call(self) -> AbstractContextManager[None]:
         """Track a call of the current task for the duration of the context."""
-        self._calls[key := object()] = is_in_run.get()
+        return self._adding(int(is_in_run.get()))
+
+    def unsent(self) -> AbstractContextManager[None]:
+        """Leave that call out while it waits inside the agent, as for a pooled connection."""
+        return self._adding(-is_in_run.get())
+
+    @contextmanager
+    def _adding(self, calls: int) -> Iterator[None]:
+        self._calls += calls
         try:
             yield
         finally:
-            del self._calls[key]
+            self._calls -= calls
 
     def sample(self, runs: int, running_elsewhere: int = 0) -> None:
         """Count the time since the last sample. `running_elsewhere` counts the runs of the pod's other processes."""

@@ -284,14 +284,13 @@ class Runtime:
         reservation_of_run.set(reservation)
         run = Run(wait_seconds, admission.timed)
         admitted = self.metrics.cohorts.start(self._running_elsewhere, wait_seconds)
-        status, timed, is_open, outer_run = "error", admission.timed, True, is_in_run.get()
-        is_in_run.set(lambda: is_open)
+        status, timed, outer_run = "error", admission.timed, is_in_run.get()
+        is_in_run.set(True)
         self._limiter.lane.untimed_runs += timed is None
         try:
             yield run
             status = "error" if run.failed else "success"
         finally:
-            is_open = False
             is_in_run.set(outer_run)
             reservation_of_run.set(outer)
             self.breaker.cancel_reservation(reservation)

@@ -5,7 +5,7 @@ Each host is treated as a separate provider, with one circuit breaker for each m
 
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import cache
 from importlib import import_module
 from types import ModuleType
@@ -60,7 +60,7 @@ class Transport:
             except CircuitOpenError as error:
                 headers = {"retry-after": str(math.ceil(error.retry_after_seconds)), "x-should-retry": "false"}
                 return library.Response(503, headers=headers, json={"error": {"message": str(error)}})
-            response = await self._inner.handle_async_request(request)
+            response = await self._send(request)
             received = bytearray()
             if response.status_code == 429:  # only the body distinguishes a rate limit from an exhausted quota
                 call.status = 429
@@ -71,6 +71,20 @@ class Transport:
                 response.stream, stack.pop_all(), received if response.status_code == 429 else None
             )
             return response
+
+    async def _send(self, request: Any) -> Any:
+        """Send a request. The library's first trace event shows that it has stopped waiting for a connection."""
+        extensions = request.extensions
+
+        async def trace(event: str, info: object) -> None:
+            waiting.close()
+            if (theirs := extensions.get("trace")) is not None:
+                await theirs(event, info)
+
+        with ExitStack() as waiting:
+            waiting.enter_context(self._runtime.metrics.open_calls.unsent())
+            request.extensions = {**extensions, "trace": trace}
+            return await self._inner.handle_async_request(request)
 
     async def aclose(self) -> None:
         """Close the connections."""
