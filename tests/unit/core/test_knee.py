@@ -1,6 +1,7 @@
 """A pod's capacity from its open provider calls."""
 
 from dataclasses import replace
+from itertools import pairwise
 from math import inf
 
 import pytest
@@ -105,3 +106,12 @@ def test_run_times_overrule_calls_that_stay_open_while_runs_wait(seed):
     pool = Service(agent, rate=lambda _: 0.15, pods=1, seed=seed, step=1.0).run(900)
     assert pool.preferred <= 8 < pool.state.capacity.knee.runs
     assert pool.figures().failed_percent == 0
+
+
+@pytest.mark.parametrize("seed", seed_cases(3))
+def test_a_shared_database_is_found_although_it_closes_calls(seed):
+    slow = Service(Agent(timeout=60, calling=0.9), {"tuning": {"replicas": {"max": 20}}}, rate=lambda _: 6, seed=seed)
+    slow.run(300).agent.shared = 15
+    states = [each.state for _, each in slow.run(500).decisions]
+    shared = [after for before, after in pairwise(states) if before.backlog and before.backlog.is_shared]
+    assert {each.capacity.knee.ceiling for each in shared} == {None}

@@ -12,7 +12,7 @@ from math import ceil, sqrt
 from statistics import fmean
 
 from agentscaler.core.estimators import curve, provider
-from agentscaler.core.estimators.capacity import ceiling, suspected_ceilings, trusted_runs
+from agentscaler.core.estimators.capacity import ceiling, suspected_ceilings, trusted_runs, worker_cap
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
 from agentscaler.core.model.policy import Mode
@@ -75,7 +75,7 @@ def replica_cap(ctx: DecisionContext) -> int | None:
     if backlog.workers and backlog.usual_seconds:
         return ctx.current.replicas  # the pods still report the workers of a limit that has just become needless
     # A provider that is merely slow needs the pods that admit all runs.
-    usual_runs, each = _arrivals(ctx, work) * backlog.usual_seconds, min(workers, ceiling(ctx) or workers) / MARGIN
+    usual_runs, each = _arrivals(ctx, work) * backlog.usual_seconds, min(workers, _own_ceiling(ctx) or workers) / MARGIN
     if backlog.pods <= 0:
         for_arrivals = DOUBLE * max(usual_runs / trusted_runs(ctx), backlog.usual_pods)
         return max(ceil(max(for_arrivals, work.ahead / each, work.load / each)), ctx.current.replicas)
@@ -91,7 +91,7 @@ def trial_replicas(ctx: DecisionContext) -> int:
     that are all far too full tell the curve nothing. The added pods either end the backlog or show that it is shared.
     """
     backlog, work = ctx.state.backlog, ctx.work
-    if backlog is None or work is None or backlog.is_shared or backlog.workers or ceiling(ctx) or not work.certain:
+    if backlog is None or work is None or backlog.is_shared or backlog.workers or _own_ceiling(ctx) or not work.certain:
         return 0
     usual_runs = _arrivals(ctx, work) * backlog.usual_seconds
     if not 0 < TRIAL_SLOWDOWN * usual_runs < work.running or work.load < ctx.state.work[0].load:
@@ -146,7 +146,7 @@ def _compare(ctx: DecisionContext, work: Work, old: Backlog) -> Backlog:
         return old
     if has_grown:
         return measured if _may_have_shrunk(ctx) else replace(old, at=ctx.now, is_shared=True)
-    return limited if should_limit and ceiling(ctx) is None else old
+    return limited if should_limit and _own_ceiling(ctx) is None else old
 
 
 def _has_collapsed(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
@@ -214,9 +214,14 @@ def _is_certain(ctx: DecisionContext) -> bool:
     return ctx.knowledge is Knowledge.KNOWN and not provider.is_unobservable(ctx)
 
 
+def _own_ceiling(ctx: DecisionContext) -> int | None:
+    """Return the ceiling, unless only open calls show one. A shared database closes calls too."""
+    return worker_cap(ctx) and ceiling(ctx)
+
+
 def _overloads_pods(ctx: DecisionContext) -> bool:
     """Return whether pods are far above their own ceiling. They then waste their work on runs that time out."""
-    work, most = ctx.work, ceiling(ctx) or min(suspected_ceilings(ctx.state.capacity), default=None)
+    work, most = ctx.work, _own_ceiling(ctx) or min(suspected_ceilings(ctx.state.capacity), default=None)
     return work is not None and most is not None and work.running > (DOUBLE * most + 1) * work.pods
 
 

@@ -20,7 +20,7 @@ from agentscaler.core.estimators import cohorts, curve, fullness, knee, proof, p
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
-from agentscaler.core.model.open_calls import WARM_UP_SECONDS
+from agentscaler.core.model.open_calls import WARM_UP_SECONDS, Knee
 from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.state import RECENT_SECONDS, Capacity, Curve, Sample
 from agentscaler.core.model.values import last_result, replace
@@ -216,7 +216,9 @@ def _complete_cohort(ctx: DecisionContext, capacity: Capacity) -> Cohort | None:
 
 
 def _with_calls(ctx: DecisionContext, old: Capacity) -> Capacity:
-    running = ctx.amount(SignalName.IN_FLIGHT)
+    running, backlog = ctx.amount(SignalName.IN_FLIGHT), ctx.state.backlog
+    if backlog is not None and (backlog.is_shared or backlog.limit):  # runs wait for something outside their pod
+        return replace(old, knee=Knee(runs=old.knee.runs))
     # Held calls and the pauses between retries say nothing about the pod.
     if provider.is_failing(ctx) or not (ctx.observation.calls or (running and old.knee.runs)):
         return old

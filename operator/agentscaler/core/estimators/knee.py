@@ -68,7 +68,7 @@ def _judged(knee: Knee) -> Knee:
     top, points = knee.levels[-1].concurrency, _points(knee)
     misfits = {level: _misfit(points, level) for level in LEVELS if level <= top}
     best = min(misfits, key=misfits.__getitem__)
-    likely = [level for level, misfit in misfits.items() if misfit <= misfits[best] + LIKELY]
+    likely = min(level for level, misfit in misfits.items() if misfit <= misfits[best] + LIKELY)
     waits = sum(MAX_CALLS_PER_RUN * x.run_seconds - x.call_seconds for x in knee.levels if x.concurrency > best) > 0
     support = misfits[top] - misfits[best] if waits else 0.0
     knee = replace(knee, is_suspected=support > PLAUSIBLE, is_certain=support > CERTAIN)
@@ -76,8 +76,8 @@ def _judged(knee: Knee) -> Knee:
         return knee
     if support > (PLAUSIBLE if knee.ceiling else CERTAIN):
         return replace(knee, runs=best, ceiling=best)
-    shown = max(knee.runs, int(LEAD * min(likely[0], _RUNS[top])))
-    return replace(knee, runs=likely[-1] if knee.is_suspected else shown, ceiling=None)
+    shown = max(knee.runs, int(LEAD * min(likely, _RUNS[top])))
+    return replace(knee, runs=best if knee.is_suspected else shown, ceiling=None)
 
 
 def _with_noise(old: Knee, new: tuple[CallLevel, ...]) -> Knee:
