@@ -157,10 +157,8 @@ def most_workers(ctx: DecisionContext) -> int:
     """Return the maximum workers while pods can be added. Runs that pile up because they are slow are no burst."""
     policy, capacity = ctx.policy.workers, ctx.state.capacity
     is_burst = ctx.state.backlog is None and any(each.queued for each in ctx.state.work)
-    runs = (
-        max(capacity.proven_concurrency, capacity.knee.runs, capacity.assumed_concurrency or 0.0) if is_burst else 0.0
-    )
-    return int(min(max(policy.usual_max, BURST_FACTOR * runs), policy.max))
+    runs = max(capacity.proven_concurrency, capacity.knee.runs, capacity.assumed_concurrency or 0.0)
+    return int(min(max(policy.usual_max, BURST_FACTOR * runs if is_burst else 0.0), policy.max))
 
 
 def has_no_slack(ctx: DecisionContext) -> bool:
@@ -177,7 +175,7 @@ def is_paused(capacity: Capacity, now: float) -> bool:
 
 
 def learn_capacity(ctx: DecisionContext) -> Capacity:
-    """Take in a complete cohort and the direct signs."""
+    """Take in the open calls, a complete cohort and the direct signs."""
     capacity, counted = _for_version(ctx), ctx.observation.counts_cohorts
     if not capacity.proven_concurrency and (found := _found_concurrency(ctx)):
         assumed = found if found > (ctx.policy.workers.initial or DEFAULT_WORKERS) else None

@@ -210,9 +210,8 @@ def slots(ctx: DecisionContext, work: Work) -> float:
 
 def _for_separate_queues(ctx: DecisionContext, work: Work) -> float:
     """Return the slots at which each pod keeps the queue-wait objective on its own, or 0 if the pods share a queue."""
-    # With full headroom, hardly any pod would ever exceed the ceiling.
     workers = lasting_workers(ctx, ctx.current.workers)
-    if retests_ceiling(ctx):
+    if retests_ceiling(ctx):  # with full headroom, hardly any pod would ever exceed it
         workers = min(ceil(STEP * workers) + 1, ctx.applied_workers or workers)
     concurrency = safe_concurrency(ctx, workers)
     return 0.0 if concurrency is None else work.lasting / concurrency * planned_runs(ctx, ctx.current.workers)

@@ -66,11 +66,8 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
     load = max(min(each.lasting, each.load) if each.jumped else each.lasting for each in ctx.state.work)
     need = replicas_for(load, trusted)
     if not _has_scout(ctx):
-        need = (
-            max(1 if ctx.state.capacity.knee.runs else need - 1, replicas_for(load, SEPARATE_STEP * trusted))
-            if _may_try(ctx)
-            else need
-        )
+        fewest = 1 if ctx.state.capacity.knee.runs else need - 1
+        need = max(fewest, replicas_for(load, SEPARATE_STEP * trusted)) if _may_try(ctx) else need
     else:  # as for the workers, scale-in leaves twice the headroom of scale-out, so that noise moves no pods
         spare = min(turnover * sqrt(load), load / 4)
         need = max(replicas_for(load + spare, trusted), min(replicas_for(load + 2 * spare, trusted), current))
