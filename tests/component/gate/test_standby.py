@@ -106,12 +106,15 @@ async def test_quiet_requests_do_not_keep_a_gate_awake(pod):
     assert await pod.value(IDLE) < before + 0.2
 
 
-async def test_a_slow_probe_is_no_work(pod):
-    probe = pod.later("/busy", method="GET", headers={"User-Agent": "kube-probe/1.34"})
+@pytest.mark.parametrize(
+    ("client", "work"), [("kube-probe/1.34", 0), ("Prometheus/3.5.0", 0), ("ELB-HealthChecker/2.0", 0), ("curl/8", 1)]
+)
+async def test_a_slow_read_is_work_unless_it_monitors_the_agent(pod, client, work):
+    read = pod.later("/busy", method="GET", headers={"User-Agent": client})
     await eventually(lambda: pod.agent.count("/busy"))
-    assert await pod.value("agent_background_work") == 0
+    assert await pod.value("agent_background_work") == work
     pod.agent.release.set()
-    await probe
+    await read
 
 
 async def test_a_gate_is_not_idle_with_a_run_a_socket_a_session_or_a_job(pod, standby):

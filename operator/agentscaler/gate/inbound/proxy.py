@@ -90,16 +90,16 @@ class InboundProxy:
         exchange = Exchange(request, RequestBody(request), socket, can_idle=socket)
         progress = exchange.progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
         is_use = False
-        # A probe is no work. An idle pod whose probe is slow would otherwise count as busy, and be protected.
-        is_probed = request.method == "GET" and is_probe(request.method, request.headers)
-        if not is_probed:
+        # Monitoring is no work. Otherwise an idle pod counts as busy whenever a scrape of the gate coincides with a
+        # probe, a health check or a scrape of the agent. With equal periods, that can be every time.
+        if not self._quiet.is_monitoring(request.method, request.path, request.headers):
             self._work.opened(progress)
         try:
             selected = self._runs.include(request.method, request.path, socket=socket)
             if selected:
                 exchange.messages = await exchange.body.messages(mcp=names_sse_session(request.raw_path))
             messages = exchange.messages
-            if is_probed:
+            if is_probe(request.method, request.headers):
                 self._quiet.probed(request.path)
             elif is_use := self._quiet.kind(request.method, request.path, request.headers, messages) is None:
                 self._activity.began()

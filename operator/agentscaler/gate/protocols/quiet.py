@@ -55,14 +55,24 @@ class QuietRequests:
     def kind(self, method: str, path: str, headers: Mapping[str, str], messages: Sequence[Message]) -> Quiet | None:
         """Return why a request is quiet, or None if it is not."""
         is_ignored = self._ignored is not None and self._ignored.include(method, path, socket=True)
-        if method not in _READS or headers.get("Upgrade", "").lower() == "websocket":
+        if method not in _READS or _is_socket(headers):
             listens = len(messages) == 1 and messages[0].method == "subscriptions/listen"
             return Quiet.OTHER if is_ignored or listens else None
         # Clients also send MCP's headers when they read the server's OAuth metadata.
         if method == "GET" and is_mcp(headers.get) and "text/event-stream" in headers.get("Accept", ""):
             return Quiet.MCP_STREAM
+        return Quiet.CHECK if is_ignored or self.is_monitoring(method, path, headers) else None
+
+    def is_monitoring(self, method: str, path: str, headers: Mapping[str, str]) -> bool:
+        """Return whether a request is a probe, a health check or a scrape."""
+        if method not in _READS or _is_socket(headers):
+            return False
         is_check = path == "/metrics" or (path in self._probe_paths and _is_named_like_a_check(path))
-        return Quiet.CHECK if is_ignored or is_check or headers.get("User-Agent", "").startswith(_MONITORS) else None
+        return is_check or headers.get("User-Agent", "").startswith(_MONITORS)
+
+
+def _is_socket(headers: Mapping[str, str]) -> bool:
+    return headers.get("Upgrade", "").lower() == "websocket"
 
 
 def _is_named_like_a_check(path: str) -> bool:
