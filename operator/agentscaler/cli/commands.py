@@ -40,10 +40,12 @@ from agentscaler.cli.run import LogFormat, run_operator
 from agentscaler.cli.simulate import TakesSeveralValues, simulate
 from agentscaler.cli.status import row, signal_table, stalled_lines, table
 from agentscaler.cli.status_watch import Frame, frame, watch
+from agentscaler.cli.switches import Command, Group
 from agentscaler.gate import command as gate_command
 
 app = typer.Typer(
     name="agentscaler",
+    cls=Group,
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,
@@ -248,22 +250,22 @@ def gate(context: typer.Context) -> None:
 
 
 # --help lists the commands in this order.
-_inspect = partial(app.command, rich_help_panel="Inspect a service")
+_inspect = partial(app.command, cls=Command, rich_help_panel="Inspect a service")
 _inspect("status")(status)
 _inspect("explain")(explain)
 _inspect("history")(history)
 
-_migrate = partial(app.command, rich_help_panel="Move an existing workload to Agentscaler")
+_migrate = partial(app.command, cls=Command, rich_help_panel="Move an existing workload to Agentscaler")
 _migrate("adopt")(adopt)
 _migrate("inject")(inject)
 _migrate("handover")(handover)
 
-_try = partial(app.command, rich_help_panel="Try settings without changing a service")
+_try = partial(app.command, cls=Command, rich_help_panel="Try settings without changing a service")
 _try("simulate", cls=TakesSeveralValues)(simulate)
 _try("backtest")(backtest)
 _try("replay")(replay)
 
-_operate = partial(app.command, rich_help_panel="Install and run the components")
+_operate = partial(app.command, cls=Command, rich_help_panel="Install and run the components")
 _operate("crds")(print_crds)
 _operate("run")(run)
 _operate("gate", add_help_option=False, context_settings={"ignore_unknown_options": True, "allow_extra_args": True})(

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
-from typer.core import TyperCommand
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.common_options import fail
@@ -20,6 +19,7 @@ from agentscaler.cli.simulate_options import (
     ValuesChoice,
 )
 from agentscaler.cli.simulation_extra import extra
+from agentscaler.cli.switches import Command
 
 JsonFile = Annotated[
     str | None, typer.Option("--json", metavar="OUT", help="Write the results as JSON. Use - for standard output.")
@@ -171,7 +171,7 @@ def simulate(
         fail(error)
 
 
-class TakesSeveralValues(TyperCommand):
+class TakesSeveralValues(Command):
     """Lets `--trace` and `--policy` take several values each: `--trace one.csv two.csv`."""
 
     options: Final = frozenset({"--trace", "--policy"})

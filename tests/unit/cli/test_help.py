@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from typer.testing import CliRunner
 
 from agentscaler.cli import app
@@ -20,3 +21,10 @@ def test_every_option_of_the_gate_is_listed_under_a_task() -> None:
     ungrouped, _, grouped = text.partition("Inbound proxy:")
     assert re.findall(r"--[a-z-]+", ungrouped) == ["--help"]
     assert re.search(r"--workers.*Egress proxy for.*--provider .*Sleep:.*--standby", grouped, re.DOTALL)
+
+
+@pytest.mark.parametrize("command", [[], *([each.name] for each in app.registered_commands)], ids=" ".join)
+def test_switches_show_no_value(command) -> None:
+    text = CliRunner().invoke(app, [*command, "--help"]).stdout
+    assert "--help" in text
+    assert "bool" not in text.lower()
