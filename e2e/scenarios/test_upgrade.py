@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from harness.kind.cluster import KindCluster
 
-RELEASED = "2b92d587"
+RELEASED = "384620d8"
 NAME = "assistant"
 
 
