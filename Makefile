@@ -5,6 +5,8 @@ BIN := $(VENV)/bin
 READY := $(VENV)/.ready-$(shell cksum requirements/dev.lock pyproject.toml clients/python/pyproject.toml | cksum | cut -d' ' -f1)
 DOCS_VENV := $(VENV)-docs
 DOCS_READY := $(DOCS_VENV)/.ready-$(shell cksum requirements/docs.lock | cut -d' ' -f1)
+AUDIT_VENV := $(VENV)-audit
+AUDIT_READY := $(AUDIT_VENV)/.ready-$(shell cksum requirements/audit.lock | cut -d' ' -f1)
 VERSION := $(shell sed -n 's/^version = "\([^"]*\)".*/\1/p' pyproject.toml)
 REPOSITORY ?= agentscaler.dev/operator
 IMAGE := $(REPOSITORY):$(VERSION)
@@ -29,7 +31,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-drain e2e-day-two check format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
+.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-drain e2e-day-two check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -120,10 +122,15 @@ format: setup ## Format the code
 generate: setup ## Write the CRD, the reference pages, the tuning.json schema, the chart values, the dashboard and the version literals
 	$(BIN)/python -m hack.generate
 
-$(DOCS_READY):
-	$(PYTHON) -m venv --clear $(DOCS_VENV)
-	$(DOCS_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements/docs.lock
+# These tools have environments of their own. Each is named after its lock file.
+$(DOCS_READY) $(AUDIT_READY):
+	$(PYTHON) -m venv --clear $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements/$(@D:$(VENV)-%=%).lock
 	@touch $@
+
+# One lock file at a time, because they can pin different versions of a package.
+audit: $(AUDIT_READY) ## Look up the packages of requirements/*.lock in PyPI's list of known vulnerabilities
+	@code=0; for lock in requirements/*.lock; do echo $$lock; $(AUDIT_VENV)/bin/pip-audit --strict --disable-pip --require-hashes --requirement $$lock || code=1; done; exit $$code
 
 docs: $(DOCS_READY) ## Build the documentation site in build/site; any warning fails the build
 	$(DOCS_VENV)/bin/python -m hack.site_sources
@@ -181,6 +188,7 @@ lock: ## Upgrade the dependencies and rewrite the lock files
 	$(COMPILE) -o harness/tools/py-rattler.lock harness/tools/py-rattler.in
 	$(COMPILE) -c requirements/dev.lock --build-deps-for wheel --only-build-deps -o requirements/build.lock pyproject.toml
 	$(COMPILE) -o requirements/docs.lock requirements/docs.in
+	$(COMPILE) -o requirements/audit.lock requirements/audit.in
 	rm -rf $(VENV)-lock
 
 version: ## Print the version
@@ -199,4 +207,4 @@ dist: setup ## Build the wheels, the chart and the CRD in dist/ (needs Helm; REP
 	cp crds/*.yaml dist
 
 clean: ## Remove the virtual environments, build output and caches
-	rm -rf $(VENV) $(DOCS_VENV) build dist .cache .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) $(DOCS_VENV) $(AUDIT_VENV) build dist .cache .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache

@@ -1,4 +1,5 @@
-# The gate uses private names of aiohttp, so its version is bounded. This job shows early what the next one breaks.
+# The gate and kopf's session use private names of aiohttp, so its version is bounded. This job shows early what the
+# next one breaks.
 name: Newest aiohttp
 
 on:
@@ -23,3 +24,4 @@ jobs:
       - run: make setup
       - run: .venv/bin/python -m pip install --upgrade aiohttp
       - run: .venv/bin/python -m pytest --numprocesses 4 tests/unit/gate tests/component/gate
+      - run: FULL=1 .venv/bin/python -m pytest tests/component/kube/test_watch.py
