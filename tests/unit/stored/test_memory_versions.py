@@ -38,6 +38,12 @@ def test_state_of_the_first_version_is_read_completely() -> None:
     )
 
 
+def test_state_of_version_0_3_0_is_read_completely() -> None:
+    """That release wrote the file, with a value other than the default in every field."""
+    released = json.loads((STORED / "memory-0.3.0.json").read_text())
+    assert stored_memory.encode(stored_memory.decode(released)) == released
+
+
 def test_learned_values_of_a_running_service_are_migrated() -> None:
     status = json.loads((STORED / "status.json").read_text())
     old, now = status["memory"]["core"], stored_memory.stored(status)
