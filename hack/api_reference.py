@@ -21,44 +21,36 @@ _BOUNDS: Final = (
     ("minItems", "maxItems", " items"),
     ("minProperties", "maxProperties", " entries"),
 )
-_COMMON_RULES: Final = {
+_FORMATS: Final = {
     "the name must be a DNS label": "DNS label",
-    "min must not be above max": "Bounds",
-    "initial must not be below min": "Bounds",
-    "initial must not be above max": "Bounds",
-    "the size must be a quantity": "Size",
-    "each path must start with": "Path",
-    "the time must have the form": "Time",
-    "requires providers, because the gate sees only": "Providers",
+    "the size must be a quantity": "quantity",
+    "each path must start with": "path",
+    "the time must have the form": "time",
 }
-"""A part of the message of each rule that several fields share, and the name under which the page lists the rule."""
+"""A part of the message of each format rule that several fields share, and the format's name in a field's type."""
+_STATED_ONCE: Final = re.compile(r"(min|initial) must not be |\w+ requires providers, because the gate sees only")
+"""Rules that the introduction or the field's own description states."""
+_REMEDY: Final = re.compile(r": (?!false)")
+"""What separates a rule from its remedy in a validation message."""
 _INTRODUCTION: Final = f"""\
 An AgentDeployment has `apiVersion: {API_VERSION}` and `kind: {KIND}`. Its short name is `agd`,
-and `kubectl get all` lists it. [AgentDeployment](../concepts/agentdeployment.md) explains how it behaves, and
-[every-field.yaml](../../examples/every-field.yaml) is an annotated example.
+and [every-field.yaml](../../examples/every-field.yaml) is an annotated example.
 
 ## Conventions
 
 In a field path, `[]` stands for an item of a list and `*` for a key that you choose. A field without a type is an
 object.
 
-**Defaults.** The API server fills in only `spec.replicas`. The operator takes all other defaults from the
-[framework preset](../how-to/frameworks/index.md) and shows the result in `status.effective`. If you set only one of
-`min` and `max`, the default of the other is adjusted so that the range stays valid.
-
-**Modes.** A section of `spec.tuning` that you omit is in mode `Auto`. A setting takes effect only if something in the
-pod applies it: the gate (the sidecar proxy) applies workers, and has a cache only with `spec.gate.cache`. See
-[what each integration tunes](../how-to/frameworks/index.md#choose-an-integration).
-
-**Units.** Durations are integers, with the unit in the field name. Percentages are integers or strings. Sizes are
-Kubernetes quantities, such as `64Mi`, `1G` or a number of bytes. Quantiles are strings.
-
-**Status.** The operator writes `status` when a decision changes a setting or a condition changes.
+The API server fills in only `spec.replicas`. The operator takes all other defaults from the
+[framework preset](../how-to/frameworks/index.md) and shows the result in `status.effective`. A setting takes effect
+only if [something in the pod applies it](../how-to/frameworks/index.md#choose-an-integration).
 
 ## Validation
 
-The API server rejects values outside the listed ranges. The entries marked "Validation" are the messages of its further
-rules. Several fields share these rules:"""
+The API server rejects values outside the listed ranges, and those that break a rule in the list below a field. Its
+message says how to correct the value. `initial` must lie between `min` and `max`. If you set only one bound, the
+default of the other is adjusted so that the range stays valid. Several fields share these formats:"""
+_STATUS: Final = "The operator writes `status` when a decision changes a setting or a condition changes."
 
 
 def leaves(schema: Schema, path: str) -> Iterator[tuple[str, Schema]]:
@@ -80,20 +72,25 @@ def generate() -> str:
     rules: defaultdict[str, list[str]] = defaultdict(list)
     for path, message in _rules(root, ""):
         rules[path].append(message)
+    spec, status = root["properties"]["spec"], root["properties"]["status"]
     columns = (
         (each["name"] + " (with `-o wide`)" * ("priority" in each), f"`{each['jsonPath']}`", each["description"])
         for each in COLUMNS
     )
-    blocks = [
+    blocks = (
         _INTRODUCTION,
-        markdown.bullets(_common_rules(message for _, message in _rules(root, ""))),
+        markdown.bullets(_formats(message for _, message in _rules(root, ""))),
         "## `metadata.name`",
-        markdown.bullets(_validations(rules["metadata.name"])),
-    ]
-    for part in ("spec", "status"):
-        schema = root["properties"][part]
-        blocks += [f"## `{part}`", markdown.bullets(_validations(rules[part])), *_fields(schema, part, rules, {})]
-    blocks += ["## Columns of `kubectl get agd`", markdown.table(("Column", "Source", "Description"), columns)]
+        markdown.bullets(_own_rules(rules["metadata.name"])),
+        "## `spec`",
+        markdown.bullets(_own_rules(rules["spec"])),
+        *_fields(spec, "spec", rules, {}),
+        "## `status`",
+        _STATUS,
+        markdown.bullets(_status_fields(status, "status", {})),
+        "## Columns of `kubectl get agd`",
+        markdown.table(("Column", "Source", "Description"), columns),
+    )
     return markdown.page("AgentDeployment API", "the CRD", blocks)
 
 
@@ -109,26 +106,43 @@ def _fields(schema: Schema, path: str, rules: Mapping[str, list[str]], seen: dic
         if original != field_path:
             yield f"The same as {_link(original)}."
             continue
-        shape = json.dumps({**inner, "description": ""})
+        shape = _shape(inner)
         earlier = seen.get(shape) if inner.get("properties") else None
         bounds = list(_bounds(field))
-        if bounds:
-            messages += [each for key in field["properties"] for each in rules[f"{field_path}.{key}"]]
-        kind = ", ".join(filter(None, (_type(field), _allowed(field, inner), "required" * required)))
+        formats = (f"[{each}](#validation)" for each in map(_format_name, messages) if each)
+        kind = ", ".join(filter(None, (_type(field), *formats, _allowed(field, inner), "required" * required)))
         description, default = _description(field)
-        yield markdown.paragraphs(description)
-        yield markdown.bullets(
-            (
-                "" if kind == "object" else f"Type: {kind}",
-                default and f"Default: {default}",
-                f"Fields: the same as in {_link(earlier)}" if earlier else "",
-                *bounds,
-                *_validations(messages),
-            )
+        facts = (
+            "" if kind == "object" else kind[0].upper() + kind[1:],
+            default and f"Default: {default}",
+            f"Fields: the same as in {_link(earlier)}" if earlier else "",
+            *bounds,
         )
+        yield markdown.paragraphs(description)
+        yield markdown.wrap(" ".join(f"{each}." for each in facts if each))
+        yield markdown.bullets(_own_rules(messages))
         if earlier is None and not bounds:
             seen[shape] = field_path
             yield from _fields(inner, inner_path, rules, seen)
+
+
+def _status_fields(schema: Schema, path: str, seen: dict[str, str]) -> Iterator[str]:
+    """Yield a list item for each field. Users do not write the status, so its size limits are left out."""
+    for name, field in schema.get("properties", {}).items():
+        field_path = f"{path}.{name}"
+        inner_path, inner = _element(field, field_path)
+        kind = "" if _type(field) == "object" else f" ({_type(field)})"
+        item = f"`{field_path}`{kind}: {markdown.escape(field['description'])}"
+        original = seen.setdefault(_shape(inner), field_path) if inner.get("properties") else field_path
+        if original == field_path:
+            yield item
+            yield from _status_fields(inner, inner_path, seen)
+        else:
+            yield f"{item} Fields: the same as in `{original}`."
+
+
+def _shape(field: Schema) -> str:
+    return json.dumps({**field, "description": ""})
 
 
 def _bounds(field: Schema) -> Iterator[str]:
@@ -158,8 +172,7 @@ def _description(field: Schema) -> tuple[str, str]:
     description, *default = _DEFAULT_MARKER.split(field.get("description", ""), maxsplit=1)
     if "default" in field:
         return description, f"`{field['default']}`, set by the API server"
-    text = markdown.escape("".join(default))
-    return description, text if ". " in text else text.rstrip(".")
+    return description, markdown.escape("".join(default)).rstrip(".")
 
 
 def _type(field: Schema) -> str:
@@ -174,10 +187,12 @@ def _type(field: Schema) -> str:
 
 
 def _allowed(*schemas: Schema) -> str:
-    """Describe the values, range or length of the first schema that restricts them."""
+    """Describe the values of an enum, or else the range or length of the first schema that restricts them."""
     for field in schemas:
         if "enum" in field:
-            return f"one of {markdown.codes(value for value in field['enum'] if not isinstance(value, bool))}"
+            values = markdown.codes(value for value in field["enum"] if not isinstance(value, bool))
+            return f"one of {values}" if field is schemas[0] else f"each one of {values}"
+    for field in schemas:
         for low, high, unit in _BOUNDS:
             if high in field and not field.get("x-kubernetes-int-or-string"):
                 start = "up" if unit and not field.get(low) else field.get(low, 0)
@@ -185,27 +200,22 @@ def _allowed(*schemas: Schema) -> str:
     return ""
 
 
-def _common_name(message: str) -> str:
-    return next((name for part, name in _COMMON_RULES.items() if part in message), "")
+def _format_name(message: str) -> str:
+    return next((name for part, name in _FORMATS.items() if part in message), "")
 
 
-def _common_rules(messages: Iterable[str]) -> Iterator[str]:
-    """Yield the name and the messages of each shared rule."""
-    by_name: defaultdict[str, dict[str, None]] = defaultdict(dict)
-    for message in messages:
-        if name := _common_name(message):
-            by_name[name][re.sub(r"^\w+(?= requires providers)", "FIELD", message)] = None
-    for name, texts in sorted(by_name.items()):
-        yield f"**{name}:** {markdown.escape('; '.join(texts))}"
+def _formats(messages: Iterable[str]) -> Iterator[str]:
+    """Yield the name and the rule of each shared format."""
+    for name, message in {_format_name(each): each for each in messages}.items():
+        if name:
+            yield f"**{name}:** {markdown.escape(message)}"
 
 
-def _validations(messages: list[str]) -> Iterator[str]:
-    """Yield the rules of a field. Shared rules are links."""
-    for message in dict.fromkeys(_common_name(each) or each for each in messages):
-        if message in _COMMON_RULES.values():
-            yield f"Validation: [{message}](#validation)"
-        else:
-            yield f"Validation: {markdown.escape(message)}"
+def _own_rules(messages: list[str]) -> Iterator[str]:
+    """Yield the rules that only this field has. The API server prints their remedies when it rejects a value."""
+    for message in dict.fromkeys(messages):
+        if not _format_name(message) and not _STATED_ONCE.match(message):
+            yield markdown.escape(_REMEDY.split(message)[0])
 
 
 def _rules(schema: Schema, path: str) -> Iterator[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""values.yaml and the table of Helm values, from the chart's values.schema.json."""
+"""values.yaml and the page of Helm values, from the chart's values.schema.json."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def values(root: Schema) -> str:
     return HEADER + "".join(_lines(root, ""))
 
 
-def table(root: Schema) -> str:
+def sections(root: Schema) -> str:
     """Render a section for each top-level key that has keys of its own, and one for all other keys.
 
     Args:
@@ -60,8 +60,8 @@ def table(root: Schema) -> str:
     for first, *nested in by_key.values():
         if nested:
             default = f" Default: {first.default}." if first.default else ""
-            blocks += [f"## `{first.path}`", markdown.wrap(first.description + default), _table(nested)]
-    blocks += ["## Other values", _table(group[0] for group in by_key.values() if len(group) == 1)]
+            blocks += [f"## `{first.path}`", markdown.wrap(first.description + default), _list(nested)]
+    blocks += ["## Other values", _list(group[0] for group in by_key.values() if len(group) == 1)]
     return "\n\n".join(blocks)
 
 
@@ -70,9 +70,15 @@ def kinds(root: Schema) -> dict[str, str]:
     return {row.path: row.kind for row in _rows(root, root, "", expand_secrets=True)}
 
 
-def _table(rows: Iterable[Row]) -> str:
-    lines = (f"| `{row.path}` | {row.kind} | {row.default} | {row.description} |" for row in rows)
-    return "\n".join(("| Value | Type | Default | Description |", "|---|---|---|---|", *lines))
+def _list(rows: Iterable[Row]) -> str:
+    return markdown.bullets(f"`{row.path}` ({_facts(row)}): {row.description}" for row in rows)
+
+
+def _facts(row: Row) -> str:
+    """Return the type and the default. A default shows the type, unless the value is an enum or has several types."""
+    if not row.default:
+        return row.kind
+    return f"default {row.default}" if row.kind.isalpha() else f"{row.kind}; default {row.default}"
 
 
 def _lines(node: Schema, indent: str) -> Iterator[str]:
@@ -133,4 +139,4 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     chart, page = root / "charts" / "agentscaler", root / "docs" / "reference" / "helm-values.md"
     loaded = schema(chart)
     yield chart / "values.yaml", values(loaded)
-    yield page, markdown.with_generated(page, [table(loaded)])
+    yield page, markdown.with_generated(page, [sections(loaded)])

@@ -17,11 +17,8 @@ from agentscaler.gate.command import build_parser
 from hack import markdown
 
 _INTRODUCTION: Final = """\
-The Python package installs the command `agentscaler`. It also installs `kubectl-agentscaler`, so
-`kubectl agentscaler explain NAME` works too. `agentscaler --version` prints the version, and `--help` describes any
-command. For how to get the package, see [Install](../getting-started/install.md)."""
-_SHARED: Final = "The section of each command lists which of these options it accepts."
-_HEADER: Final = ("Argument or option", "Description")
+The [Python package](../getting-started/install.md) installs the command `agentscaler`, which also works as
+`kubectl agentscaler`. `--version` prints the version, and `--help` describes any command."""
 
 
 def generate() -> str:
@@ -35,20 +32,22 @@ def generate() -> str:
     }
     uses = Counter(row for rows in tables.values() for row in rows if row[0].startswith("`-"))
     shared = sorted(row for row, count in uses.items() if count > 1)
-    blocks = [_INTRODUCTION, "## Shared options", _SHARED, markdown.table(("Option", "Description"), shared)]
+    blocks = [_INTRODUCTION, "## Shared options", _list(shared)]
     for name, command in commands.items():
         own = [row for row in tables[name] if row not in shared]
         flags = markdown.codes(row[0].split()[0].strip("`,") for row in tables[name] if row in shared)
-        arguments = " ".join(_argument(each) for each in command.params if each.param_type_name == "argument")
         blocks += [
             f"## `agentscaler {name}`",
             markdown.paragraphs(inspect.cleandoc(command.help).partition("\f")[0]),
-            f"```text\nagentscaler {name} [OPTIONS] {arguments}\n```" if arguments else "",
-            markdown.table(_HEADER, own) if own else "",
+            _list(own),
             markdown.wrap(f"[Shared options](#shared-options): {flags}.") if flags else "",
             markdown.paragraphs(command.epilog or ""),
         ]
     return markdown.page("Command line", "the definitions of the commands", blocks)
+
+
+def _list(rows: list[tuple[str, str]]) -> str:
+    return markdown.bullets(f"{name}: {description}" for name, description in rows)
 
 
 def _typer_rows(command: Any) -> Iterator[tuple[str, str]]:

@@ -14,25 +14,19 @@ from hack import markdown
 from hack.docstrings import assignments
 
 _INTRODUCTION: Final = """\
-`kubectl describe agd NAME` shows the conditions and events in which the operator reports an AgentDeployment's state.
-
-Each condition, event and decision has a machine-readable [reason](#reasons) and a message. Reasons stay the same
-between versions, so you can use them in scripts and alerts. The wording of messages may change. To start from a symptom
-instead, see [Troubleshooting](../troubleshooting.md)."""
+`kubectl describe agd NAME` shows an AgentDeployment's conditions and events. Their [reasons](#reasons) stay the same
+between versions, but the wording of messages may change. To start from a symptom, see
+[Troubleshooting](../troubleshooting.md)."""
 _REASONS: Final = """\
-Each entry says where the reason appears, what it means and what to do. Except for warnings, an entry that names no
-action needs none. Decisions appear in `status.lastDecision`, `status.records`, `agentscaler explain` and
-`agentscaler history`."""
+Each entry says where the reason appears, what it means and what to do, if anything. Decisions appear in
+`status.lastDecision`, `status.records`, `agentscaler explain` and `agentscaler history`."""
 _CONSTRAINTS: Final = """\
-A constraint is a lower or upper bound on replicas, workers or cache size. `agentscaler explain` prints the label of the
-constraint that determined a value, and decision records store it. The table lists the constraints from lowest to
-highest priority. In the messages, `<...>` stands for a value. For when each constraint applies, see
-[Scaling constraints and rules](constraints.md) and [How scaling works](../concepts/scaling.md)."""
+These are the label, reason and message of each [constraint](constraints.md), from lowest to highest priority."""
 
 
 def generate() -> str:
     """Return the text of the page."""
-    constraints = ((f"`{cause.label}`", _link(cause.reason), _message(cause.clause)) for cause in Cause)
+    constraints = (f"`{cause.label}` ({_link(cause.reason)}): {_message(cause.clause)}" for cause in Cause)
     blocks = (
         _INTRODUCTION,
         "## Condition types",
@@ -52,7 +46,7 @@ def generate() -> str:
         *_reasons(),
         "## Scaling constraints",
         _CONSTRAINTS,
-        markdown.table(("Label", "Reason", "Message"), constraints),
+        markdown.bullets(constraints),
     )
     return markdown.page("Conditions, reasons and events", "api/conditions.py and core/constraints/causes.py", blocks)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from agentscaler.catalog.demand import BUILT_IN
@@ -15,9 +16,10 @@ def generate() -> Iterator[str]:
         used = dict.fromkeys(part.parameter for part in parse(template.promql) if part.parameter)
         defaults = {parameter: f" (default {_shown(value)})" for parameter, value in template.defaults.items()}
         parameters = ", ".join(f"`{parameter}`{defaults.get(parameter, '')}" for parameter in used)
+        metrics = markdown.codes(dict.fromkeys(re.findall(r"(\w+)\{EXPORTER", template.promql)))
         yield f"## {name}"
-        yield markdown.wrap(f"{template.about} Parameters: {parameters or 'none'}.")
-        yield f"```promql\n{template.promql}\n```"
+        yield markdown.wrap(template.about)
+        yield markdown.wrap(f"Parameters: {parameters or 'none'}. Metrics: {metrics}.")
 
 
 def _shown(value: str) -> str:

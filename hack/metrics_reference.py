@@ -16,29 +16,25 @@ from hack import markdown
 
 _INTRODUCTION: Final = """\
 The operator serves these metrics at `/metrics` on port 8080, in addition to the standard `process_*` and `python_*`
-metrics of the Prometheus client. A *tick* is one pass of the control loop over the objects that are due.
-[Monitoring](../operations/monitoring.md) explains how to scrape the metrics and install the alerts and the dashboard.
-
-For the metrics that agents and the gate (the sidecar proxy) export, see the [agent contract](agent-contract.md) and
-[Egress proxy](../concepts/egress-proxy.md)."""
+metrics. See [Monitoring](../operations/monitoring.md) for the alerts and the dashboard, and the
+[agent contract](agent-contract.md) for the metrics of agents and gates."""
 _PER_OBJECT: Final = """\
-These gauges show the settings that currently apply to each AgentDeployment. They add series for every object, so the
-operator exports them only if you set the Helm value `settings.objectMetrics` to `true`. A setting that is left to the
-agent has no series."""
+These gauges show the current settings of each AgentDeployment, and have the labels `namespace` and `name`. The operator
+exports them only if the Helm value `settings.objectMetrics` is `true`."""
 _HEADER: Final = ("Metric", "Type", "Labels", "Description")
 
 
 def generate() -> str:
     """Return the text of the page."""
     always = set(_rows(object_metrics=False))
-    per_object = ((name, labels, text) for name, _, labels, text in sorted(set(_rows(object_metrics=True)) - always))
+    per_object = ((name, text) for name, _, _, text in sorted(set(_rows(object_metrics=True)) - always))
     blocks = (
         _INTRODUCTION,
         "## General metrics",
         markdown.table(_HEADER, sorted(always)),
         "## Per-object metrics",
         _PER_OBJECT,
-        markdown.table(("Metric", "Labels", "Description"), per_object),
+        markdown.table(("Metric", "Description"), per_object),
     )
     return markdown.page("Operator metrics", "the operator's metrics registry", blocks)
 

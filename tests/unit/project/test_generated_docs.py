@@ -73,14 +73,15 @@ def test_every_condition_type_and_reason_has_a_description(enum: type[ConditionT
 def test_every_reason_and_constraint_is_on_the_page() -> None:
     page = conditions_reference.generate()
     assert set(re.findall(r"(?m)^#{3,4} (\w+)$", page)) >= {*Reason, *ConditionType}
-    rows = re.findall(r"(?m)^\| `([a-z]\S*)` \| \[(\w+)\]", page)
+    rows = re.findall(r"(?m)^- `(\S+)` \(\[(\w+)\]", page)
     assert rows == [(cause.label, cause.reason) for cause in Cause]
 
 
 def test_every_field_has_a_section_or_a_link_to_one() -> None:
     page = api_reference.generate()
     sections = dict(re.findall(r"(?ms)^#{3,4} `(\S+)`\n(.*?)(?=^#)", page))
-    parents = [path for path, text in sections.items() if re.search(r"(?m)^(- Fields: |The same as )", text)]
+    sections |= dict(re.findall(r"(?ms)^- `(status\.\S+)`(.*?)(?=^[-#])", page))
+    parents = [path for path, text in sections.items() if re.search(r"(?m)\bFields:\s|^The same as ", text)]
     linked = tuple(parent + separator for parent in parents for separator in (".", "[]"))
     root = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     paths = [path for part in ("spec", "status") for path, _ in api_reference.leaves(root[part], part)]
@@ -93,9 +94,15 @@ def test_a_shared_validation_rule_is_printed_once_and_linked_from_its_fields() -
     assert "[DNS label](#validation)" in page.partition("### `spec.prometheus`")[2].partition("\n#")[0]
 
 
+def test_a_rule_is_listed_under_its_field_without_its_remedy() -> None:
+    section = api_reference.generate().partition("#### `spec.gate.inbound`")[2].partition("\n#")[0]
+    assert "- inbound: false requires providers" in section
+    assert "remove them" not in section
+
+
 def test_a_shared_option_is_described_once_and_named_under_its_commands() -> None:
     page = cli_reference.generate()
-    assert page.count("| `--kubeconfig FILE` |") == 1
+    assert page.count("`--kubeconfig FILE`") == 1
     assert "`--kubeconfig`" in page.partition("## `agentscaler explain`")[2].partition("\n## ")[0]
 
 
