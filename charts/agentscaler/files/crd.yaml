@@ -195,7 +195,7 @@ spec:
                     type: object
                     properties:
                       containers:
-                        description: Containers of the pod. At least one is required.
+                        description: Containers of the pod.
                         maxItems: 32
                         minItems: 1
                         type: array
@@ -209,7 +209,7 @@ spec:
                           type: object
                           properties:
                             name:
-                              description: 'Name of the container: a DNS label, unique in the pod.'
+                              description: Name of the container, unique in the pod.
                               maxLength: 63
                               minLength: 1
                               type: string
@@ -246,8 +246,7 @@ spec:
                     x-kubernetes-validations:
                     - message: 'kind must be the name of a kind: write it like StatefulSet'
                       rule: self.matches('^[A-Za-z][-A-Za-z0-9]*$')
-                    description: 'Kind of the workload: Deployment, StatefulSet, Rollout, or any other namespaced kind with
-                      a scale subresource. Kinds other than Deployment must be listed in the Helm value rbac.scaleTargets.
+                    description: 'Kind of the workload. Kinds other than Deployment must be listed in the Helm value rbac.scaleTargets.
                       Immutable. Effective default: Deployment.'
                   name:
                     description: Name of the workload, in the same namespace. Immutable.
@@ -269,10 +268,9 @@ spec:
                   the one in the `kubectl.kubernetes.io/default-container` annotation, then the first that is not a known
                   sidecar.'
               gate:
-                description: 'Adds the gate, a sidecar proxy that limits, queues and measures runs (agent requests). It works
-                  with HTTP agents in any language, without code changes. `gate: {}` enables it. For an adopted workload,
-                  add the gate with `agentscaler inject`. Effective default: no gate; the agent limits and measures its own
-                  runs.'
+                description: 'Adds the gate, a sidecar proxy that limits, queues and measures runs (agent requests). `gate:
+                  {}` enables it. For an adopted workload, add the gate with `agentscaler inject`. Effective default: no gate;
+                  the agent limits and measures its own runs.'
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .line
@@ -316,10 +314,8 @@ spec:
                   inbound:
                     type: boolean
                     description: 'If false, the gate proxies only the calls to `providers`. Use it for a queue worker, which
-                      receives no requests. Its model calls mark a pod as busy and are a lower bound of the load. The worker
-                      gets SIGTERM as soon as its pod terminates, and the egress proxy keeps serving until the worker has
-                      exited. Effective default: false if providers is set, the container declares no TCP port and no field
-                      for inbound requests is set; otherwise true.'
+                      receives no requests. Its model calls mark a pod as busy. Effective default: false if providers is set,
+                      the container declares no TCP port and no field for inbound requests is set; otherwise true.'
                   port:
                     maximum: 65535
                     minimum: 1
@@ -374,25 +370,20 @@ spec:
                     - message: 'a header of the connection or the body cannot identify a client: name one such as X-User-Id'
                       rule: '!self.matches(''(?i)^(host|connection|keep-alive|te|trailer|transfer-encoding|upgrade|expect|(content|proxy|agentscaler)-.*)$'')'
                     description: 'HTTP header that identifies the client of a run, for example X-User-Id. If set, one client''s
-                      batch does not stall the others: they pass it in the queue, each pod keeps its last worker for them,
-                      and a full queue rejects the batch first. A batch is three or more queued runs in a pod. A trusted gateway
-                      must set the header. Requires a gate image that supports it. Effective default: none, so runs are served
-                      in order of arrival.'
+                      batch does not stall the others. A trusted gateway must set the header. Effective default: none, so
+                      runs are served in order of arrival.'
                   runTimeoutSeconds:
                     maximum: 86400
                     minimum: 1
                     type: integer
-                    description: 'Maximum duration of a run after it has left the queue. The gate then closes its connection
-                      to the agent, frees the worker and counts an error. The client gets status 504, or a broken response
-                      if that has begun. It does not apply to WebSockets, and an extra run that ends a deadlock gets longer.
-                      Effective default: no limit.'
+                    description: 'Maximum duration of a run after it has left the queue. The gate then frees the worker, and
+                      the client gets status 504 or a broken response. It does not apply to WebSockets. Effective default:
+                      no limit.'
                   shareQueue:
                     type: boolean
-                    description: 'If true, a gate whose workers are all busy passes new runs to a pod with a free worker,
-                      and requests that belong to a session reach the pod that holds the session. Leave it off if a load balancer
-                      keeps clients on their pods by anything but a cookie. The operator creates the headless Service `<name>-peers`,
-                      and the pods must be able to reach each other on the gate''s port. Requires a gate image that supports
-                      it. Effective default: false.'
+                    description: 'If true, busy pods pass runs to pods with a free worker, and each session''s requests reach
+                      its pod. Leave it off if a load balancer keeps clients on their pods by anything but a cookie. The pods
+                      must be able to reach each other on the gate''s port. Effective default: false.'
                   sessionHeaders:
                     maxItems: 4
                     minItems: 1
@@ -412,15 +403,12 @@ spec:
                     minItems: 1
                     type: array
                     description: 'Model providers whose calls go through the gate''s egress proxy. The proxy holds and retries
-                      calls during a provider outage, and counts calls and tokens. Each entry is openai, anthropic, google,
-                      or the name of an environment variable of the agent container that holds another provider''s base URL,
-                      for example AZURE_OPENAI_ENDPOINT. If the container sets its own base URL, the proxy forwards to that
-                      URL. The operator sees only the container''s env. If the URL is not set there, the proxy sends prompts
-                      and the API key to the provider''s public API, even if the image or a .env file names another URL. The
-                      condition ProviderURLAssumed reports this. To clear it, set the URL in env, for example OPENAI_BASE_URL.
-                      Some frameworks behave differently when the base URL is not the provider''s own. LangChain stops requesting
-                      token counts for streams. LangChain and OpenAI Agents omit the prompt cache key, which can raise costs.
-                      Effective default: none.'
+                      calls during an outage. Each entry is openai, anthropic, google, or the name of an environment variable
+                      of the agent container that holds another provider''s base URL, for example AZURE_OPENAI_ENDPOINT. Set
+                      the provider''s URL in the container''s env, for example in OPENAI_BASE_URL. Otherwise the proxy sends
+                      prompts and the API key to the public API, even if the image or a .env file names another URL. Behind
+                      a proxy, LangChain and OpenAI Agents omit the prompt cache key, which can raise costs. Effective default:
+                      none.'
                     items:
                       pattern: ^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$
                       type: string
@@ -428,8 +416,7 @@ spec:
                     maxItems: 8
                     minItems: 1
                     type: array
-                    description: Original name of providers. It still works, but the two cannot be set together. Switching
-                      from one name to the other does not restart pods.
+                    description: Original name of providers. Switching between the two does not restart pods.
                     items:
                       pattern: ^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})$
                       type: string
@@ -439,8 +426,7 @@ spec:
                     description: 'The entries of providers whose errors the agent handles itself, for example with a fallback
                       model. Their calls are sent once and are not held, and no run waits for them. With the suffix /embeddings,
                       as in openai/embeddings, this applies only to embedding calls. The cache, the metrics and maxConcurrentCalls
-                      still apply. Requires a gate image that supports it. Effective default: none, which suits an agent whose
-                      run fails with its call.'
+                      still apply. Effective default: none, which suits an agent whose run fails with its call.'
                     items:
                       maxLength: 75
                       pattern: ^(openai|anthropic|google|[A-Z][A-Z0-9_]{0,63})(/embeddings)?$
@@ -471,15 +457,14 @@ spec:
                     minimum: 0
                     type: integer
                     description: 'Maximum time for which a new run waits in the queue for open circuit breakers or a rate
-                      limit. It then gets status 503. Under a rate limit, runs get 503 after 20 seconds unless the queue is
-                      draining. With 0, open breakers reject the runs of all routes at once, and no run waits for a rate limit.
-                      Requires providers. Effective default: maxHoldSeconds, or 60.'
+                      limit. It then gets status 503. A lasting rate limit can end the wait sooner. With 0, open breakers
+                      reject all runs at once, and no run waits for a rate limit. Requires providers. Effective default: maxHoldSeconds,
+                      or 60.'
                   cache:
                     description: 'Caches the responses of the model providers in each gate, separately for each credential.
-                      Identical calls that are in flight share one request. Requires providers. `tuning.cache` sets the size
-                      and TTL. The cache can use three quarters of the gate''s memory limit above 128Mi. With a cache, the
-                      gate''s default memory request is 160Mi and its default limit is 256Mi, which allows 96Mi. Effective
-                      default: no cache.'
+                      Requires providers. `tuning.cache` sets the size and TTL. The cache can use three quarters of the gate''s
+                      memory limit above 128Mi. With a cache, the gate''s default memory request is 160Mi and its default
+                      limit is 256Mi, which allows 96Mi. Effective default: no cache.'
                     type: object
                     properties:
                       calls:
@@ -547,7 +532,9 @@ spec:
                     minLength: 1
                     type: string
                     description: 'Image of the gate container. Upgrading the operator does not by itself update the gate or
-                      restart pods. Effective default: the operator''s image at the time of the last change of the pod template.'
+                      restart pods. An image that is older than a field, such as shareQueue, callerHeader or neverHold, does
+                      not start with that field. Effective default: the operator''s image at the time of the last change of
+                      the pod template.'
                   imagePullSecrets:
                     maxItems: 16
                     type: array
@@ -1281,7 +1268,8 @@ spec:
                             description: 'Initial threshold, in percent. Effective default: in mode Auto, 50 or the nearest
                               bound.'
                       waitDurationInOpenStateSeconds:
-                        description: How long an open breaker rejects calls before it allows trial calls.
+                        description: How long an open breaker rejects calls before it allows trial calls. The operator does
+                          not tune it, so min and max only limit the initial value.
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .min
@@ -1440,7 +1428,7 @@ spec:
                     description: Desired number of pods.
                   workers:
                     type: integer
-                    description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
+                    description: Concurrency limit per pod.
                   cache:
                     description: Cache settings of each pod.
                     type: object
@@ -1487,7 +1475,7 @@ spec:
                     description: Desired number of pods.
                   workers:
                     type: integer
-                    description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
+                    description: Concurrency limit per pod.
                   cache:
                     description: Cache settings of each pod.
                     type: object
@@ -1573,9 +1561,8 @@ spec:
                       type: string
                       description: Rounded value in base units, such as seconds or bytes. Omitted if unknown.
                     health:
-                      description: 'Quality of the value. Fresh: up to date. Idle: no traffic to measure. Stale: the samples
-                        are too old. Empty: no series. Invalid: an impossible value. Partial: some pods are missing. Error:
-                        the query failed.'
+                      description: 'Quality of the value: Fresh, Idle, Stale, Empty, Invalid, Partial or Error. Only the first
+                        two are trusted.'
                       enum:
                       - Fresh
                       - Idle
@@ -1593,7 +1580,7 @@ spec:
                     derived:
                       type: boolean
                       description: True if the value is estimated from completed runs because the agent exports no gauge for
-                        it. Such a value lags behind the load, so the operator scales out and in later.
+                        it. Such a value lags behind the load.
               diagnosis:
                 maxLength: 64
                 type: string
@@ -1657,7 +1644,7 @@ spec:
                           description: Desired number of pods.
                         workers:
                           type: integer
-                          description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
+                          description: Concurrency limit per pod.
                         cache:
                           description: Cache settings of each pod.
                           type: object
@@ -1704,7 +1691,7 @@ spec:
                           description: Desired number of pods.
                         workers:
                           type: integer
-                          description: 'Concurrency limit per pod: the maximum number of runs that one pod executes at a time.'
+                          description: Concurrency limit per pod.
                         cache:
                           description: Cache settings of each pod.
                           type: object

@@ -17,69 +17,61 @@ class ConditionType(StrEnum):
 
     READY = "Ready"
     """True when a pod is ready, the required metrics are available and the settings are delivered, or when the service
-    is scaled to zero. When it is False or Unknown, the reason and message name the first problem found."""
+    is scaled to zero. Otherwise the reason names the first problem found."""
     RECONCILING = "Reconciling"
-    """True while a change is in progress: a rollout, pods that are starting or terminating, or settings that the pods
-    have not applied yet. No action is needed unless it stays True."""
+    """True while a change is in progress, such as a rollout or the delivery of settings."""
     STALLED = "Stalled"
-    """True when a problem will not go away without user action. The message names the problem and the fix."""
+    """True when a problem will not go away without user action. The message names the fix."""
     ABLE_TO_SCALE = "AbleToScale"
-    """True when the target Deployment exists and the operator can change its replica count. Unknown when the operator
-    cannot read the Deployment."""
+    """True when the operator can change the workload's replica count. Unknown when it cannot read the workload."""
     SCALING_ACTIVE = "ScalingActive"
-    """True when the operator is autoscaling at least one setting from metrics. False when autoscaling is paused or off,
-    the service is scaled to zero, or the load is unknown."""
+    """True when the operator is autoscaling at least one setting from metrics."""
     SCALING_LIMITED = "ScalingLimited"
-    """True when a maximum, a scaling policy, a pause, memory pressure, a failing model provider or pods that do not
-    start keep the service from the capacity that its load needs. Routine delays, such as scale-in stabilization, do not
-    set it; `agentscaler explain` shows those."""
+    """True when a lasting constraint, such as a maximum, keeps the service from the capacity that its load needs.
+    Routine delays, such as stabilization, do not set it."""
     METRICS_AVAILABLE = "MetricsAvailable"
     """True when Prometheus returns the metrics that the operator needs. While it is False, the operator does not scale
-    in. It can be True with a reason that names a lesser problem, such as `DuplicateScrape`."""
+    in. Its reason can name a lesser problem while it is True."""
     DELIVERED = "Delivered"
-    """True when every ready pod reports that it has applied the current settings (workers, cache and circuit breaker),
-    or when no report is expected."""
+    """True when every ready pod reports the current settings, or when no report is expected."""
     NATIVE_SETTINGS = "NativeSettings"
     """True when the framework's own settings file contains all current settings, or when the framework has no such
     file."""
     CONFLICT = "Conflict"
-    """True when another autoscaler, client or AgentDeployment also controls the replica count of the target. The
-    message names it. During a conflict the operator never scales in."""
+    """True when something else also controls the replica count. The operator then never scales in."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
     """True when runs would exceed the latency SLO even without waiting."""
     UNEVEN_LOAD = "UnevenLoad"
-    """True when runs stay queued at some pods while other pods are idle. The operator does not add pods that would get
-    no traffic."""
+    """True when runs stay queued at some pods while other pods are idle."""
     MEMORY_LEAK = "MemoryLeak"
     """True when the memory of the pods grows with their age and not with their load. The message gives the expected
     time until a pod reaches its memory limit. Absent while no leak is known."""
     BYPASSED = "Bypassed"
     """True when clients connect to the agent directly instead of through the gate (the sidecar proxy). Present only
-    when `spec.gate` is set."""
+    with a gate."""
     DRAIN_AT_RISK = "DrainAtRisk"
-    """True when the proxy of a service mesh would abort runs while a pod terminates. Present only when the pods have
-    both the gate and a proxy of Istio or Linkerd."""
+    """True when the proxy of a service mesh would abort runs while a pod terminates. Present only with a gate and Istio
+    or Linkerd."""
     GRACE_PERIOD_TOO_SHORT = "GracePeriodTooShort"
     """True when the jobs of a worker take longer than the pod's `terminationGracePeriodSeconds`. Present only when
     `spec.jobs` is set, or while the measured jobs of a queue worker are too long."""
     LINE_UNUSED = "LineUnused"
-    """True when runs complete but no call to a model provider passes through the gate's egress proxy. Present only when
-    `spec.gate.providers` is set."""
+    """True when runs complete but no call to a model provider passes through the gate's egress proxy. Present only with
+    an egress proxy."""
     PROVIDER_URL_ASSUMED = "ProviderURLAssumed"
     """True when the egress proxy calls a provider's public API because the agent container's `env` names no other URL.
-    Present only when the gate has an egress proxy."""
+    Present only with an egress proxy."""
     RUNS_IN_BACKGROUND = "RunsInBackground"
-    """True when the agent responds at once and does its work in the background, where the gate cannot limit it.
-    Present only when `spec.gate` is set and the gate has an inbound port."""
+    """True when the agent responds at once and does its work in the background, where the gate cannot limit it. Present
+    only with a gate that accepts requests."""
     QUEUE_SHARED = "QueueShared"
     """True when all gates reach each other, so that they share their queue and route sessions. While it is False,
-    scaling continues and the affected gates work alone. Present only when `spec.gate.shareQueue` is true."""
+    scaling continues and the affected gates work alone. Present only with `spec.gate.shareQueue`."""
     SESSIONS_AT_RISK = "SessionsAtRisk"
     """True when clients use sessions, more than one replica is allowed and `spec.gate.shareQueue` is not true. Absent
     until it is first True."""
     SLEEPING = "Sleeping"
-    """True when the service has no pods and a request will wake it. Present only when `spec.tuning.replicas.min` is 0
-    for a service that has a gate and no queue, and until its standby has stopped."""
+    """True when the service has no pods and a request will wake it. Present only for a service that may sleep."""
 
 
 class Reason(StrEnum):
@@ -92,11 +84,10 @@ class Reason(StrEnum):
 
     # The resource and its target
     AVAILABLE = "Available"
-    """On `Ready` (True). A pod is ready, the settings are delivered and metrics are available."""
+    """On `Ready` (True). The service is healthy."""
     INVALID_SPEC = "InvalidSpec"
-    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The spec fails validation, for example because it was
-    stored under an older CRD. The operator changes nothing, except that it starts a pod of a sleeping service. Correct
-    the field that the message names."""
+    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The spec fails validation. The operator changes
+    nothing, except that it starts a pod of a sleeping service. Correct the field that the message names."""
     INVALID_TEMPLATE = "InvalidTemplate"
     """On `Stalled`, `Ready` and `AbleToScale`. No valid Deployment can be built from `spec.template`. Existing pods
     keep running. Correct the template as the message describes."""
@@ -106,8 +97,8 @@ class Reason(StrEnum):
     immutable."""
     UNSUPPORTED_TARGET = "UnsupportedTarget"
     """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The kind in `spec.scaleTargetRef` does not exist, is
-    cluster-scoped or has no scale subresource, or the workload has no replica count or pod selector. Nothing is
-    changed. The message says what to install or correct."""
+    cluster-scoped or has no scale subresource, or the workload has no replica count or pod selector. The message says
+    what to install or correct."""
     TARGET_UNAVAILABLE = "TargetUnavailable"
     """On `Ready` (False), the Deployment does not exist yet or has no ready pod. If this persists, check the pods with
     `kubectl describe pod`. On `Ready` and `AbleToScale` (Unknown), the operator cannot read the Deployment or its pods
@@ -116,74 +107,67 @@ class Reason(StrEnum):
     """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The Deployment has no container with the name in
     `spec.container`. Set the field to one of the containers that the message lists."""
     NAME_TAKEN = "NameTaken"
-    """On `Stalled`, `Ready`, `AbleToScale` and `Delivered`. A Deployment or ConfigMap that the operator needs to create
-    already exists and belongs to something else. Rename or delete one of the two objects, or adopt the Deployment with
-    `spec.scaleTargetRef`."""
+    """On `Stalled`, `Ready`, `AbleToScale` and `Delivered`. A Deployment or ConfigMap of that name belongs to something
+    else. Rename or delete one of the two objects, or adopt the Deployment with `spec.scaleTargetRef`."""
     FORBIDDEN = "Forbidden"
     """On `Stalled`, `Ready` and `AbleToScale`, the API server denied a request of the operator. On `Conflict`
     (Unknown), the operator may not list HPAs or KEDA ScaledObjects, so it cannot detect them. Grant the RBAC
     permission, or resolve the quota or admission policy, that the message names."""
     WRITE_FAILED = "WriteFailed"
-    """On `Ready` and `AbleToScale`. A write to the API server failed. The operator retries temporary failures and
-    reports them once they have lasted a minute. If `Stalled` is also True, the API server rejected the write itself:
-    fix the cause in the message."""
+    """On `Ready` and `AbleToScale`. A write to the API server failed. The operator retries it. If `Stalled` is also
+    True, fix the cause in the message."""
     READY_TO_SCALE = "ReadyToScale"
-    """On `AbleToScale` (True). The operator can change the replica count of the Deployment."""
+    """On `AbleToScale` (True). The operator can change the replica count."""
     NOT_OWNED = "NotOwned"
     """On `AbleToScale` (True). The cluster requires the `delete` permission to set an ownerReference, as OpenShift
     does. Scaling continues, but the Deployment or ConfigMap will not be garbage-collected with the AgentDeployment. Set
     `rbac.takeOver=true` in the Helm chart."""
     ROLLING_OUT = "RollingOut"
-    """On `Reconciling` (True). A rollout is replacing pods with those of the current template."""
+    """On `Reconciling` (True). A rollout is replacing pods."""
     PODS_STARTING = "PodsStarting"
-    """On `Reconciling` (True). Pods are starting or terminating to reach the replica count."""
+    """On `Reconciling` (True). Pods are starting or terminating."""
     PODS_PENDING = "PodsPending"
     """On `Reconciling` (True). The scheduler finds no node for some pods. Add nodes, or wait for the node autoscaler.
-    Run `kubectl describe pod` to see what the pods lack. If this persists, the reason becomes `PodsNotComing`."""
+    Run `kubectl describe pod` to see what the pods lack."""
     PODS_NOT_COMING = "PodsNotComing"
-    """On `Stalled` and `ScalingLimited`, and on decisions. Requested pods do not become ready, for example because they
-    are unschedulable, cannot pull their image, crash or exceed a quota. The operator stops adding replicas. On
-    `Reconciling`, only a few pods are affected and scaling continues. Find the cause with `kubectl describe` on the
-    pods. If a quota or a policy refuses them, no pod exists, and the message quotes the refusal."""
+    """On `Stalled` and `ScalingLimited`, and on decisions. Requested pods do not become ready, so the operator stops
+    adding replicas. On `Reconciling`, only a few pods are affected and scaling continues. Run `kubectl describe pod`.
+    If a quota or a policy refuses the pods, the message quotes the refusal."""
     ROLLED_BACK = "RolledBack"
     """On `Stalled` (True). `kubectl rollout undo` has restored an earlier revision of a managed Deployment. The
-    operator keeps that revision and continues to scale it. Correct or revert `spec.template`, which starts the next
-    rollout."""
+    operator keeps and scales it. Correct or revert `spec.template`, which starts the next rollout."""
     STABLE = "Stable"
     """On `Reconciling` (False). The Deployment has the desired replicas, template and settings."""
     PROGRESSING = "Progressing"
     """On `Stalled` (False), nothing needs user action. On `Reconciling` (True), the operator is creating the
     Deployment."""
     INTERNAL_ERROR = "InternalError"
-    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The operator hit a bug while reconciling this object
-    and leaves it unchanged. Other objects are not affected. Report the exception from the operator's log."""
+    """On `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. The operator hit a bug, and leaves only this object
+    unchanged. Report the exception from the operator's log."""
 
     # Delivery of settings
     REPORTED = "Reported"
     """On `Delivered` (True). Every ready pod reports the current settings generation."""
     WAITING_FOR_REPORT = "WaitingForReport"
-    """On `Delivered`, `Reconciling` and `Ready`, some pods have not reported the current settings yet, or new settings
-    are waiting for the next permitted restart. On `AbleToScale`, scale-in is waiting until the remaining pods report
-    their higher worker limit. If this persists, check that the agent reads its settings file and that Prometheus
-    scrapes every pod."""
+    """On `Delivered`, `Reconciling` and `Ready`, some pods lack the current settings, possibly until the next permitted
+    restart. On `AbleToScale`, scale-in is waiting until the remaining pods report their higher worker limit. If this
+    persists, check that the agent reads its settings file and that Prometheus scrapes every pod."""
     NOT_MOUNTED = "NotMounted"
     """On `Delivered` and `Ready` (False). The adopted Deployment does not mount the settings ConfigMap, so only its
     replica count can be tuned. Add the volume and the mount that the message describes, or the environment
     variable for `tuning.workers.variable`."""
     NOT_NEEDED = "NotNeeded"
-    """On `Delivered` (True), no report is expected: there are no settings or no pods, the framework does not read or
-    report settings, or workers are not tuned and the pods export no metrics about settings. On `NativeSettings` (True),
-    the framework has no settings file of its own."""
+    """On `Delivered` (True), there are no settings, or no pods that would report them. On `NativeSettings` (True), the
+    framework has no settings file of its own."""
     PROTECTION_EXPIRED = "ProtectionExpired"
     """On events. A busy pod has reached `spec.disruptionProtection.maxSeconds`, so node autoscalers may evict it again.
     If runs can take longer, raise the limit."""
     BUDGET_NOT_APPLIED = "BudgetNotApplied"
     """Warning event. A protected pod is not in the PodDisruptionBudget of `spec.disruptionProtection`, so a node drain
-    may evict it. Another budget selects the pod, or the operator cannot write its own. The message says which."""
+    may evict it. Another budget selects the pod, or the operator cannot write its own."""
     RESTORED = "Restored"
     """Warning event. Another client changed the pod template or the settings ConfigMap that the operator manages, and
-    the operator reverted the change. The message names the fields or files. Make the change in the AgentDeployment
-    instead."""
+    the operator reverted the change. Make the change in the AgentDeployment instead."""
     GATE_UNMANAGED = "GateUnmanaged"
     """Warning event on an adopted workload. Its AgentDeployment was deleted, but its gate keeps the last concurrency
     limit. Deploy the workload without the gate, or recreate the AgentDeployment."""
@@ -203,7 +187,7 @@ class Reason(StrEnum):
     settings file. Remove the variables that the message lists from the agent container."""
     FRAMEWORK_LIMITS = "FrameworkLimits"
     """On `NativeSettings` (True). The framework accepts a narrower range of values than the spec allows, and the
-    operator stays within that range. The message lists the limits."""
+    operator stays within that range."""
 
     # Conflicts
     NO_CONFLICT = "NoConflict"
@@ -216,10 +200,10 @@ class Reason(StrEnum):
     while `spec.tuning.replicas.mode` is Auto. The operator leaves the replica count alone and still tunes the other
     settings. Delete the other autoscaler, or set the mode to Off to keep it."""
     FOREIGN_WRITER = "ForeignWriter"
-    """On `Conflict` (True). Another client, such as Helm or a GitOps controller, has changed the Deployment's
-    `spec.replicas` at least twice within 10 minutes. The operator scales out only after a backoff, and does not scale
-    in until the writes have stopped for 10 minutes. For a service that sleeps, both times are longer by its idle time.
-    Remove `replicas` from the manifest that the client applies, or set `spec.tuning.replicas.mode` to Off."""
+    """On `Conflict` (True). Another client, such as Helm or a GitOps controller, keeps changing the Deployment's
+    `spec.replicas`. The operator scales out only after a backoff, and does not scale in until the writes have stopped
+    for 10 minutes, plus the idle time of a service that sleeps. Remove `replicas` from the manifest that the client
+    applies, or set `spec.tuning.replicas.mode` to Off."""
     TARGET_SHARED = "TargetShared"
     """On `Conflict`, `Stalled`, `Ready`, `AbleToScale` and `ScalingActive`. An older AgentDeployment targets the same
     Deployment, so this one does nothing. Delete one of the two."""
@@ -229,30 +213,29 @@ class Reason(StrEnum):
     """On `MetricsAvailable` and `ScalingActive` (True). The required metrics are up to date."""
     SIGNALS_STALE = "SignalsStale"
     """On `MetricsAvailable` and `Ready`. The newest samples of a required metric are too old. Check that Prometheus
-    still scrapes the pods, and that the scrape interval in the message is correct. The operator detects the interval
-    unless the Helm value `prometheus.<name>.scrapeIntervalSeconds` is set."""
+    still scrapes the pods. If the interval in the message is wrong, correct the Helm value
+    `prometheus.<name>.scrapeIntervalSeconds`."""
     SIGNALS_EMPTY = "SignalsEmpty"
     """On `MetricsAvailable` and `Ready`. Prometheus has no series for a required metric. This is normal until new pods
     have been scraped. If it persists, check that Prometheus scrapes the pods with `namespace` and `pod` labels, and
     that the metric names match `spec.framework` or `spec.signals.overrides`. For `externalDemand`, check the
     parameters."""
     SIGNALS_INVALID = "SignalsInvalid"
-    """On `MetricsAvailable` and `Ready`. A required metric has an impossible value, such as a negative number, NaN or
-    infinity. Check the metric that the message names, and its override if it has one."""
+    """On `MetricsAvailable` and `Ready`. A required metric has an impossible value. Check the metric in the message,
+    and its override."""
     SIGNALS_PARTIAL = "SignalsPartial"
-    """On `MetricsAvailable` and `Ready`. Metrics are missing for some pods. The operator can still scale out, but it
-    does not scale in. Look for failing or missing scrape targets in Prometheus."""
+    """On `MetricsAvailable` and `Ready`. Metrics are missing for some pods. Look for failing or missing scrape targets
+    in Prometheus."""
     QUERY_FAILED = "QueryFailed"
-    """On `MetricsAvailable` and `Ready`. Prometheus was unreachable, timed out, throttled the query, or returned a
-    server error or an unusable response. The operator retries and does not scale in meanwhile. Check the server, and
-    its `url` in the Helm values."""
+    """On `MetricsAvailable` and `Ready`. Prometheus was unreachable, slow or failing. The operator retries. Check the
+    server, and its `url` in the Helm values."""
     QUERY_REFUSED = "QueryRefused"
     """On `MetricsAvailable` and `Ready`. Prometheus rejected a query with a 4xx status, or the operator could not build
     one from the spec. For 401 and 403, check the server's credentials in the Helm values. Otherwise correct
     `spec.signals.overrides` or `spec.tuning.replicas.externalDemand`, as the message describes."""
     UNKNOWN_PROMETHEUS = "UnknownPrometheus"
-    """On `MetricsAvailable` and `Ready`. The operator has no Prometheus server with the name that this object uses. Set
-    `spec.prometheus` to one of the names in the message, or add the server under the Helm value `prometheus`."""
+    """On `MetricsAvailable` and `Ready`. The object names an unknown Prometheus server. Set `spec.prometheus` to one of
+    the names in the message, or add the server under the Helm value `prometheus`."""
     SERVER_NOT_CONFIGURED = "ServerNotConfigured"
     """On `MetricsAvailable` and `Ready`. The configuration of the Prometheus server is incomplete, or a credential or
     certificate file is missing, empty or unreadable. Correct the Helm values or the Secret."""
@@ -273,8 +256,8 @@ class Reason(StrEnum):
     selectors and relabel rules keep the namespace."""
     NO_GATE = "NoGate"
     """On `MetricsAvailable`, `Delivered` and `Ready` (False). `spec.gate` is set, but the adopted Deployment has no
-    gate container. The operator never edits an adopted pod template. Pipe your manifests through
-    `agentscaler inject`. If no tool manages the Deployment, apply the patch that `agentscaler gate --patch` prints."""
+    gate container. Pipe your manifests through `agentscaler inject`. If no tool manages the Deployment, apply the patch
+    that `agentscaler gate --patch` prints."""
     DIRECT_CONNECTIONS = "DirectConnections"
     """On `Bypassed` (True). Clients connect directly to the agent's port, so the gate cannot limit or count their runs.
     Use the port's name as `targetPort` in the Service, or set `spec.gate.portVariable`. A Prometheus that scrapes the
@@ -318,17 +301,16 @@ class Reason(StrEnum):
     limit does not apply to that work. The replica count follows those calls. Set `spec.tuning.workers.initial` to the
     number of runs that one pod should execute at once."""
     EARLY_RESPONSES = "EarlyResponses"
-    """On `RunsInBackground` (True). Most runs respond before their work is done, for example with status 202 or with
-    the result on a separate stream, so the worker limit does not apply to that work. It counts as load only if
-    `spec.gate.providers` is set. The fix is that of `CallsOutsideRuns`."""
+    """On `RunsInBackground` (True). Most runs respond before their work is done, as with status 202, so the worker
+    limit does not apply to that work. It counts as load only if `spec.gate.providers` is set. The fix is that of
+    `CallsOutsideRuns`."""
     CALLS_WITHIN_RUNS = "CallsWithinRuns"
     """On `RunsInBackground` (False). The agent does its work, including calls to model providers, while its clients
     wait for a response."""
     DUPLICATE_SCRAPE = "DuplicateScrape"
-    """On `MetricsAvailable`. Prometheus has more than one copy of a pod's series. If several jobs scrape the same
-    pods, the operator counts each pod once and you can remove the extra jobs. If the copies differ in a label that the
-    operator does not know, such as the replica label of an HA Prometheus, the load is overestimated. Add that label to
-    the Helm value `prometheus.<name>.targetLabels`."""
+    """On `MetricsAvailable`. Prometheus has several copies of a pod's series. Copies from several jobs count once, and
+    you can remove the extra jobs. Copies that differ in an unknown label inflate the load: add that label to the Helm
+    value `prometheus.<name>.targetLabels`."""
     HISTOGRAM_SATURATED = "HistogramSaturated"
     """On `MetricsAvailable`. A latency or queue-wait quantile is above the highest histogram bucket, so its real value
     is unknown. Add higher buckets to the agent's histogram."""
@@ -345,25 +327,22 @@ class Reason(StrEnum):
     """On decisions. The queue would take longer to drain than the queue-wait SLO allows, so the operator sized the
     service to absorb it. If bursts often miss the SLO, raise `spec.tuning.replicas.min` or add a schedule."""
     EXTERNAL_DEMAND = "ExternalDemand"
-    """On decisions. The replica count follows `spec.tuning.replicas.externalDemand`, for example the length of a
-    queue."""
+    """On decisions. The replica count follows `spec.tuning.replicas.externalDemand`."""
     BACKGROUND_RUNS = "BackgroundRuns"
     """On decisions. The replica count follows the model calls that the agent makes outside of any request. The fix is
     that of `CallsOutsideRuns`."""
     ECONOMY = "Economy"
-    """On decisions. The operator raised the worker limit because more concurrent runs fit into each pod, so the same
-    load needs fewer pods. To cap the limit, set `spec.tuning.workers.max`."""
+    """On decisions. The operator raised the worker limit because more runs fit into each pod. To cap it, set
+    `spec.tuning.workers.max`."""
     STEADY = "Steady"
     """On decisions. Nothing changed, and no constraint is holding a change back."""
     INITIAL = "Initial"
     """On decisions. The operator set the initial values of the workers, cache or circuit breaker."""
     MANUAL = "Manual"
-    """On decisions. A setting changed because the spec sets it, for example `spec.replicas` or an `initial` value in
-    mode Off or Recommend."""
+    """On decisions. The spec set the value, for example through `spec.replicas` or `initial` outside mode Auto."""
     RESTARTED_FROM_SIZE = "RestartedFromSize"
-    """On decisions. `spec.replicas` was changed in mode Auto, for example by `kubectl scale`. The operator applies that
-    count once and then continues autoscaling from it. No pod is restarted. To keep a fixed count, set
-    `spec.tuning.replicas.mode` to Off."""
+    """On decisions. `spec.replicas` was changed in mode Auto, and autoscaling continues from that count. No pod is
+    restarted. To keep a fixed count, set `spec.tuning.replicas.mode` to Off."""
     SCALED_TO_ZERO = "ScaledToZero"
     """On `Ready` and `MetricsAvailable` (True), on `ScalingActive` (False), and on decisions. The service has no pods
     because `spec.replicas` is 0, the Deployment was scaled to zero, or a schedule allows zero. Requests do not start
@@ -394,9 +373,8 @@ class Reason(StrEnum):
     `spec.pausedScaleOut` is true. Set it to false to resume. On `Reconciling` (False), the Deployment's rollout is
     paused: run `kubectl rollout resume`."""
     RECOMMEND_ONLY = "RecommendOnly"
-    """On `ScalingActive` (False), no setting is in mode Auto and at least one is in mode Recommend (a dry run). On
-    decisions, a change was not applied because its setting is not in mode Auto. Read the recommendation in
-    `status.recommended`, and set the mode to Auto to apply it."""
+    """On `ScalingActive` (False), the object is in a dry run. On decisions, a change was not applied because its
+    setting is not in mode Auto. Set that mode to apply the value in `status.recommended`."""
     SWITCHED_OFF = "SwitchedOff"
     """On `ScalingActive` (False). Every setting in `spec.tuning` is in mode Off. Set a mode to Auto to enable
     autoscaling."""
@@ -412,9 +390,8 @@ class Reason(StrEnum):
     """On decisions. After startup or a gap in the metrics, scale-in waits for one full `spec.signals.windowSeconds` of
     data."""
     HOLDING_DEPENDENCY = "HoldingDependency"
-    """On `ScalingLimited` (True), and on decisions. Calls to the model provider are failing, so the metrics do not show
-    the real load. The operator keeps the replicas from before the outage and limits scale-out. Check the provider.
-    Autoscaling resumes when it recovers."""
+    """On `ScalingLimited` (True), and on decisions. Calls to the model provider are failing. Until it recovers, the
+    operator keeps the earlier replicas and limits scale-out. Check the provider."""
     HOLDING_ROLLOUT = "HoldingRollout"
     """On decisions. Scale-in waits until the rollout has finished or stalled. If this persists, check
     `kubectl rollout status`."""
@@ -450,8 +427,8 @@ class Reason(StrEnum):
     the replica count, because more pods would only send more calls. Raise the provider's quota, or set
     `spec.gate.maxConcurrentCalls`."""
     UPSTREAM_FAILING = "UpstreamFailing"
-    """On decisions. Calls to the model provider are failing, and the operator adjusted the circuit breaker. The breaker
-    opens sooner if most calls fail, and later if most still succeed. Check the provider."""
+    """On decisions. Calls to the model provider are failing, and the operator adjusted the circuit breaker. It opens
+    sooner if most calls fail, and later otherwise. Check the provider."""
     UPSTREAM_RECOVERED = "UpstreamRecovered"
     """On decisions. The model provider has been healthy for two minutes, and the operator reset the circuit breaker to
     its initial values."""
@@ -467,11 +444,9 @@ class Reason(StrEnum):
     """On `ScalingLimited` (False). No maximum or policy is limiting the service. If it has more pods than you expect,
     `agentscaler explain` shows why."""
     WITHIN_TOLERANCE = "WithinTolerance"
-    """On decisions. The replica count is held to avoid flapping: the change is within the tolerance, the load still
-    fits, or fewer pods would leave too little headroom."""
+    """On decisions. The operator skips a small change of the replica count, to avoid flapping."""
     DRAINING = "Draining"
-    """On decisions and `ScalingLimited`. Scale-in is slowed because runs are likely to outlast the pod's termination
-    grace period and be cut off. A StatefulSet waits for the pod with the highest ordinal. Set
+    """On decisions and `ScalingLimited`. Scale-in is slowed because runs may outlast the termination grace period. Set
     `terminationGracePeriodSeconds` higher than the duration of a long run. If the pods export no run durations, also
     set `spec.jobs.finishOnSigterm`."""
     STABILIZED = "Stabilized"
@@ -493,16 +468,15 @@ class Reason(StrEnum):
     `status.capacity.sizing` is Measured, the evidence arrives by itself. If it is Conservative, set
     `spec.tuning.workers.initial` to the runs that a pod serves at full speed."""
     CAPACITY_TRIAL = "CapacityTrial"
-    """On decisions. Runs are backlogged, and the operator waits for the pods that it has added to complete more runs
-    before it adds more. If no pod can be added, it may test whether fewer workers complete more runs."""
+    """On decisions. Runs are backlogged, and the operator tests whether more pods, or else fewer workers, complete more
+    runs."""
     CONCURRENCY_CEILING = "ConcurrencyCeiling"
     """On decisions. Above `status.capacity.concurrencyCeiling` concurrent runs, a pod adds latency but no throughput,
     or its agent refuses runs. Workers are capped at or a little above it. To run fewer pods, enlarge the agent's thread
     or connection pool, or give it more processes or CPU."""
     SHARED_BOTTLENECK = "SharedBottleneck"
     """On `ScalingLimited` (True), and on decisions. More pods did not complete more runs, so the operator stopped
-    adding them. It tries again every few minutes. If the overload costs throughput, it also lowers the workers, and the
-    gates queue the other runs. Check what all pods share, such as a database or the model provider."""
+    adding them. It may also lower the workers. Check what all pods share, such as a database or the model provider."""
     LATENCY_OBJECTIVE = "LatencyObjective"
     """On decisions. The service runs more pods than its load alone needs, because waiting made runs miss
     `spec.objectives.latency`. Relax the SLO to run fewer pods."""
@@ -516,10 +490,10 @@ class Reason(StrEnum):
     REACHABLE = "Reachable"
     """On `ObjectiveUnreachable` (False). There is no latency SLO, it is met, or more pods may still help."""
     PINNED_CLIENTS = "PinnedClients"
-    """On `UnevenLoad` (True), on `ScalingLimited` (True), and on decisions. The load is uneven, usually because clients
-    keep their connections or the Service has session affinity. Set `spec.gate.shareQueue` to true if any pod can serve
-    any run. Otherwise limit the lifetime of client connections, turn session affinity off, or use a load balancer that
-    balances requests."""
+    """On `UnevenLoad` (True), on `ScalingLimited` (True), and on decisions. Some pods get no traffic, usually because
+    of keep-alive connections or session affinity. Set `spec.gate.shareQueue` to true if any pod can serve any run.
+    Otherwise limit the lifetime of client connections, turn session affinity off, or use a load balancer that balances
+    requests."""
     BALANCED = "Balanced"
     """On `UnevenLoad` (False). No pod has a persistent queue while other pods are idle."""
 
@@ -543,7 +517,7 @@ class Reason(StrEnum):
     add the rule in the message."""
     PEER_SERVICE_FAILED = "PeerServiceFailed"
     """On `QueueShared` (False). Another Service has the name of the peer Service, or a quota or admission policy
-    rejects it. Fix the cause in the message. The operator retries by itself."""
+    rejects it. Fix the cause in the message."""
     GATE_NOT_PATCHED = "GateNotPatched"
     """On `QueueShared` (False). An adopted workload has no gate with the current `spec.gate.shareQueue` and
     `spec.gate.sessionHeaders`. On `Delivered` (False), its gate differs from `spec.gate` in the fields that the message

@@ -188,9 +188,8 @@ class Gate(Model):
 
     inbound: bool | None = None
     """If false, the gate proxies only the calls to `providers`. Use it for a queue worker, which receives no requests.
-    Its model calls mark a pod as busy and are a lower bound of the load. The worker gets SIGTERM as soon as its pod
-    terminates, and the egress proxy keeps serving until the worker has exited. Effective default: false if providers is
-    set, the container declares no TCP port and no field for inbound requests is set; otherwise true."""
+    Its model calls mark a pod as busy. Effective default: false if providers is set, the container declares no TCP port
+    and no field for inbound requests is set; otherwise true."""
     port: _Port | None = None
     """Port on which the agent listens. Effective default: the first TCP port that its container declares."""
     port_variable: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")] | None = None
@@ -204,44 +203,36 @@ class Gate(Model):
     Effective default: 100, or as many runs as the pod starts in 30 seconds, up to 1000."""
     caller_header: _CallerHeader | None = None
     """HTTP header that identifies the client of a run, for example X-User-Id. If set, one client's batch does not stall
-    the others: they pass it in the queue, each pod keeps its last worker for them, and a full queue rejects the batch
-    first. A batch is three or more queued runs in a pod. A trusted gateway must set the header. Requires a gate image
-    that supports it. Effective default: none, so runs are served in order of arrival."""
+    the others. A trusted gateway must set the header. Effective default: none, so runs are served in order of
+    arrival."""
     run_timeout_seconds: _Timeout | None = None
-    """Maximum duration of a run after it has left the queue. The gate then closes its connection to the agent, frees
-    the worker and counts an error. The client gets status 504, or a broken response if that has begun. It does not
-    apply to WebSockets, and an extra run that ends a deadlock gets longer. Effective default: no limit."""
+    """Maximum duration of a run after it has left the queue. The gate then frees the worker, and the client gets status
+    504 or a broken response. It does not apply to WebSockets. Effective default: no limit."""
     share_queue: bool | None = None
-    """If true, a gate whose workers are all busy passes new runs to a pod with a free worker, and requests that belong
-    to a session reach the pod that holds the session. Leave it off if a load balancer keeps clients on their pods by
-    anything but a cookie. The operator creates the headless Service `<name>-peers`, and the pods must be able to reach
-    each other on the gate's port. Requires a gate image that supports it. Effective default: false."""
+    """If true, busy pods pass runs to pods with a free worker, and each session's requests reach its pod. Leave it off
+    if a load balancer keeps clients on their pods by anything but a cookie. The pods must be able to reach each other
+    on the gate's port. Effective default: false."""
     session_headers: _SessionHeaders | None = None
     """HTTP headers that identify a session, in addition to Mcp-Session-Id, for example X-Session-Id. With shareQueue,
     all requests with the same value reach the same pod. Without it, sessions are only counted. Scale-in removes pods
     with live sessions last. Effective default: none."""
     written_providers: Annotated[_Providers | None, Field(alias="providers")] = None
-    """Model providers whose calls go through the gate's egress proxy. The proxy holds and retries calls during a
-    provider outage, and counts calls and tokens. Each entry is openai, anthropic, google, or the name of an environment
-    variable of the agent container that holds another provider's base URL, for example AZURE_OPENAI_ENDPOINT. If the
-    container sets its own base URL, the proxy forwards to that URL.
+    """Model providers whose calls go through the gate's egress proxy. The proxy holds and retries calls during an
+    outage. Each entry is openai, anthropic, google, or the name of an environment variable of the agent container that
+    holds another provider's base URL, for example AZURE_OPENAI_ENDPOINT.
 
-    The operator sees only the container's env. If the URL is not set there, the proxy sends prompts and the API key to
-    the provider's public API, even if the image or a .env file names another URL. The condition ProviderURLAssumed
-    reports this. To clear it, set the URL in env, for example OPENAI_BASE_URL.
+    Set the provider's URL in the container's env, for example in OPENAI_BASE_URL. Otherwise the proxy sends prompts and
+    the API key to the public API, even if the image or a .env file names another URL.
 
-    Some frameworks behave differently when the base URL is not the provider's own. LangChain stops requesting token
-    counts for streams. LangChain and OpenAI Agents omit the prompt cache key, which can raise costs.
-    Effective default: none.
-    """
+    Behind a proxy, LangChain and OpenAI Agents omit the prompt cache key, which can raise costs. Effective default:
+    none."""
     written_line: Annotated[_Providers | None, Field(alias="line")] = None
-    """Original name of providers. It still works, but the two cannot be set together. Switching from one name to the
-    other does not restart pods."""
+    """Original name of providers. Switching between the two does not restart pods."""
     never_hold: _NeverHold | None = None
     """The entries of providers whose errors the agent handles itself, for example with a fallback model. Their calls
     are sent once and are not held, and no run waits for them. With the suffix /embeddings, as in openai/embeddings,
-    this applies only to embedding calls. The cache, the metrics and maxConcurrentCalls still apply. Requires a gate
-    image that supports it. Effective default: none, which suits an agent whose run fails with its call."""
+    this applies only to embedding calls. The cache, the metrics and maxConcurrentCalls still apply. Effective default:
+    none, which suits an agent whose run fails with its call."""
     max_concurrent_calls: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Maximum concurrent calls to the model providers, across all pods. Set it to this service's share of the account's
     limit. Further calls wait. Requires providers and delivery mode Hot. Effective default: no limit."""
@@ -254,14 +245,13 @@ class Gate(Model):
     client states no timeout."""
     max_run_wait_seconds: _Seconds | None = None
     """Maximum time for which a new run waits in the queue for open circuit breakers or a rate limit. It then gets
-    status 503. Under a rate limit, runs get 503 after 20 seconds unless the queue is draining. With 0, open breakers
-    reject the runs of all routes at once, and no run waits for a rate limit. Requires providers. Effective default:
-    maxHoldSeconds, or 60."""
+    status 503. A lasting rate limit can end the wait sooner. With 0, open breakers reject all runs at once, and no run
+    waits for a rate limit. Requires providers. Effective default: maxHoldSeconds, or 60."""
     cache: GateCache | None = None
-    """Caches the responses of the model providers in each gate, separately for each credential. Identical calls that
-    are in flight share one request. Requires providers. `tuning.cache` sets the size and TTL. The cache can use three
-    quarters of the gate's memory limit above 128Mi. With a cache, the gate's default memory request is 160Mi and its
-    default limit is 256Mi, which allows 96Mi. Effective default: no cache."""
+    """Caches the responses of the model providers in each gate, separately for each credential. Requires providers.
+    `tuning.cache` sets the size and TTL. The cache can use three quarters of the gate's memory limit above 128Mi. With
+    a cache, the gate's default memory request is 160Mi and its default limit is 256Mi, which allows 96Mi. Effective
+    default: no cache."""
     drain_seconds: Annotated[int, Field(ge=0, le=3600)] | None = None
     """Minimum time for which a terminating pod still accepts new requests. Raise it if a cloud load balancer sends
     traffic directly to pods. It must be less than the pod's terminationGracePeriodSeconds, which defaults to this value
@@ -277,7 +267,8 @@ class Gate(Model):
     as the seccomp profile that OpenShift's anyuid SCC rejects. Effective default: non-root, no capabilities, no
     privilege escalation, a read-only root file system and the RuntimeDefault seccomp profile."""
     image: Annotated[str, Field(min_length=1, max_length=512)] | None = None
-    """Image of the gate container. Upgrading the operator does not by itself update the gate or restart pods.
+    """Image of the gate container. Upgrading the operator does not by itself update the gate or restart pods. An image
+    that is older than a field, such as shareQueue, callerHeader or neverHold, does not start with that field.
     Effective default: the operator's image at the time of the last change of the pod template."""
     image_pull_secrets: Annotated[tuple[PullSecret, ...], Field(strict=False, max_length=16)] | None = None
     """Secrets for pulling the gate's image, which are added to the pod's imagePullSecrets. A pod that lists any no

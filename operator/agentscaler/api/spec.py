@@ -242,9 +242,9 @@ class AgentDeploymentSpec(Model):
     it. Effective default: the container that mounts the settings (adopted Deployments), then the one in the
     `kubectl.kubernetes.io/default-container` annotation, then the first that is not a known sidecar."""
     gate: Gate | None = None
-    """Adds the gate, a sidecar proxy that limits, queues and measures runs (agent requests). It works with HTTP agents
-    in any language, without code changes. `gate: {}` enables it. For an adopted workload, add the gate with
-    `agentscaler inject`. Effective default: no gate; the agent limits and measures its own runs."""
+    """Adds the gate, a sidecar proxy that limits, queues and measures runs (agent requests). `gate: {}` enables it. For
+    an adopted workload, add the gate with `agentscaler inject`. Effective default: no gate; the agent limits and
+    measures its own runs."""
     replicas: Annotated[int, Field(ge=0, le=MAX_REPLICAS)] = 1
     """Number of pods. If tuning.replicas.mode is Auto, a change is applied once and autoscaling continues from that
     count. In Recommend and Off, the operator applies each value that you write. Until you write one, it keeps the

@@ -66,7 +66,7 @@ class Settings(Model):
     replicas: int | None = None
     """Desired number of pods."""
     workers: int | None = None
-    """Concurrency limit per pod: the maximum number of runs that one pod executes at a time."""
+    """Concurrency limit per pod."""
     cache: _Cache | None = None
     """Cache settings of each pod."""
     circuit_breaker: _Breaker | None = None
@@ -103,13 +103,12 @@ class SignalStatus(Model):
     value: Annotated[str, Field(max_length=32)] | None = None
     """Rounded value in base units, such as seconds or bytes. Omitted if unknown."""
     health: Literal["Fresh", "Idle", "Stale", "Empty", "Invalid", "Partial", "Error"]
-    """Quality of the value. Fresh: up to date. Idle: no traffic to measure. Stale: the samples are too old. Empty: no
-    series. Invalid: an impossible value. Partial: some pods are missing. Error: the query failed."""
+    """Quality of the value: Fresh, Idle, Stale, Empty, Invalid, Partial or Error. Only the first two are trusted."""
     observed_at: _Time | None = None
     """Time of the newest sample."""
     derived: bool | None = None
     """True if the value is estimated from completed runs because the agent exports no gauge for it. Such a value lags
-    behind the load, so the operator scales out and in later."""
+    behind the load."""
 
 
 class LastDecision(Model):

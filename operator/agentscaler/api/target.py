@@ -42,8 +42,7 @@ class ScaleTargetRef(Model):
     api_version: Annotated[str, Field(min_length=1, max_length=317), _API_VERSION] | None = None
     """API version of the workload, such as argoproj.io/v1alpha1. Effective default: apps/v1."""
     kind: Annotated[str, Field(min_length=1, max_length=63), _KIND] | None = None
-    """Kind of the workload: Deployment, StatefulSet, Rollout, or any other namespaced kind with a scale subresource.
-    Kinds other than Deployment must be listed in the Helm value rbac.scaleTargets. Immutable. Effective default:
-    Deployment."""
+    """Kind of the workload. Kinds other than Deployment must be listed in the Helm value rbac.scaleTargets. Immutable.
+    Effective default: Deployment."""
     name: Annotated[str, Field(min_length=1, max_length=253), _NAME]
     """Name of the workload, in the same namespace. Immutable."""

@@ -24,7 +24,7 @@ class Container(Model):
     model_config = _OPEN
 
     name: DnsLabel
-    """Name of the container: a DNS label, unique in the pod."""
+    """Name of the container, unique in the pod."""
 
 
 def _names_are_unique(containers: tuple[Container, ...]) -> bool:
@@ -44,7 +44,7 @@ class PodSpec(Model):
     model_config = _OPEN
 
     containers: Annotated[tuple[Container, ...], Field(strict=False, min_length=1, max_length=32), _BY_NAME]
-    """Containers of the pod. At least one is required."""
+    """Containers of the pod."""
 
 
 class TemplateMetadata(Model):

@@ -208,7 +208,8 @@ class CircuitBreaker(Model):
     failure_rate_threshold_percent: ThresholdRange | None = None
     """Failure rate at which the breaker opens."""
     wait_duration_in_open_state_seconds: WaitRange | None = None
-    """How long an open breaker rejects calls before it allows trial calls."""
+    """How long an open breaker rejects calls before it allows trial calls. The operator does not tune it, so min and
+    max only limit the initial value."""
 
 
 class Tuning(Model):
