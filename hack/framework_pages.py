@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final
 
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.catalog.signals import CONTRACT
 from agentscaler.core.model.policy import Range
-from agentscaler.frameworks import generic, signature, units
-from agentscaler.frameworks.adapter import MAX_INTEGER, Adapter, Enforced, Feed, Place, Setting
+from agentscaler.frameworks import generic, signature
+from agentscaler.frameworks.adapter import MAX_INTEGER, Adapter, Enforced, Feed, Place, Setting, Unit
 from agentscaler.frameworks.preset import Preset
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.policy.convert import to_policy
 from agentscaler.policy.merge import with_defaults
 from hack import markdown
 
-_APPLIED_BY: Final = {Enforced.FRAMEWORK: "the framework", Enforced.AGENT: "your code"}
+_APPLIED_BY: Final = {Enforced.FRAMEWORK: "The framework applies", Enforced.AGENT: "Your code must apply"}
 _SOURCES: Final = {
-    Feed.WORKERS: "the workers per pod",
-    Feed.POOL: "the workers per pod, as a lower bound",
-    Feed.CACHE_ENTRIES: "`cache.maxBytes` divided by the mean entry size",
-    Feed.BREAKER_FAILURES: "the breaker's failure rate times its minimum number of calls",
+    Feed.WORKERS: "Workers",
+    Feed.POOL: "Workers, as a lower bound",
+    Feed.CACHE_ENTRIES: "Cache size in entries",
+    Feed.BREAKER_FAILURES: "Failures that open the breaker",
 }
 """The other feeds are plain keys of tuning.json."""
 
@@ -33,19 +34,18 @@ def presets() -> Iterator[Preset]:
 
 def generate(preset: Preset) -> Iterator[str]:
     """Yield the generated blocks of a framework's page."""
-    yield "## Verified version"
-    yield markdown.wrap(f"This page was checked against {preset.checked}.")
+    yield "## Preset"
+    yield markdown.wrap(
+        f"`spec.framework: {preset.name}` selects the preset, which was checked against {preset.checked}."
+    )
     standard = set(signature.metric_names(CONTRACT))
-    if own := [name for name in signature.metric_names(preset.metrics) if name not in standard]:
-        yield "## Metrics"
-        yield "If the agent exports these metrics and has no gate, the operator reads them:"
-        yield markdown.bullets(f"`{name}`" for name in own)
+    if own := [f"`{name}`" for name in signature.metric_names(preset.metrics) if name not in standard]:
+        yield markdown.wrap(f"Without a gate, the operator reads these metrics: {', '.join(own)}.")
     usual = _defaults(generic.PRESET)
     if differing := [(f"`{field}`", text) for field, text in _defaults(preset).items() if text != usual[field]]:
-        yield "## Defaults"
-        text = f"`spec.framework: {preset.name}` changes these [defaults](../../reference/api.md) of `spec`."
         has_cache = any(field.startswith("`tuning.cache") for field, _ in differing)
-        yield f"{text}\nWith `gate.cache`, the cache has the gate's defaults instead." if has_cache else text
+        exception = ", except those of the cache if you use `gate.cache`" if has_cache else ""
+        yield f"The preset changes these defaults{exception}:"
         yield markdown.table(("Field", "Default"), differing + _queue_defaults(preset))
     if preset.adapter is not None:
         yield from _settings(preset.adapter)
@@ -63,55 +63,52 @@ def _queue_defaults(preset: Preset) -> list[tuple[str, str]]:
 
 
 def _settings(adapter: Adapter) -> Iterator[str]:
-    tuned = adapter.settings
+    in_file = [each for each in adapter.settings if each.place is not Place.CODE]
     yield "## Settings"
-    yield markdown.wrap(
-        f"The operator writes these settings to `{adapter.file}`. "
-        "[Settings files](index.md#settings-files) explains the columns."
-    )
-    yield _table(adapter, [each for each in tuned if each.place is not Place.CODE])
-    if any(each.optional and each.written for each in tuned):
-        yield "A setting marked † is written only if your base file already has its section."
+    text = f"With this preset, the operator writes the [settings file](index.md#settings-files) `{adapter.file}`."
+    if any(each.optional for each in in_file):
+        text += " It writes a setting marked † only if your base file already has its section."
     if adapter.entry_bytes:
-        yield f"Unless metrics report the mean size of a cache entry, it is taken as {adapter.entry_bytes:,.0f} bytes."
-    if in_code := [each for each in tuned if each.place is Place.CODE]:
-        yield "These settings exist only in code. To tune them, read `tuning.json` in your agent and set them from it:"
+        text += f" Unless metrics report the mean size of a cache entry, it assumes {adapter.entry_bytes:,.0f} bytes."
+    yield markdown.wrap(text)
+    for enforced, hot in dict.fromkeys((each.enforced, each.hot) for each in in_file):
+        delivery = "can change live" if hot else "need `delivery.mode: Restart`"
+        yield f"{_APPLIED_BY[enforced]} these settings, which {delivery}:"
+        yield _table(adapter, [each for each in in_file if (each.enforced, each.hot) == (enforced, hot)])
+    if in_code := [each for each in adapter.settings if each.place is Place.CODE]:
+        yield "These settings exist only in code. To tune them, set them from `tuning.json`:"
         yield _table(adapter, in_code)
 
 
 def _table(adapter: Adapter, settings: list[Setting]) -> str:
-    """Format settings as a table, followed by their notes."""
-    rows = (
-        (
-            f"`{adapter.name(each)}`{' †' * (each.optional and each.written)}",
-            f"{each.unit.value}{_bounds(each)}",
-            _default(each),
-            _source(each),
-            "yes" if each.hot else "no",
-            _APPLIED_BY[each.enforced],
-        )
-        for each in settings
-    )
-    notes = markdown.bullets(f"`{adapter.name(each)}`: {markdown.escape(each.note)}" for each in settings if each.note)
-    table = markdown.table(("Setting", "Unit", "Default", "Derived from", "Live", "Applied by"), rows)
+    """Format settings as a table with one row for each source, followed by their notes."""
+    by_source: defaultdict[str, list[str]] = defaultdict(list)
+    by_note: defaultdict[str, list[str]] = defaultdict(list)
+    for each in settings:
+        name = f"`{adapter.name(each)}`"
+        by_source[_source(each)].append(f"{name}{'†' * (each.optional and each.written)}{_format(each)}")
+        if each.note:
+            by_note[each.note].append(name)
+    table = markdown.table(("Derived from", "Settings"), ((key, ", ".join(names)) for key, names in by_source.items()))
+    notes = markdown.bullets(f"{', '.join(names)}: {markdown.escape(note)}" for note, names in by_note.items())
     return f"{table}\n\n{notes}".rstrip()
 
 
 def _source(setting: Setting) -> str:
-    factor = "" if setting.ratio == 1 else f"{setting.ratio:g} times "
-    return factor + _SOURCES.get(setting.feed, f"`{setting.feed.value}`")
+    factor = "" if setting.ratio == 1 else f", times {setting.ratio:g}"
+    return _SOURCES.get(setting.feed, f"`{setting.feed.value}`") + factor
+
+
+def _format(setting: Setting) -> str:
+    """Return the unit and the bounds in parentheses, or nothing for a plain count."""
+    text = f"{setting.unit.value}{_bounds(setting)}"
+    return "" if text == Unit.COUNT.value else f" ({text})"
 
 
 def _bounds(setting: Setting) -> str:
     if setting.low <= 1 and setting.high == MAX_INTEGER:
         return ""
     return f", {setting.low:g} to {setting.high:g}" if setting.high < MAX_INTEGER else f", at least {setting.low:g}"
-
-
-def _default(setting: Setting) -> str:
-    if setting.default is None:
-        return ""
-    return f"{setting.default} s" if setting.unit in units.DURATIONS else f"{setting.default}"
 
 
 def _defaults(preset: Preset) -> dict[str, str]:
