@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
+from logging.handlers import BufferingHandler
 from pathlib import Path
 
 from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, web
@@ -292,16 +293,42 @@ async def late(stage):
     return await asyncio.gather(*map(call, (0, 31, 32, 38))), list(paid.values())
 
 
+async def other_model(stage):
+    async def answer(request, _):
+        return 503 if (await request.json())["model"] == "any" else 200
+
+    await stage.start(answer)
+    held = asyncio.create_task(stage.call("secret"))
+    await asyncio.sleep(1)
+    await stage.call("secret", model="other")
+    return await stage.timed(held)
+
+
+async def long_outage(stage):
+    """Every call is held until its first attempt is over, and 30 of them are released in each minute."""
+
+    async def call(number):
+        await asyncio.sleep(2 * number)
+        return await stage.call(f"secret {number}")
+
+    await stage.start(outage(stage, math.inf))
+    return await asyncio.gather(*map(call, range(45)))
+
+
 async def play(scene):
+    """Return what a scene observed, and the log of its holds."""
     random.seed(0)
+    logger, lines = logging.getLogger("agentscaler.gate.egress.hold_end"), BufferingHandler(10_000)
+    logger.setLevel(logging.INFO)
+    logger.handlers = [lines]
     async with AsyncExitStack() as stack:
-        return await scene(Stage(stack))
+        return await scene(Stage(stack)), [each.getMessage() for each in lines.buffer]
 
 
 if __name__ == "__main__":
-    logging.disable(logging.WARNING)
+    logging.getLogger().setLevel(logging.ERROR)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, bad_prompt, short_hold)
     scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
-    scenes += (recovers_unnoticed, clients_retry)
+    scenes += (recovers_unnoticed, clients_retry, other_model, long_outage)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -25,7 +25,7 @@ def test_hold_time(
 ) -> None:
     monkeypatch.setattr(time, "monotonic", lambda: 0.0)
     timeout = CallTimeout(headers)
-    assert (timeout.left_seconds, timeout.release_at) == (hold_seconds, release_seconds)
+    assert (timeout.left_seconds, timeout.release.at) == (hold_seconds, release_seconds)
 
 
 @pytest.mark.parametrize("text", ["", "-1", "nan", "inf", "5s"])

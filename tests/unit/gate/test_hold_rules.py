@@ -41,7 +41,8 @@ def holds(limits, call=CHAT, *, runs_queue=False):
     """Throttle a call. Return the hold of a first attempt, of a repeated one, and of one that states its hold."""
     kind = limits.kind(*call)
     kind.throttled_at = 1
-    return [limits.hold_seconds(kind, 1, earlier_seconds=each, runs_queue=runs_queue) for each in (None, 3, -math.inf)]
+    found = (limits.deadlines(kind, 1, 1, earlier_seconds=each, runs_queue=runs_queue) for each in (None, 3, -math.inf))
+    return [min((each.at - 1 for each in deadlines), default=math.inf) for deadlines in found]
 
 
 def test_the_prompt_and_headers_of_one_attempt_do_not_change_the_kind():

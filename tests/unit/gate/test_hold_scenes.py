@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 
@@ -13,11 +14,21 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("gates")]  # one worker 
 
 
 @pytest.fixture(scope="module")
-def seen():
+def played():
     path = os.pathsep.join(str(ROOT / each) for each in (*PACKAGES, "."))
     environment = {"PYTHONPATH": path, "PYTHONHASHSEED": "0", "SSL_CERT_FILE": os.devnull}
     command = [sys.executable, "-m", "tests.support.gate.hold_scenes"]
     return json.loads(subprocess.check_output(command, env=environment, cwd=ROOT))
+
+
+@pytest.fixture
+def seen(played):
+    return {scene: observed for scene, (observed, _) in played.items()}
+
+
+@pytest.fixture
+def logged(played):
+    return {scene: lines for scene, (_, lines) in played.items()}
 
 
 def test_an_open_breaker_fails_fast_with_a_connection_error_if_the_provider_is_silent(seen):
@@ -105,3 +116,31 @@ def test_a_tight_limit_rejects_runs_before_they_start_even_if_their_prompts_are_
 
 def test_a_held_call_is_not_sent_with_too_little_of_its_timeout_left(seen):
     assert seen["late"] == [[200] * 4, [1] * 4]
+
+
+@pytest.mark.parametrize(
+    ("scene", "reason"),
+    [
+        ("client_leaves", "client_left"),
+        ("clients_retry", "client_timeout"),
+        ("stateful", "not_repeatable"),
+        ("bad_prompt", "worker_needed"),
+        ("short_hold", "half_of_timeout"),
+        ("late", "too_late"),
+        ("dropped", "max_hold_header"),
+        ("other_model", "other_model_works"),
+    ],
+)
+def test_the_log_names_the_rule_that_ended_a_hold(logged, scene, reason):
+    assert reason in re.findall(r"\((\w+)\)", " ".join(logged[scene]))
+
+
+@pytest.mark.parametrize("scene", ["long_calls", "catches_both"])
+def test_nothing_is_logged_for_a_call_that_is_saved_or_never_held(logged, scene):
+    assert logged[scene] == []
+
+
+def test_an_outage_logs_one_line_a_minute_without_the_text_of_a_request(seen, logged):
+    assert seen["long_outage"] == [503] * 45
+    why = "The agent gets the error of its first attempt, so that it can retry or fall back."
+    assert logged["long_outage"] == [f"The hold of a call to main has ended (first_attempt). {why}"] * 2

@@ -8,6 +8,7 @@ from typing import Final
 
 from agentscaler_runtime.calls import Calls
 from agentscaler_runtime.circuit import BreakerState
+from agentscaler_runtime.deadline import Deadline
 from agentscaler_runtime.metrics import Metrics
 from agentscaler_runtime.routes import CallHistory, Route, Routes
 from agentscaler_runtime.target import Target
@@ -207,6 +208,10 @@ class Provider:
     def hold_limit_seconds(self, target: Target, history: CallHistory) -> float:
         """Return how much longer a call may be held before its client gets the chance to fall back, or infinity."""
         return self._routes.hold_limit_seconds(self._routes.get(self.name, target), history)
+
+    def fallback_deadlines(self, target: Target, history: CallHistory) -> Iterator[Deadline]:
+        """Return the named deadlines behind `hold_limit_seconds`, without the caller's own `release_at`."""
+        return self._routes.fallback_deadlines(self._routes.get(self.name, target), history)
 
     def route(self, target: Target) -> Route:
         """Return the health and the circuit breaker of a target."""

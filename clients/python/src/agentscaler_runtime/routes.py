@@ -5,9 +5,11 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from enum import Enum
 from typing import Final
 
 from agentscaler_runtime.circuit import BreakerState, Circuit
+from agentscaler_runtime.deadline import Deadline
 from agentscaler_runtime.errors import CircuitOpenError
 from agentscaler_runtime.settings import CircuitBreakerSettings
 from agentscaler_runtime.target import Operation, Target
@@ -24,6 +26,15 @@ SHORT_HOLD_SECONDS: Final = 10.0
 """Maximum hold time of a call whose failure seems limited to its model or to the call itself."""
 _IN_USE_SECONDS: Final = 60.0
 _EXPIRY_SECONDS: Final = 600.0
+
+
+class Fallback(Enum):
+    """Why the client of a failing call gets the chance to fall back."""
+
+    OTHER_CALLS_WORK = "Other calls to the same model succeed."
+    OTHER_MODEL_WORKS = "Another model works with the same credential, so the agent can fall back."
+    OTHER_ACCOUNT_WORKS = "Another provider or credential works, so the agent can fall back."
+    MODEL_OVERLOADED = "Only this model is known to be overloaded, so the agent can fall back."
 
 
 @dataclass(slots=True)
@@ -206,23 +217,28 @@ class Routes:
 
         The result can be infinite if the whole provider seems to be down and nothing else is known to work.
         """
-        until = history.release_at
+        deadlines = (each.at for each in self.fallback_deadlines(route, history))
+        return min((history.release_at, *deadlines)) - time.monotonic()
+
+    def fallback_deadlines(self, route: Route, history: CallHistory) -> Iterator[Deadline]:
+        """Yield a deadline for each sign that the failure of a call is not an outage of everything."""
         if route.worked_at > history.failed_at and route.circuit.state is BreakerState.CLOSED:
-            until = min(until, history.failed_at + SHORT_HOLD_SECONDS)  # other calls to the same target succeed
+            yield Deadline(history.failed_at + SHORT_HOLD_SECONDS, Fallback.OTHER_CALLS_WORK)
         since, target = route.failing_since, route.target
         if since is None or target.operation is Operation.OTHER:
-            return until - time.monotonic()
+            return
         others_fail = False
         for other in self:
             if other is route or other.target.operation is not target.operation:
                 continue
             same_provider = other.provider == route.provider
             if other.worked_at > max(since, other.failed_at):
-                same_account = same_provider and other.target.credential == target.credential
-                until = min(until, since + (OTHER_MODEL_SECONDS if same_account else OTHER_ACCOUNT_SECONDS))
+                if same_provider and other.target.credential == target.credential:
+                    yield Deadline(since + OTHER_MODEL_SECONDS, Fallback.OTHER_MODEL_WORKS)
+                else:
+                    yield Deadline(since + OTHER_ACCOUNT_SECONDS, Fallback.OTHER_ACCOUNT_WORKS)
             elif same_provider and other.target.model != target.model and other.failed_at > since:
                 others_fail = True
         # Overload usually affects one model. A fallback model is not called, and so not seen, until this one fails.
         if route.last_status == 529 and target.model and not others_fail:
-            until = min(until, history.arrived_at + SHORT_HOLD_SECONDS)
-        return until - time.monotonic()
+            yield Deadline(history.arrived_at + SHORT_HOLD_SECONDS, Fallback.MODEL_OVERLOADED)

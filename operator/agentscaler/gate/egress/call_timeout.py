@@ -8,6 +8,9 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
+from agentscaler.gate.egress.hold_end import HoldEnd
+from agentscaler_runtime.deadline import Deadline, earliest
+
 HOLD_SECONDS: Final = 60.0
 """Maximum hold time for calls that do not state their timeout."""
 FIRST_ATTEMPT_SECONDS: Final = 30.0
@@ -29,8 +32,8 @@ class CallTimeout:
 
     Attributes:
         seconds: The timeout, if the client has stated it.
-        release_at: When the client gets the provider's own response, even if the breaker is open. It is on the
-            monotonic clock, and may be infinite.
+        limit: The end of the longest hold. The SDK's retries after it are not held again.
+        release: When the client gets the provider's own response, even if the breaker is open. Its retry is held.
         asks_for_hold: Whether the client has stated how long the call may be held.
         is_capped: Whether the user has, and the client has not.
         connect_seconds: How long the client would wait for a connection by default.
@@ -45,23 +48,29 @@ class CallTimeout:
         self._heard_at = time.monotonic()
         self.seconds = next((seconds for name in _TIMEOUT_HEADERS if (seconds := _seconds(headers.get(name)))), None)
         self.connect_seconds = SDK_CONNECT_SECONDS if _TIMEOUT_HEADERS[0] in headers else CONNECT_SECONDS
-        # Leave the other half of the timeout for the provider's response.
-        half = self.seconds / 2 if self.seconds else math.inf
         self.asks_for_hold = MAX_HOLD_HEADER in headers
         self.is_capped = max_hold_seconds is not None and not self.asks_for_hold
         self.sdk_may_retry = not self.asks_for_hold and headers.get("x-stainless-retry-count") == "0"
         self.is_only_attempt = "x-goog-api-client" in headers
+        now = self._heard_at
         if max_hold_seconds is None:
-            max_hold_seconds = half if self.seconds else HOLD_SECONDS
+            max_hold_seconds = math.inf if self.seconds else HOLD_SECONDS
+        limits = [
+            Deadline(now + (self.seconds or math.inf) / 2, HoldEnd.HALF_OF_TIMEOUT),
+            Deadline(now + max_hold_seconds, HoldEnd.MAX_HOLD),
+        ]
         if headers.get("Upgrade", "").lower() == "websocket":
-            max_hold_seconds = min(max_hold_seconds, HANDSHAKE_SECONDS)
-        self._held_until = self._heard_at + min(half, max_hold_seconds)
-        self.release_at = self._heard_at + (FIRST_ATTEMPT_SECONDS if self.sdk_may_retry else _max_hold_seconds(headers))
+            limits.append(Deadline(now + HANDSHAKE_SECONDS, HoldEnd.HANDSHAKE))
+        self.limit = earliest(limits)
+        if self.sdk_may_retry:
+            self.release = Deadline(now + FIRST_ATTEMPT_SECONDS, HoldEnd.FIRST_ATTEMPT)
+        else:
+            self.release = Deadline(now + _max_hold_seconds(headers), HoldEnd.MAX_HOLD_HEADER)
 
     @property
     def left_seconds(self) -> float:
         """How much longer the call may be held before it is sent."""
-        return max(0.0, self._held_until - time.monotonic())
+        return max(0.0, self.limit.at - time.monotonic())
 
     @property
     def exhausted(self) -> bool:

@@ -1,4 +1,8 @@
-"""Which provider calls are held, and for how long."""
+"""Which provider calls are held, and for how long.
+
+A held call waits for its turn, which `retry_budget` gives it. Each rule that limits the hold yields a named deadline.
+`Hold._deadline` takes the earliest, and `Hold._end` logs the name.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,7 @@ import zlib
 from collections.abc import Collection, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Final
 
 from aiohttp import web
@@ -18,11 +23,13 @@ from cachetools import LRUCache, TTLCache
 from agentscaler.gate.egress.body import Body
 from agentscaler.gate.egress.call_timeout import SDK_READ_SECONDS, CallTimeout
 from agentscaler.gate.egress.early_failure import EarlyFailures
+from agentscaler.gate.egress.hold_end import HoldEnd, HoldEndLog
 from agentscaler.gate.egress.rate_limit import CURRENT_SECONDS, OVERLOAD_SHARE, STUCK_SECONDS, RateLimits
 from agentscaler.gate.egress.repeatable import is_repeatable
 from agentscaler.gate.egress.retry_budget import BLIP_SECONDS, FREE_RETRIES, MAX_PROBE_SECONDS, RetryBudget, Turn
 from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import BreakerState, Provider, Runtime
+from agentscaler_runtime.deadline import Deadline, earliest
 from agentscaler_runtime.routes import MAX_ROUTES, CallHistory, Route
 from agentscaler_runtime.target import Operation, Target
 from agentscaler_runtime.upstream import client_retries
@@ -42,6 +49,15 @@ _SPACING_SECONDS: Final = 4.0
 """Delay of a client's first retry after a 502 or 504, which only the client may repeat. Later ones wait twice that."""
 _POLL_SECONDS: Final = 0.25
 _ANSWER_DECAY: Final = 0.9
+
+
+class _Step(Enum):
+    """What happens to a waiting call."""
+
+    WAIT = auto()
+    SEND = auto()
+    REFUSE = auto()
+    """The client gets the last 429, or the gate's own error."""
 
 
 @dataclass(slots=True)
@@ -72,13 +88,13 @@ class _Call:
     """What an SDK's attempts of one call share.
 
     Attributes:
-        is_spent: Whether its hold is over. Further attempts are sent as without a gate.
-        is_futile: Whether only the hold could save its run, whose client leaves and may send the run again.
+        spent_by: Why its hold is over, if it is. Further attempts are sent as without a gate.
+        futile_by: Why only the hold could save its run, whose client leaves and may send the run again.
     """
 
     arrived_at: float
-    is_spent: bool = False
-    is_futile: bool = False
+    spent_by: Enum | None = None
+    futile_by: HoldEnd | None = None
     held_seconds: float = 0.0
 
 
@@ -93,7 +109,7 @@ class Holds:
 
     def __init__(self, runtime: Runtime, work: Work, never: Collection[str] = ()) -> None:
         self.runtime, self.work, self._never = runtime, work, never
-        self.limits, self.early_failures = RateLimits(), EarlyFailures()
+        self.limits, self.early_failures, self.ends = RateLimits(), EarlyFailures(), HoldEndLog()
         work.on_server_error = self.early_failures.run_failed
         self.waiting: set[Hold] = set()
         self.returned: TTLCache[Hashable, list[tuple[int, float]]] = TTLCache(2_000, 60)
@@ -170,12 +186,12 @@ class Hold:
         self.applies = self.health.holds
         self.is_repeatable = self.applies and is_repeatable(request.method, request.path, target.model, body.content)
         self.history = CallHistory(
-            counted=retries > 0, release_at=timeout.release_at, counts_rate_limits=False, is_paced=True
+            counted=retries > 0, release_at=timeout.release.at, counts_rate_limits=False, is_paced=True
         )
         self.has_waited, self._retries = False, retries
         self._kind = holds.limits.kind(provider.name, target, request.headers, body.content)
         self.call = (holds.calls.get((self._identity(), retries)) if retries else None) or _Call(now)
-        if self.call.is_futile:  # the run that is sent again has the same prompt
+        if self.call.futile_by:  # the run that is sent again has the same prompt
             holds.calls.pop((self._identity(), retries), None)
         alike = holds.returned.get(self._identity()) if holds.returned else None
         earlier = alike.pop(0) if alike else None
@@ -184,9 +200,10 @@ class Hold:
         self._earlier_seconds = -math.inf if timeout.asks_for_hold else earlier_seconds
         # The client's retry after a 429 needs the budget too, because refused calls may count against the limit.
         self._status: int | None = 429 if earlier else None
-        spacing = _SPACING_SECONDS * min(retries, 2) if self.applies and self._route.last_status in (502, 504) else 0
-        self._turn = Turn(now, now + min(spacing, self._left_seconds_of_outage()) if spacing else now)
-        self._turn.failures = 1 if earlier else 0
+        self._turn = Turn(now, now, failures=1 if earlier else 0)
+        if self.applies and retries and self._route.last_status in (502, 504):
+            spacing = _SPACING_SECONDS * min(retries, 2)
+            self._turn.due_at = min(now + spacing, self._deadline(now, is_throttled=False).at)
         self._sent_at, self._failed_at, self._overtaken, self._was_open = now, math.inf, 0, False
 
     @property
@@ -208,17 +225,20 @@ class Hold:
         self._holds.waiting.add(self)
         try:
             with self._route.in_use():
-                while (is_sent := self._decide()) is None:
+                while (step := self._next_step()) is _Step.WAIT:
                     due_seconds = self._turn.due_at - time.monotonic()
                     await asyncio.sleep(seconds := due_seconds if 0 < due_seconds < _POLL_SECONDS else _POLL_SECONDS)
                     self.has_waited = True
                     self.call.held_seconds += seconds
-                    self.call.is_spent |= self.timeout.left_seconds <= 0
+                    if self.timeout.left_seconds <= 0:
+                        self.call.spent_by = self.timeout.limit.reason
         finally:
             budget.waiting.remove(self._turn)
             self._holds.waiting.remove(self)
-        if is_sent and not self.is_late:
-            return True
+        if step is _Step.SEND:
+            if not self.is_late:
+                return True
+            self._end(HoldEnd.TOO_LATE)
         self._remember()
         return False
 
@@ -271,14 +291,21 @@ class Hold:
         turn.failures += 1
         pause = max(delay_seconds, min(turn.failures / 2, 1 if status == 429 else 2))
         turn.due_at = now + pause * random.uniform(1, 1.5)  # noqa: S311 (calls that failed together must not return together)
-        if status != 429 and turn.failures > FREE_RETRIES and self._route.worked_at > self.history.failed_at:
-            self.call.is_spent |= self._holds.runtime.limiter.waiting > 0  # its worker could serve a run that works
-        if self._is_safe(status, now) and self._overtaken < MAX_OVERTAKEN:
-            if pause <= (left_seconds := self._left_seconds()):
+        others_work = self._route.worked_at > self.history.failed_at
+        if status != 429 and turn.failures > FREE_RETRIES and others_work and self._holds.runtime.limiter.waiting:
+            self.call.spent_by = HoldEnd.WORKER_NEEDED
+        reason: Enum | None = self._reason_not_to_retry(status, delay_seconds, now)
+        if reason is None:
+            deadline = self._deadline(now, is_throttled=self._is_throttled)
+            if pause <= (left_seconds := deadline.at - now):
                 turn.due_at = min(turn.due_at, now + max(pause, left_seconds - _POLL_SECONDS))
                 return True
-            self.call.is_spent |= turn.failures > 1 and self.timeout.left_seconds < pause
-        self.call.is_spent &= not delay_seconds  # the provider expects the client's retry to succeed
+            reason = deadline.reason
+            if turn.failures > 1 and self.timeout.left_seconds < pause:
+                self.call.spent_by = self.timeout.limit.reason
+        if delay_seconds:  # the provider expects the client's retry to succeed
+            self.call.spent_by = None
+        self._end(reason)
         self._remember()
         return False
 
@@ -306,31 +333,70 @@ class Hold:
         is_refusal = now - max(self._sent_at, self.body.sent_at) < REFUSAL_SECONDS and (status == 503 or self._was_open)
         return self.is_repeatable and self.body.whole and (status in (429, 529) or is_refusal)
 
-    def _decide(self) -> bool | None:
-        """Return whether the call is sent now or not at all, or None if it waits."""
-        now, budget, is_open = time.monotonic(), self.health.budget, self._holds.is_open(self._route)
-        if self.applies and (is_open or self.call.held_seconds > BLIP_SECONDS) and self._lacks_client:
-            self.call.is_futile = True
-        if self.call.is_futile and self._retries <= FREE_RETRIES:
-            return False
-        if not self._turn.failures and self._route.worked_at > self._turn.arrived_at:
+    def _reason_not_to_retry(self, status: int | None, delay_seconds: float, now: float) -> HoldEnd | None:
+        if not self._is_safe(status, now):
+            return HoldEnd.NOT_REPEATABLE
+        if delay_seconds == math.inf:
+            return HoldEnd.RETRY_FORBIDDEN
+        return HoldEnd.FAILS_ALONE if self._overtaken >= MAX_OVERTAKEN else None
+
+    def _next_step(self) -> _Step:
+        now, call, is_open = time.monotonic(), self.call, self._holds.is_open(self._route)
+        if self.applies and (is_open or call.held_seconds > BLIP_SECONDS):
+            call.futile_by = self._client_loss() or call.futile_by
+        if call.futile_by and self._retries <= FREE_RETRIES:
+            self._end(call.futile_by)
+            return _Step.REFUSE
+        if self._takes_turn(now, is_open=is_open):
+            return _Step.SEND
+        if self.applies:
+            deadline = self._deadline(now, is_throttled=self._is_throttled)
+            if now < deadline.at:
+                return _Step.WAIT
+            self._end(deadline.reason)
+        return _Step.REFUSE if self._is_refused(is_open=is_open) else _Step.SEND
+
+    def _takes_turn(self, now: float, *, is_open: bool) -> bool:
+        """Return whether the call may be sent now. If it needs the retry budget for that, it is charged."""
+        turn, budget = self._turn, self.health.budget
+        if not turn.failures and self._route.worked_at > turn.arrived_at:
             return True  # a later call has succeeded, so there is no outage to wait for
+        if is_open:
+            period = self._holds.runtime.settings.circuit_breaker.wait_duration_in_open_state_seconds
+            return budget.probes(turn, now, min(period / PROBES_PER_OPEN_PERIOD, MAX_PROBE_SECONDS))
         # Pods share a limit. With the budget alone, one that has few successes would fall further behind.
-        is_free = self._is_throttled and now >= self._turn.due_at and self._kind.refills(now)
-        if not is_open and (is_free or budget.grants(self._turn, now)):
-            return True
-        period = self._holds.runtime.settings.circuit_breaker.wait_duration_in_open_state_seconds
-        if is_open and budget.probes(self._turn, now, min(period / PROBES_PER_OPEN_PERIOD, MAX_PROBE_SECONDS)):
-            return True
-        if self._left_seconds() > 0:
-            return None
+        is_free = self._is_throttled and now >= turn.due_at and self._kind.refills(now)
+        return is_free or budget.grants(turn, now)
+
+    def _deadline(self, now: float, *, is_throttled: bool) -> Deadline:
+        """Return when the hold ends, and why."""
+        if reason := self.call.spent_by or self._client_loss():
+            return Deadline(now, reason)
+        deadlines = [self.timeout.limit, self.timeout.release]
+        if is_throttled:
+            runs_queue = self._holds.runtime.limiter.waiting > 0
+            deadlines += self._holds.limits.deadlines(
+                self._kind, now, self._turn.arrived_at, earlier_seconds=self._earlier_seconds, runs_queue=runs_queue
+            )
+            if self.timeout.sdk_may_retry and not self._kind.is_worth_a_retry(now):
+                deadlines.append(Deadline(now, HoldEnd.FIRST_ATTEMPT))
+        else:
+            deadlines += self.provider.fallback_deadlines(self.target, self.history)
+        return earliest(deadlines)
+
+    def _end(self, reason: Enum) -> None:
+        if self.applies:
+            self._holds.ends.record(time.monotonic(), self.provider.name, reason)
+
+    def _is_refused(self, *, is_open: bool) -> bool:
+        """Return whether a call that has no turn and cannot wait for one is answered without another attempt."""
         # A provider that fails quickly can give its own answer. A client that waits may outlast one that hangs.
         has_429 = self._is_throttled and self._failed_at < math.inf
         hang_seconds = self.health.hang_seconds
         would_hang = is_open and SHORT_TIMEOUT_SECONDS < (self.timeout.seconds or hang_seconds) <= hang_seconds
         if self.applies:
-            return not (has_429 or (would_hang and self.timeout.is_capped))
-        return not (would_hang and self._retries <= FREE_RETRIES and self._fails_early())
+            return has_429 or (would_hang and self.timeout.is_capped)
+        return would_hang and self._retries <= FREE_RETRIES and self._fails_early()
 
     def _fails_early(self) -> bool:
         now, failures = time.monotonic(), self._holds.early_failures
@@ -342,30 +408,12 @@ class Hold:
     def _is_throttled(self) -> bool:
         return self._status == 429 and self.health.budget.is_throttled
 
-    @property
-    def _lacks_client(self) -> bool:
+    def _client_loss(self) -> HoldEnd | None:
+        """Return why no client will get the result of the call's run, if that is known."""
         work, at = self._holds.work, self.call.arrived_at
-        return work.is_orphaned(at) or (self._status != 429 and work.is_overdue(at))
-
-    @property
-    def _is_over(self) -> bool:
-        return self.call.is_spent or self._lacks_client
-
-    def _left_seconds(self) -> float:
-        if self._is_over or not self._is_throttled:
-            return self._left_seconds_of_outage()
-        now, runs_queue = time.monotonic(), self._holds.runtime.limiter.waiting > 0
-        if self.timeout.sdk_may_retry and not self._kind.is_worth_a_retry(now):
-            return 0.0
-        seconds = self._holds.limits.hold_seconds(
-            self._kind, now, earlier_seconds=self._earlier_seconds, runs_queue=runs_queue
-        )
-        return min(self.timeout.left_seconds, min(self._turn.arrived_at + seconds, self.timeout.release_at) - now)
-
-    def _left_seconds_of_outage(self) -> float:
-        if not self.applies or self._is_over:
-            return 0.0
-        return min(self.timeout.left_seconds, self.provider.hold_limit_seconds(self.target, self.history))
+        if work.is_orphaned(at):
+            return HoldEnd.CLIENT_LEFT
+        return HoldEnd.CLIENT_TIMEOUT if self._status != 429 and work.is_overdue(at) else None
 
     def _remember(self) -> None:
         if self.applies:

@@ -85,7 +85,7 @@ class ProviderCall:
             if not is_sent:
                 if self._throttled is not None:
                     return self._throttled
-                if self._hold.call.is_futile:
+                if self._hold.call.futile_by:
                     return refusal(503, "The call was held, and the client of its run does not wait for longer.", 1)
                 if self._hold.is_late:
                     return refusal(503, "The call was held, and too little of its timeout is left. Send it again.", 1)

@@ -166,5 +166,5 @@ class EgressProxy:
         return self._follow_ups.upload(path_and_query)
 
     def _may_hold(self, request: web.BaseRequest, provider: str, timeout: CallTimeout) -> bool:
-        has_time = timeout.left_seconds > 0 and time.monotonic() < timeout.release_at
+        has_time = time.monotonic() < min(timeout.limit.at, timeout.release.at)
         return has_time and self.holds.applies(provider, Target.of(request.method, request.path, {}).operation)

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from cachetools import LRUCache
 
 from agentscaler.gate.egress.headers import PER_REQUEST_HEADER
+from agentscaler.gate.egress.hold_end import HoldEnd
+from agentscaler_runtime.deadline import Deadline
 from agentscaler_runtime.target import Operation, Target
 
 PROMPT_SECONDS: Final = 2.0
@@ -100,27 +102,34 @@ class RateLimits:
         new = Kind(target.operation is not Operation.OTHER, b"flex" in members)
         return self._kinds.setdefault((provider, target, hash((named, *members))), new)
 
-    def hold_seconds(self, kind: Kind, now: float, *, earlier_seconds: float | None, runs_queue: bool) -> float:
-        """Return for how long a throttled request may be held, from its arrival.
+    def deadlines(
+        self, kind: Kind, now: float, arrived_at: float, *, earlier_seconds: float | None, runs_queue: bool
+    ) -> Iterator[Deadline]:
+        """Yield the deadlines of a throttled request.
 
         Args:
             kind: The kind of the call.
             now: The current time.
+            arrived_at: When the request arrived.
             earlier_seconds: How long before its arrival the call was first throttled, if the client has repeated it.
                 It is 0 if the client does not retry, and minus infinity if the client has stated how long it waits.
             runs_queue: Whether runs are waiting for a worker.
         """
-        if kind.is_flex or self._is_partial(now):  # OpenAI's flex tier asks its clients to fall back
-            return 0.0
+        if kind.is_flex:
+            yield Deadline(now, HoldEnd.FLEX_TIER)
+        if self._is_partial(now):
+            yield Deadline(now, HoldEnd.PARTIAL_LIMIT)
+        if earlier_seconds is None:
+            yield Deadline(arrived_at + PROMPT_SECONDS, HoldEnd.FIRST_ATTEMPT)
         if kind.recovers(now):
-            return PROMPT_SECONDS if earlier_seconds is None else math.inf
+            return
         if runs_queue:  # they may use a key that the gate has not seen, and a held call keeps a worker
-            return 0.0
-        # A new or idle pod has seen no success either, so the limit first gets the time to pass.
-        never_works = now - kind.worked_at > _KNOWN_SECONDS and now - kind.refused_since > BLOCKED_SECONDS
-        if earlier_seconds is None or (earlier_seconds >= 0 and never_works):
-            return PROMPT_SECONDS
-        return BLOCKED_SECONDS - earlier_seconds
+            yield Deadline(now, HoldEnd.LIMIT_BLOCKS_QUEUE)
+        if earlier_seconds is not None:
+            # A new or idle pod has seen no success either, so the limit first gets the time to pass.
+            never_works = now - kind.worked_at > _KNOWN_SECONDS and now - kind.refused_since > BLOCKED_SECONDS
+            seconds = PROMPT_SECONDS if earlier_seconds >= 0 and never_works else BLOCKED_SECONDS - earlier_seconds
+            yield Deadline(arrived_at + seconds, HoldEnd.LIMIT_NOT_PASSING)
 
     def _is_partial(self, now: float) -> bool:
         since = now - _KNOWN_SECONDS
